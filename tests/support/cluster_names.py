@@ -39,7 +39,7 @@ def endpoint_slice(*endpoints: dict[str, Any], ports: Any = None) -> dict[str, A
 def zone_of(*services: tuple[dict[str, Any], list[dict[str, Any]]]) -> Zone:
     """Return a complete zone with services and their slices."""
     zone = Zone("cluster.local", "10.96.0.10")
-    zone.is_complete = True
+    zone.has_synced = True
     for item, slices in services:
         key = item["metadata"]["namespace"], item["metadata"]["name"]
         zone.replace(key, service_records(item, slices, zone.domain))
@@ -55,9 +55,9 @@ def question(name: str, kind: str = "A", payload: int = 0) -> Query:
 def ask(zone: Zone, name: str, kind: str = "A", payload: int = 0) -> Message:
     """Return the answer of a zone as it is sent by UDP."""
     asked = question(name, kind, payload)
-    answer = zone.find(asked)
+    answer = zone.lookup(asked)
     assert answer is not None, f"{name} is not a name of the cluster"
-    return dns.message.from_wire(encode_response(asked, answer, asked.size_max))
+    return dns.message.from_wire(encode_response(asked, answer, asked.udp_size_max))
 
 
 def texts(message: Message) -> list[str]:

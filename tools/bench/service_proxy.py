@@ -69,15 +69,15 @@ class Load:
     """The rules of one node, and how long they took."""
 
     def __init__(self) -> None:
-        self.wanted, self.rules = DesiredState("node-1"), NftablesProxier()
+        self.desired, self.rules = DesiredState("node-1"), NftablesProxier()
 
     async def apply(self, services: Iterable[Object], slices: Iterable[Object]) -> list[float]:
         """Apply changes. Return the milliseconds that passed, and those of the processor."""
         changes = [[Change(key_of(item), item) for item in items] for items in (services, slices)]
         begun_s, cpu_s = time.monotonic(), used_s()
-        self.wanted.see_services(changes[0])
-        self.wanted.see_slices(changes[1])
-        await self.rules.apply(self.wanted)
+        self.desired.update_services(changes[0])
+        self.desired.update_slices(changes[1])
+        await self.rules.sync(self.desired)
         return [1000 * (time.monotonic() - begun_s), 1000 * (used_s() - cpu_s)]
 
 

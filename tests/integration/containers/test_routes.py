@@ -70,19 +70,19 @@ def test_pods_are_reached_directly_or_through_a_tunnel(machines: list[MachineNet
         others = {_PODS[n]: one.address for n, one in enumerate(machines) if n != own}
         paths.append(NodeRoutes(machine.address, _PODS[own]))
         with machine.entered():
-            asyncio.run(paths[own].lead(others))
-            asyncio.run(NodeRoutes(machine.address, _PODS[own]).lead(others))  # after a restart
+            asyncio.run(paths[own].sync(others))
+            asyncio.run(NodeRoutes(machine.address, _PODS[own]).sync(others))  # after a restart
     for one, other in ((0, 1), (0, 2), (2, 1)):
         assert reaches(machines[one], machines[other], (_PODS[one], _PODS[other]))
     with machines[0].entered():
         assert TUNNEL not in ip(f"route get {_PODS[1].replace('.0/', '.1 ').split()[0]}")
         assert TUNNEL in ip(f"route get {_PODS[2].replace('.0/', '.1 ').split()[0]}")
-        asyncio.run(paths[0].lead({_PODS[1]: machines[1].address}))
+        asyncio.run(paths[0].sync({_PODS[1]: machines[1].address}))
         assert _PODS[2] not in ip("route show")
         assert not ip(f"neighbour show dev {TUNNEL}")
     assert not reaches(machines[0], machines[2], (_PODS[0], _PODS[2]))
     with machines[1].entered():  # A node has gone while no agent ran.
-        asyncio.run(NodeRoutes(machines[1].address, _PODS[1]).lead({_PODS[2]: machines[2].address}))
+        asyncio.run(NodeRoutes(machines[1].address, _PODS[1]).sync({_PODS[2]: machines[2].address}))
         assert _PODS[0] not in ip("route show")
         assert _PODS[2] in ip("route show")
 
@@ -91,10 +91,10 @@ def test_a_route_that_the_kernel_has_removed_returns(machines: list[MachineNetwo
     """The agent compared with its memory, so it stayed away after an interface was down."""
     paths, others = NodeRoutes(machines[0].address, _PODS[0]), {_PODS[1]: machines[1].address}
     with machines[0].entered():
-        asyncio.run(paths.lead(others))
+        asyncio.run(paths.sync(others))
         ip(f"route delete {_PODS[1]}")
         asyncio.run(paths.verify())
-        asyncio.run(paths.lead(others))
+        asyncio.run(paths.sync(others))
         assert _PODS[1] in ip("route show")
 
 

@@ -52,8 +52,8 @@ class Cluster:
     def apply(self, *specs: dict[str, Any]) -> None:
         """Replace all policies."""
         items = [{"metadata": {"namespace": "default"}, "spec": spec} for spec in specs]
-        self._groups.need(self._reader, frozenset().union(*map(groups_of, items)))
-        self.rules.note(self._reader.take())
+        self._groups.subscribe(self._reader, frozenset().union(*map(groups_of, items)))
+        self.rules.update_groups(self._reader.take_update())
         policies = [policy for item in items if (policy := parse_policy(item)) is not None]
         own = [
             LocalPod("default", {"app": name}, self.pods[name].address)
@@ -61,7 +61,7 @@ class Cluster:
             if machine == 1
         ]
         with self.machine.entered():
-            asyncio.run(self.rules.apply(plan_chains(own, policies)))
+            asyncio.run(self.rules.sync(plan_chains(own, policies)))
 
     def sources(self, name: str = "web") -> str:
         """Return which pods reach another one."""
@@ -166,7 +166,7 @@ def test_a_rejected_rule_allows_nothing_and_the_others_work(
 ) -> None:
     """It took all policies down, as did a kernel without nftables for IPv6."""
     FaultyNft(tmp_path, monkeypatch).reject("ip6", "inet_service")
-    cluster.rules.is_known = False
+    cluster.rules.is_synced = False
     named = {"from": [app("far")], "ports": [{"port": "http"}]}
     cluster.apply(of_web(named, {"from": [app("friend")]}))
     assert cluster.sources() == "friend"

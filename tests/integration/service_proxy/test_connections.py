@@ -31,27 +31,27 @@ class Proxy:
 
     def __init__(self, machine: MachineNetwork, number: int) -> None:
         self.machine = machine
-        self.wanted = DesiredState(f"node-{number}")
+        self.desired = DesiredState(f"node-{number}")
         self.rules = NftablesProxier()
         own = node(f"node-{number}", machine.address, f"10.244.{number}.0/24")
-        self.wanted.see_node(changes(own))
+        self.desired.update_node(changes(own))
 
     def apply(self, *services: Object, slices: tuple[Object, ...] = ()) -> None:
-        self.wanted.see_services(changes(*services))
-        self.wanted.see_slices(changes(*slices))
+        self.desired.update_services(changes(*services))
+        self.desired.update_slices(changes(*slices))
         with self.machine.entered():
-            asyncio.run(self.rules.apply(self.wanted))
+            asyncio.run(self.rules.sync(self.desired))
 
     def verify(self) -> None:
         """Do what an agent does every few seconds."""
         with self.machine.entered():
-            asyncio.run(self.rules.verify(self.wanted))
+            asyncio.run(self.rules.verify(self.desired))
         self.apply()
 
     def failures(self) -> dict[str, str]:
         """Return the start of the reason for each Service that does not work completely."""
-        found = self.rules.failures(self.wanted).items()
-        return {self.wanted.owner_of(address)[1]: text.split(":")[0] for address, text in found}
+        found = self.rules.errors(self.desired).items()
+        return {self.desired.owner_of(address)[1]: text.split(":")[0] for address, text in found}
 
 
 class Cluster:
@@ -105,8 +105,8 @@ def test_a_service_grows_and_shrinks(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(0, 1)),))
     for chosen in ((0, 1, 2), (3,), (0, 1, 2, 3)):
         cluster.apply(slices=(slice_of("web", *cluster.endpoints(*chosen)),))
-        wanted = {cluster.pods[one].address for one in chosen}
-        assert answers(cluster.network.machines[0], ADDRESS, 80).keys() == wanted
+        desired = {cluster.pods[one].address for one in chosen}
+        assert answers(cluster.network.machines[0], ADDRESS, 80).keys() == desired
 
 
 def test_pods_see_the_address_of_other_pods(cluster: Cluster) -> None:
@@ -221,7 +221,7 @@ def test_removed_rules_are_set_up_again(cluster: Cluster) -> None:
         assert asyncio.run(has_table())
         asyncio.run(remove_rules())
         assert not asyncio.run(has_table())
-    rules.is_known = False
+    rules.is_synced = False
     cluster.apply()
     assert ask(cluster.pods[1], ADDRESS, 80)[0] == cluster.pods[0].address
 
@@ -276,7 +276,7 @@ def test_missing_features_only_affect_their_services(cluster: Cluster, nft: Faul
 def test_a_rejected_service_is_left_out(cluster: Cluster, nft: FaultyNft) -> None:
     proxy = cluster.proxies[0]
     proxy.apply()
-    proxy.rules.is_known = False  # as after a restart of the agent
+    proxy.rules.is_synced = False  # as after a restart of the agent
     nft.reject(r"\. 132 \.")
     rare = service("rare", "10.96.0.21", ports=[{"port": 80, "protocol": "SCTP"}])
     proxy.apply(service(), rare, slices=(slice_of("web", *cluster.endpoints(0)),))
@@ -299,9 +299,9 @@ def test_a_service_with_invalid_content_is_left_out(cluster: Cluster) -> None:
     good = slice_of("web", *cluster.endpoints(0))
     proxy.apply(*others, service(), slices=(huge, zeros, empty, good))
     assert ask(cluster.pods[1], ADDRESS, 80)[0] == cluster.pods[0].address
-    assert {name for _, name in proxy.wanted.invalid} == set(names)
+    assert {name for _, name in proxy.desired.invalid} == set(names)
     proxy.apply(slices=(slice_of("huge", *cluster.endpoints(0)),))
-    assert ("default", "huge") not in proxy.wanted.invalid
+    assert ("default", "huge") not in proxy.desired.invalid
 
 
 def test_a_flushed_table_is_noticed(cluster: Cluster) -> None:

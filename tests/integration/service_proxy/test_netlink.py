@@ -43,12 +43,12 @@ def elements() -> dict[str, list[str]]:
     return found
 
 
-def wanted() -> DesiredState:
+def desired() -> DesiredState:
     """Return Services of all kinds, and pods on the own node."""
     found = DesiredState("node-1")
-    found.see_node(changes(node("node-1", "192.0.2.1", "10.244.1.0/24")))
+    found.update_node(changes(node("node-1", "192.0.2.1", "10.244.1.0/24")))
     ports: list[dict[str, Any]] = [{"port": 80, "protocol": "TCP", "nodePort": 30080}]
-    found.see_services(
+    found.update_services(
         changes(
             service("first", "10.96.1.1"),
             service("second", "10.96.1.2", sessionAffinity="ClientIP"),
@@ -59,31 +59,31 @@ def wanted() -> DesiredState:
         )
     )
     pods = [endpoint(f"10.244.{number}.7", f"node-{number}") for number in (1, 2)]
-    found.see_slices(changes(*(slice_of(name, *pods) for name in ("first", "second", "third"))))
+    found.update_slices(changes(*(slice_of(name, *pods) for name in ("first", "second", "third"))))
     return found
 
 
 def test_both_ways_lead_to_the_same_elements(machine: LoopbackOnly) -> None:
     """The second table replaces the first one, which only `nft` does."""
     with machine.entered():
-        rules, services = NftablesProxier(), wanted()
-        asyncio.run(rules.apply(services))
+        rules, services = NftablesProxier(), desired()
+        asyncio.run(rules.sync(services))
         directly = elements()
         assert len(directly["services"]) == 5
         assert len(directly["endpoints"]) > 60
         assert len(directly["local_endpoints"]) == 1
-        rules.is_known = False
-        asyncio.run(rules.apply(services))
+        rules.is_synced = False
+        asyncio.run(rules.sync(services))
         assert elements() == directly
 
 
 def test_a_refused_change_changes_nothing(machine: LoopbackOnly) -> None:
     with machine.entered():
-        asyncio.run(NftablesProxier().apply(wanted()))
+        asyncio.run(NftablesProxier().sync(desired()))
         before = elements()
         parts = [TableDelta(set(INITIAL_CHAINS)) for _ in range(2)]
-        parts[0].move("10.96.5.5 . 6 . 80", None, Frontend(("10.244.1.2 . 80",)))
-        parts[1].move("10.96.5.6 . 6 . 80", Frontend(("10.244.1.2 . 80",)), None)
+        parts[0].update_frontend("10.96.5.5 . 6 . 80", None, Frontend(("10.244.1.2 . 80",)))
+        parts[1].update_frontend("10.96.5.6 . 6 . 80", Frontend(("10.244.1.2 . 80",)), None)
         assert all(map(can_encode, parts))
         with pytest.raises(Unavailable, match="No such file"):
             send_batch(encode_batch(parts))

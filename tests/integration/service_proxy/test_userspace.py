@@ -19,20 +19,20 @@ PORTS = [{"name": "a", "port": 80}, {"name": "b", "port": 53, "protocol": "UDP"}
 
 
 async def check(client: Pod, pods: list[Pod]) -> None:
-    wanted, rules = DesiredState("one"), UserspaceProxier()
+    desired, rules = DesiredState("one"), UserspaceProxier()
 
     async def lead_to(*chosen: Pod) -> None:
         part = slice_of("web", *(endpoint(pod.address, "one") for pod in chosen))
         part["ports"] = [{**port, "port": 8080} for port in PORTS]
-        wanted.see_slices(changes(part))
-        await rules.apply(wanted)
+        desired.update_slices(changes(part))
+        await rules.sync(desired)
 
     def datagram() -> str:
         with datagrams(client, ADDRESS, 53) as opened:
             opened.send(b"?")
             return opened.recv(100).split()[0].decode()
 
-    wanted.see_services(changes(service(ports=PORTS)))
+    desired.update_services(changes(service(ports=PORTS)))
     await lead_to(*pods)
     answers = {(await asyncio.to_thread(ask, client, ADDRESS, 80))[0] for _ in range(4)}
     assert answers == {pod.address for pod in pods}

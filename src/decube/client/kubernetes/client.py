@@ -14,6 +14,7 @@ from decube.client.http_client import HttpClient, Request, Response, split_lines
 from decube.client.kubernetes.errors import error_from_response, error_from_status
 
 if TYPE_CHECKING:
+    import builtins
     from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
@@ -85,9 +86,9 @@ class KubernetesClient:
 
     async def list(
         self, resource: TypedResource[ObjectT], query: Mapping[str, str], namespace: str = ""
-    ) -> tuple[list[ObjectT], str]:
+    ) -> tuple[builtins.list[ObjectT], str]:
         """Return the objects of all pages of a list, and its `resourceVersion`."""
-        objects: list[ObjectT] = []
+        objects: builtins.list[ObjectT] = []
         async for page in self.pages(resource.path(namespace), query):
             objects += page["items"] or []
         return objects, page["metadata"].get("resourceVersion", "")

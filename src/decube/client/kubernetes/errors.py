@@ -1,8 +1,8 @@
-"""Errors of the Kubernetes API as the kinds of `kit.errors`."""
+"""Converts the `Status` errors of the Kubernetes API to the classes of `kit.errors`."""
 
 from __future__ import annotations
 
-import http
+import http.client
 from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
@@ -26,7 +26,7 @@ from decube.kit.errors import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_KINDS: Final[Mapping[str, type[DecubeError]]] = {
+_ERRORS_BY_REASON: Final[Mapping[str, type[DecubeError]]] = {
     "AlreadyExists": AlreadyExists,
     "Conflict": Conflict,
     "Forbidden": Denied,
@@ -38,27 +38,27 @@ _KINDS: Final[Mapping[str, type[DecubeError]]] = {
     "TooManyRequests": Exhausted,
     "Unauthorized": Unauthenticated,
 }
-_GONE: Final = ("Expired", "Gone")
+_GONE_REASONS: Final = ("Expired", "Gone")
 
 
-def error_from_response(status: int, text: bytes) -> DecubeError:
-    """Return the error for a response with an error status."""
+def error_from_response(status: int, body: bytes) -> DecubeError:
+    """Return the error for an HTTP error response, whose body should be a `Status`."""
     try:
-        found = msgspec.json.decode(text)
+        decoded = msgspec.json.decode(body)
     except msgspec.DecodeError:
-        found = None
-    if not isinstance(found, dict) or found.get("kind") != "Status":
+        decoded = None
+    if not isinstance(decoded, dict) or decoded.get("kind") != "Status":
         if status == http.HTTPStatus.NOT_FOUND:
             return NotFound("the server has no such resource")
         return unexpected_response(f"{status} {http.client.responses.get(status, '')}".rstrip())
-    return error_from_status(found)
+    return error_from_status(decoded)
 
 
 def error_from_status(status: Mapping[str, Any]) -> DecubeError:
     """Return the error that a `Status` object reports."""
     reason, message = str(status.get("reason", "")), str(status.get("message", ""))
-    if reason in _GONE:
+    if reason in _GONE_REASONS:
         return Compacted(message, compact_revision=0)
     if reason == "RequestEntityTooLarge":
         return TooLarge(message, limit_bytes=0)
-    return _KINDS.get(reason, Invalid)(message)
+    return _ERRORS_BY_REASON.get(reason, Invalid)(message)

@@ -45,7 +45,7 @@ def test_any_bytes_are_a_question_or_refused(content: bytes, start: int, end: in
         if answer := encode_error(message):
             assert dns.message.from_wire(answer).rcode()
     else:
-        dns.message.from_wire(encode_response(question, DnsResponse(3), question.size_max))
+        dns.message.from_wire(encode_response(question, DnsResponse(3), question.udp_size_max))
 
 
 @settings(max_examples=100 * EFFORT, deadline=None)

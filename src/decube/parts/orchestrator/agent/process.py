@@ -26,9 +26,9 @@ from decube.parts.orchestrator.agent.csi.mounter import CsiPlugin
 from decube.parts.orchestrator.agent.eviction import enforce_storage_limits, evict_under_pressure
 from decube.parts.orchestrator.agent.garbage_collection import NodeGarbageCollector
 from decube.parts.orchestrator.agent.health import send_heartbeats, serve_health
-from decube.parts.orchestrator.agent.network.policies import Policies
-from decube.parts.orchestrator.agent.network.running import Network
-from decube.parts.orchestrator.agent.network.setup import is_free
+from decube.parts.orchestrator.agent.network.manager import NetworkManager
+from decube.parts.orchestrator.agent.network.policy_controller import NetworkPolicyController
+from decube.parts.orchestrator.agent.network.setup import owns_cni_config
 from decube.parts.orchestrator.agent.node_status import PODS_MAX, NodeHost, NodeStatusUpdater
 from decube.parts.orchestrator.agent.pods.admission import NodeAdmission
 from decube.parts.orchestrator.agent.pods.context import NodeContext
@@ -89,9 +89,11 @@ async def _run(
     config = NodeConfig(options.logs, host.memory_bytes, cluster_dns=(DNS_ADDRESS,))
     services = ServiceInformers(api)
     manifests = ManifestDirectory(options.static_pods, options.name, clock)
-    problems, policies = NodeProblems(owns_network=is_free(options.cni)), None
+    problems, policies = NodeProblems(owns_network=owns_cni_config(options.cni)), None
     if problems.owns_network:
-        policies = Policies(api, client_config, runtime, options.name, clock, problems=problems)
+        policies = NetworkPolicyController(
+            api, client_config, runtime, options.name, clock, problems=problems
+        )
     references = ReferencedObjects(api, services.services, host.allocatable(), clock)
     csi = CsiPlugin(api, references, options, clock)
     local = LocalVolumes(api, options.name, options.data, problems)
@@ -119,7 +121,7 @@ async def _run(
     )
     await _register(node_status, manifests, certificates)
     collector = NodeGarbageCollector(runtime, config, clock)
-    network = Network(api, options, problems, clock)
+    network = NetworkManager(api, options, problems, clock)
     health_status = _health_status(options, version, client_config)
     loops: dict[str, Loop] = {
         "node-status": partial(node_status.run, ready),

@@ -57,11 +57,13 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.limits import InFlightLimits
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
+        PolicyAddressPublisher,
+    )
     from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
     from decube.parts.orchestrator.health import Readiness
     from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.policies.following import PolicyAddresses
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.options import WriteOptions
@@ -105,7 +107,7 @@ class Router:
         token_key: TokenKey,
         certificates: NodeCertificateSigner,
         usage: UsageCache,
-        addresses: PolicyAddresses,
+        addresses: PolicyAddressPublisher,
         links: AgentLinks,
         readiness: Readiness,
         limits: InFlightLimits = DEFAULT_LIMITS,

@@ -1,4 +1,4 @@
-"""Answers DNS questions on a node: names of services and pods, and other names by forwarding.
+"""Cluster DNS on every node, like CoreDNS: it serves Service and pod names, and forwards the rest.
 
-It is a client of the Kubernetes API and answers from memory while the server is away.
+It serves from memory, so it keeps working while the API server is unavailable.
 """

@@ -1,8 +1,8 @@
-"""Asks other name servers, and remembers their answers.
+"""Forwards queries to upstream name servers and caches the responses, like CoreDNS's `forward`.
 
-Equal questions are asked once. If a server is silent for a second, the next one is asked too, and
-the first answer counts. A server that was silent is asked last for 10 seconds. If all were, as on a
-machine without a network, questions of the next 10 seconds fail sooner.
+Identical concurrent queries share one upstream query. If a server does not respond within a second,
+the next one is queried too, and the first response wins. An unresponsive server is tried last for
+10 seconds. If all are unresponsive, as on an offline host, queries time out sooner for 10 seconds.
 """
 
 from __future__ import annotations
@@ -42,18 +42,24 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.dns.resolv_conf import NameServer
 
-_NEXT_AFTER_S: Final = 1.0
-_GIVEN_UP_AFTER_S: Final = 4.5
-"""Clients ask again after 5 seconds."""
-_SOONER: Final = 0.2
-"""The part of that time while all servers seem to be away."""
-_AVOIDED_S: Final = 10.0
+_CacheKey: TypeAlias = tuple[bytes, int, bool, bool]
+_HEDGE_DELAY_S: Final = 1.0
+_TIMEOUT_S: Final = 4.5
+"""Stub resolvers retry after 5 seconds."""
+_OFFLINE_TIMEOUT_FACTOR: Final = 0.2
+_UNHEALTHY_S: Final = 10.0
+_TTL_S_MAX: Final = 3600
+_NEGATIVE_TTL_S_MAX: Final = 300
+_CACHE_BYTES_MAX: Final = 4 << 20
+_ENTRY_OVERHEAD_BYTES: Final = 500
+"""The measured memory of a cache entry without records."""
+_RECORD_OVERHEAD_BYTES: Final = 200
 
 
 class Forwarder:
-    """Answers of the servers that `servers` returns.
+    """A caching DNS forwarder. `servers` returns the current upstream servers.
 
-    Each question has a socket, and `asked_at_once` limits them. More questions wait for their turn.
+    Each upstream query needs a socket. Beyond `concurrency_max`, queries wait.
     """
 
     def __init__(
@@ -61,205 +67,192 @@ class Forwarder:
         servers: Callable[[], Sequence[NameServer]],
         clock: Clock,
         *,
-        asked_at_once: int = 256,
-        given_up_after_s: float = _GIVEN_UP_AFTER_S,
+        concurrency_max: int = 256,
+        timeout_s: float = _TIMEOUT_S,
     ) -> None:
         self._servers = servers
         self._clock = clock
-        self._answers = CachedAnswers(clock)
-        self._open: dict[Key, asyncio.Future[DnsResponse]] = {}
-        self._turns = asyncio.Semaphore(asked_at_once)
-        self._avoided_until_s: dict[NameServer, float] = {}
-        self._given_up_after_s = given_up_after_s
-        self._all_silent_until_s = 0.0
-        self._answered_s = -inf
+        self._timeout_s = timeout_s
+        self._cache = _ResponseCache(clock)
+        self._in_flight: dict[_CacheKey, asyncio.Future[DnsResponse]] = {}
+        self._semaphore = asyncio.Semaphore(concurrency_max)
+        self._unhealthy_until_s: dict[NameServer, float] = {}
+        self._offline_until_s = 0.0
+        self._last_response_s = -inf
 
-    def remembered(self, question: Query) -> DnsResponse | None:
-        """Return an answer that is still valid."""
-        return self._answers.find(key_of(question))
+    def cached(self, query: Query) -> DnsResponse | None:
+        """Return the cached response to a query, unless it has expired."""
+        return self._cache.get(_cache_key(query))
 
-    async def ask(self, question: Query) -> DnsResponse:
-        """Return the answer of a server, or a failure."""
-        key = key_of(question)
-        if remembered := self._answers.find(key):
-            return remembered
-        if key in self._open:
-            return await asyncio.shield(self._open[key])
-        answer = SERVFAIL_RESPONSE
-        self._open[key] = asyncio.get_running_loop().create_future()
-        began_s = self._clock.monotonic_s()
-        are_silent = began_s < self._all_silent_until_s
-        limit_s = self._given_up_after_s * (_SOONER if are_silent else 1)
+    async def forward(self, query: Query) -> DnsResponse:
+        """Return the cached or upstream response to a query, or SERVFAIL."""
+        key = _cache_key(query)
+        if cached := self._cache.get(key):
+            return cached
+        if key in self._in_flight:
+            return await asyncio.shield(self._in_flight[key])
+        response = SERVFAIL_RESPONSE
+        self._in_flight[key] = asyncio.get_running_loop().create_future()
+        started_s = self._clock.monotonic_s()
+        is_offline = started_s < self._offline_until_s
+        timeout_s = self._timeout_s * (_OFFLINE_TIMEOUT_FACTOR if is_offline else 1)
         try:
-            async with asyncio.timeout(limit_s), self._turns:
-                answer = await self._first_answer(question)
-            self._answers.keep(key, answer)
-            self._all_silent_until_s = 0.0
-            self._answered_s = self._clock.monotonic_s()
+            async with asyncio.timeout(timeout_s), self._semaphore:
+                response = await self._first_response(query)
+            self._cache.put(key, response)
+            self._offline_until_s = 0.0
+            self._last_response_s = self._clock.monotonic_s()
         except TimeoutError:
-            # Servers that have answered another question only search for this name for long.
-            # Slow servers get all their time again after `_AVOIDED_S`.
-            if not are_silent and self._answered_s < began_s:
-                self._all_silent_until_s = self._clock.monotonic_s() + _AVOIDED_S
+            # If another query got a response meanwhile, only this name is slow. The offline period
+            # is never extended, so slow servers get the full timeout again when it ends.
+            if not is_offline and self._last_response_s < started_s:
+                self._offline_until_s = self._clock.monotonic_s() + _UNHEALTHY_S
         finally:
-            self._open.pop(key).set_result(answer)
-        return answer
+            self._in_flight.pop(key).set_result(response)
+        return response
 
-    async def _first_answer(self, question: Query) -> DnsResponse:
-        """Ask one server after the other without giving up on the earlier ones."""
+    async def _first_response(self, query: Query) -> DnsResponse:
+        """Send hedged queries to one server after another, and return the first success."""
         now_s = self._clock.monotonic_s()
         servers = list(self._servers())
-        self._avoided_until_s = {
+        self._unhealthy_until_s = {
             server: until_s
-            for server, until_s in self._avoided_until_s.items()
+            for server, until_s in self._unhealthy_until_s.items()
             if until_s > now_s and server in servers
         }
-        servers.sort(key=self._avoided_until_s.__contains__)
-        asked: set[asyncio.Task[DnsResponse | None]] = set()
+        servers.sort(key=self._unhealthy_until_s.__contains__)
+        pending: set[asyncio.Task[DnsResponse | None]] = set()
         try:
-            while servers or asked:
+            while servers or pending:
                 server = servers.pop(0) if servers else None
                 if server is not None:
-                    asked.add(asyncio.create_task(_ask(server, question), name="dns-upstream"))
-                done, asked = await asyncio.wait(
-                    asked,
-                    timeout=_NEXT_AFTER_S if servers else None,
+                    exchange = _query_upstream(server, query)
+                    pending.add(asyncio.create_task(exchange, name="dns-upstream"))
+                done, pending = await asyncio.wait(
+                    pending,
+                    timeout=_HEDGE_DELAY_S if servers else None,
                     return_when=asyncio.FIRST_COMPLETED,
                 )
-                answers = [answer for task in done if (answer := task.result())]
-                for answer in answers:
-                    if answer is not SERVFAIL_RESPONSE:
-                        return answer
-                if server is not None and not answers:
-                    self._avoid(server)
+                responses = [response for task in done if (response := task.result())]
+                for response in responses:
+                    if response is not SERVFAIL_RESPONSE:
+                        return response
+                if server is not None and not responses:
+                    self._unhealthy_until_s[server] = self._clock.monotonic_s() + _UNHEALTHY_S
         finally:
-            for task in asked:
+            for task in pending:
                 task.cancel()
-            await asyncio.gather(*asked, return_exceptions=True)
+            await asyncio.gather(*pending, return_exceptions=True)
         return SERVFAIL_RESPONSE
 
-    def _avoid(self, server: NameServer) -> None:
-        self._avoided_until_s[server] = self._clock.monotonic_s() + _AVOIDED_S
 
-
-async def _ask(server: NameServer, question: Query) -> DnsResponse | None:
-    """Return the answer of a server, by TCP if it is large; None if the server is not there."""
-    name, _ = dns.name.from_wire(question.name, 0)
+async def _query_upstream(server: NameServer, query: Query) -> DnsResponse | None:
+    """Return the response of one upstream server, or None if it is unreachable."""
+    name, _ = dns.name.from_wire(query.name, 0)
     message = dns.message.make_query(
         name,
-        dns.rdatatype.RdataType.make(question.kind),
-        want_dnssec=question.wants_signatures,
+        dns.rdatatype.RdataType.make(query.qtype),
+        want_dnssec=query.is_dnssec_ok,
         payload=UDP_SIZE_MAX,
         use_edns=0,
     )
-    if question.is_checking_disabled:
+    if query.is_checking_disabled:
         message.flags |= dns.flags.CD
     try:
-        found = await _sent(message, server)
-        if found.rcode() in (FORMERR, NOTIMP):
-            # Some routers refuse EDNS.
+        response = await _exchange(message, server)
+        if response.rcode() in (FORMERR, NOTIMP):
+            # Some routers reject EDNS.
             message.use_edns(edns=False)
-            found = await _sent(message, server)
+            response = await _exchange(message, server)
     except (dns.exception.DNSException, OSError, EOFError):
         return None
-    if found.rcode() not in (NOERROR, NXDOMAIN):
+    if response.rcode() not in (NOERROR, NXDOMAIN):
         return SERVFAIL_RESPONSE
-    return DnsResponse(found.rcode(), _records(found.answer), _records(found.authority))
+    return DnsResponse(response.rcode(), _records(response.answer), _records(response.authority))
 
 
-async def _sent(message: Message, server: NameServer) -> Message:
-    answer, _ = await dns.asyncquery.udp_with_fallback(
+async def _exchange(message: Message, server: NameServer) -> Message:
+    """Send a query over UDP, and again over TCP if the response is truncated."""
+    response, _ = await dns.asyncquery.udp_with_fallback(
         message, server.host, port=server.port, ignore_unexpected=True, ignore_errors=True
     )
-    return answer
+    return response
 
 
-def _records(sets: Iterable[RRset]) -> tuple[Record, ...]:
+def _records(rrsets: Iterable[RRset]) -> tuple[Record, ...]:
     return tuple(
-        Record(found.name.to_wire() or b"", found.rdtype, found.ttl, data.to_wire() or b"")
-        for found in sets
-        for data in found
+        Record(rrset.name.to_wire() or b"", rrset.rdtype, rrset.ttl, rdata.to_wire() or b"")
+        for rrset in rrsets
+        for rdata in rrset
     )
 
 
-# MERGED Answers of other servers, for the time that these allow. The least recently used leave first.
-
-Key: TypeAlias = tuple[bytes, int, bool, bool]
-_TTL_S_MAX: Final = 3600
-_NEGATIVE_TTL_S_MAX: Final = 300
-_SIZE_MAX: Final = 4 << 20
-_OVERHEAD: Final = 500
-"""Bytes for an answer without records, measured."""
-_RECORD_OVERHEAD: Final = 200
+class _CacheEntry(NamedTuple):
+    response: DnsResponse
+    stored_s: float
+    expires_s: float
+    size_bytes: int
 
 
-class _Entry(NamedTuple):
-    answer: DnsResponse
-    since_s: float
-    until_s: float
-    size: int
-
-
-def key_of(question: Query) -> Key:
-    """Return what questions with the same answer have in common."""
-    return question.key, question.kind, question.wants_signatures, question.is_checking_disabled
-
-
-class CachedAnswers:
-    """At most 4 MiB of answers."""
+class _ResponseCache:
+    """An LRU cache of upstream responses, limited to 4 MiB, that honours their TTLs."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._entries: OrderedDict[Key, _Entry] = OrderedDict()
-        self._size = 0
+        self._entries: OrderedDict[_CacheKey, _CacheEntry] = OrderedDict()
+        self._size_bytes = 0
 
-    def find(self, key: Key) -> DnsResponse | None:
-        """Return an answer with the time that is left."""
+    def get(self, key: _CacheKey) -> DnsResponse | None:
+        """Return a cached response, with its TTLs reduced by its age."""
         entry = self._entries.get(key)
         if entry is None:
             return None
         now_s = self._clock.monotonic_s()
-        if now_s >= entry.until_s:
+        if now_s >= entry.expires_s:
             self._remove(key)
             return None
         self._entries.move_to_end(key)
-        answer, age_s = entry.answer, int(now_s - entry.since_s)
-        return DnsResponse(
-            answer.code, _aged(answer.records, age_s), _aged(answer.authority, age_s)
-        )
+        (rcode, answers, authority, _), age_s = entry.response, int(now_s - entry.stored_s)
+        return DnsResponse(rcode, _reduce_ttls(answers, age_s), _reduce_ttls(authority, age_s))
 
-    def keep(self, key: Key, answer: DnsResponse) -> None:
-        """Keep an answer as long as its records allow."""
-        ttl_s = _ttl_s(answer)
+    def put(self, key: _CacheKey, response: DnsResponse) -> None:
+        """Cache a response until its TTL expires."""
+        ttl_s = _cache_ttl_s(response)
         if not ttl_s:
             return
         self._remove(key)
-        records = answer.records + answer.authority
-        size = _OVERHEAD + sum(_RECORD_OVERHEAD + len(one.owner + one.data) for one in records)
+        size_bytes = _ENTRY_OVERHEAD_BYTES + sum(
+            _RECORD_OVERHEAD_BYTES + len(record.owner) + len(record.data)
+            for record in response.answers + response.authority
+        )
         now_s = self._clock.monotonic_s()
-        self._entries[key] = _Entry(answer, now_s, now_s + ttl_s, size)
-        self._size += size
-        while self._size > _SIZE_MAX:
+        self._entries[key] = _CacheEntry(response, now_s, now_s + ttl_s, size_bytes)
+        self._size_bytes += size_bytes
+        while self._size_bytes > _CACHE_BYTES_MAX:
             self._remove(next(iter(self._entries)))
 
-    def _remove(self, key: Key) -> None:
+    def _remove(self, key: _CacheKey) -> None:
         if entry := self._entries.pop(key, None):
-            self._size -= entry.size
+            self._size_bytes -= entry.size_bytes
 
 
-def _aged(records: tuple[Record, ...], age_s: int) -> tuple[Record, ...]:
-    return tuple([Record(name, kind, ttl_s - age_s, data) for name, kind, ttl_s, data in records])
+def _cache_key(query: Query) -> _CacheKey:
+    return query.lower_name, query.qtype, query.is_dnssec_ok, query.is_checking_disabled
 
 
-def _ttl_s(answer: DnsResponse) -> int:
-    """Return for how long an answer is valid. Without records, the zone's start says it."""
-    if answer.code not in (NOERROR, NXDOMAIN):
+def _reduce_ttls(records: tuple[Record, ...], age_s: int) -> tuple[Record, ...]:
+    return tuple([Record(name, rtype, ttl_s - age_s, data) for name, rtype, ttl_s, data in records])
+
+
+def _cache_ttl_s(response: DnsResponse) -> int:
+    """Return how long to cache a response. For a negative one, the SOA decides (RFC 2308)."""
+    if response.rcode not in (NOERROR, NXDOMAIN):
         return 0
-    limits = [record.ttl_s for record in answer.records]
-    if answer.code == NOERROR and answer.records:
-        return min(*limits, _TTL_S_MAX)
-    starts = [record for record in answer.authority if record.kind == SOA]
-    if not starts:
+    ttls = [record.ttl_s for record in response.answers]
+    if response.rcode == NOERROR and response.answers:
+        return min(*ttls, _TTL_S_MAX)
+    soas = [record for record in response.authority if record.rtype == SOA]
+    if not soas:
         return 0
-    limits += [min(one.ttl_s, int.from_bytes(one.data[-4:], "big")) for one in starts]
-    return min(*limits, _NEGATIVE_TTL_S_MAX)
+    ttls += [min(soa.ttl_s, int.from_bytes(soa.data[-4:], "big")) for soa in soas]
+    return min(*ttls, _NEGATIVE_TTL_S_MAX)

@@ -1,10 +1,10 @@
-r"""Questions and answers in DNS's wire format (RFC 1035, 6891).
+r"""Parses DNS queries and encodes responses in wire format (RFC 1035, 6891).
 
-Nearly all questions are about the cluster's names or are answered from the cache. For these, this
-code needs 20 times less CPU time than dnspython, which reads and writes all other messages.
+Nearly all queries are for cluster names or hit the cache. For these, this code needs 20 times less
+CPU time than dnspython, which handles only the messages to and from upstream servers.
 
-Names stay in wire format: `\3web\7default\0`. Lengths of labels are below 64, so `lower()`
-changes letters only.
+Names stay in wire format: `\3web\7default\0`. Label lengths are below 64, so `lower()` changes only
+letters.
 """
 
 from __future__ import annotations
@@ -16,63 +16,62 @@ from decube.kit.errors import Invalid
 
 A, NS, CNAME, SOA, PTR, TXT, AAAA, SRV, OPT, ANY = 1, 2, 5, 6, 12, 16, 28, 33, 41, 255
 NOERROR, FORMERR, SERVFAIL, NXDOMAIN, NOTIMP = 0, 1, 2, 3, 4
-INTERNET: Final = 1
 UDP_SIZE_MAX: Final = 1232
-"""The largest answer that no network splits."""
+"""The largest UDP response that avoids IP fragmentation."""
 TCP_SIZE_MAX: Final = 65535
 HEADER: Final = struct.Struct("!HHHHHH")
 
+_CLASS_IN: Final = 1
 _RESPONSE, _AUTHORITATIVE, _TRUNCATED = 0x8000, 0x0400, 0x0200
 _RECURSION_DESIRED, _RECURSION_AVAILABLE, _CHECKING_DISABLED = 0x0100, 0x0080, 0x0010
-_OPERATION: Final = 0x7800
-_DNSSEC: Final = 0x8000
-_KIND: Final = struct.Struct("!HH")
-_RECORD: Final = struct.Struct("!HHIH")
-_OPTIONS: Final = struct.Struct("!xHHHHH")
+_OPCODE: Final = 0x7800
+_DNSSEC_OK: Final = 0x8000
+_TYPE_AND_CLASS: Final = struct.Struct("!HH")
+_RECORD_HEADER: Final = struct.Struct("!HHIH")
+_OPT_RECORD: Final = struct.Struct("!xHHHHH")
 _UDP_SIZE_MIN: Final = 512
-_LABEL_MAX: Final = 63
-_NAME_MAX: Final = 255
-_POINTER: Final = 0xC000
+_LABEL_LENGTH_MAX: Final = 63
+_NAME_LENGTH_MAX: Final = 255
+_COMPRESSION_POINTER: Final = 0xC000
 
 
 class Query(NamedTuple):
-    """What a client asks. `key` is the name in lower case."""
+    """A DNS query with one question."""
 
-    number: int
+    id: int
     name: bytes
-    key: bytes
-    kind: int
+    lower_name: bytes
+    qtype: int
     flags: int
-    size_max: int
-    """The largest answer by UDP."""
-    options: bytes
-    """The record with which the answer confirms EDNS, if the client uses it."""
+    udp_size_max: int
+    opt_record: bytes
+    """The OPT record for the response, or b"" if the client does not use EDNS."""
 
     @property
     def is_checking_disabled(self) -> bool:
-        """Whether the client checks signatures itself."""
+        """Whether the CD bit is set: the client validates DNSSEC itself."""
         return bool(self.flags & _CHECKING_DISABLED)
 
     @property
-    def wants_signatures(self) -> bool:
-        """Whether the client asks for the records of DNSSEC."""
-        return self.options[7:8] == b"\x80"
+    def is_dnssec_ok(self) -> bool:
+        """Whether the DO bit is set: the client requests DNSSEC records."""
+        return self.opt_record[7:8] == b"\x80"
 
 
 class Record(NamedTuple):
-    """A record. An owner of b"" is the name in the question."""
+    """A DNS resource record. An empty `owner` stands for the name in the query."""
 
     owner: bytes
-    kind: int
+    rtype: int
     ttl_s: int
     data: bytes
 
 
 class DnsResponse(NamedTuple):
-    """What is known about a question."""
+    """The response code, answer section and authority section of a DNS response."""
 
-    code: int
-    records: tuple[Record, ...] = ()
+    rcode: int
+    answers: tuple[Record, ...] = ()
     authority: tuple[Record, ...] = ()
     is_authoritative: bool = False
 
@@ -80,79 +79,84 @@ class DnsResponse(NamedTuple):
 SERVFAIL_RESPONSE: Final = DnsResponse(SERVFAIL)
 
 
-def encode_name(text: str) -> bytes:
-    """Return a name in wire format. Raises `Invalid`."""
-    labels = text.removesuffix(".").lower().encode().split(b".")
-    is_valid = text.isascii() and all(0 < len(label) <= _LABEL_MAX for label in labels)
-    if not is_valid or len(text) > _NAME_MAX - 2:
-        raise Invalid(f"{text!r} is not a DNS name")
+def encode_name(name: str) -> bytes:
+    """Return a domain name in wire format, in lower case. Raises `Invalid`."""
+    labels = name.removesuffix(".").lower().encode().split(b".")
+    is_valid = name.isascii() and all(0 < len(label) <= _LABEL_LENGTH_MAX for label in labels)
+    if not is_valid or len(name) > _NAME_LENGTH_MAX - 2:
+        raise Invalid(f"{name!r} is not a DNS name")
     return b"".join(bytes([len(label)]) + label for label in labels) + b"\0"
 
 
+def subdomain(labels: str, parent: bytes) -> bytes:
+    """Prepend dotted labels to a name in wire format. Raises `Invalid`."""
+    return encode_name(labels)[:-1] + parent
+
+
 def parse_query(message: bytes) -> Query:
-    """Return the question of a message. Raises `Invalid`."""
+    """Parse a DNS query. Raises `Invalid`."""
     try:
-        number, flags, questions, answers, authorities, additional = HEADER.unpack_from(message)
+        query_id, flags, questions, answers, authorities, additional = HEADER.unpack_from(message)
         end = HEADER.size
         while length := message[end]:
-            if length > _LABEL_MAX:
-                raise Invalid("the name in a question has an invalid label")
+            if length > _LABEL_LENGTH_MAX:
+                raise Invalid("the name in a query has an invalid label")
             end += length + 1
         end += 1
-        kind, group = _KIND.unpack_from(message, end)
-        size_max, options = _UDP_SIZE_MIN, b""
+        qtype, qclass = _TYPE_AND_CLASS.unpack_from(message, end)
+        udp_size_max, opt_record = _UDP_SIZE_MIN, b""
         if additional and message[end + 4 : end + 7] == b"\0\0\x29":
-            _, size, _, extended, _ = _OPTIONS.unpack_from(message, end + 4)
-            size_max = min(max(size, _UDP_SIZE_MIN), UDP_SIZE_MAX)
-            options = _OPTIONS.pack(OPT, UDP_SIZE_MAX, 0, extended & _DNSSEC, 0)
+            _, size, _, edns_flags, _ = _OPT_RECORD.unpack_from(message, end + 4)
+            udp_size_max = min(max(size, _UDP_SIZE_MIN), UDP_SIZE_MAX)
+            opt_record = _OPT_RECORD.pack(OPT, UDP_SIZE_MAX, 0, edns_flags & _DNSSEC_OK, 0)
     except (struct.error, IndexError) as error:
-        raise Invalid("a question ends too early") from error
+        raise Invalid("the query is truncated") from error
     name = message[HEADER.size : end]
-    is_one = questions == 1 and not answers and not authorities
-    if flags & (_RESPONSE | _OPERATION) or not is_one or group != INTERNET or len(name) > _NAME_MAX:
+    is_standard = not flags & (_RESPONSE | _OPCODE) and qclass == _CLASS_IN
+    if not is_standard or questions != 1 or answers or authorities or len(name) > _NAME_LENGTH_MAX:
         raise Invalid("the message is not a single question")
-    return Query(number, name, name.lower(), kind, flags, size_max, options)
+    return Query(query_id, name, name.lower(), qtype, flags, udp_size_max, opt_record)
 
 
 def encode_error(message: bytes) -> bytes:
-    """Return the answer to an invalid message; b"" if an answer could cause another one."""
+    """Return FORMERR or NOTIMP for an invalid query, or b"" if responding could cause a loop."""
     if len(message) < HEADER.size:
         return b""
-    number, flags, *_ = HEADER.unpack_from(message)
+    query_id, flags, *_ = HEADER.unpack_from(message)
     if flags & _RESPONSE:
         return b""
-    code = NOTIMP if flags & _OPERATION else FORMERR
-    flags &= _OPERATION | _RECURSION_DESIRED
-    return HEADER.pack(number, _RESPONSE | flags | code, 0, 0, 0, 0)
+    rcode = NOTIMP if flags & _OPCODE else FORMERR
+    flags &= _OPCODE | _RECURSION_DESIRED
+    return HEADER.pack(query_id, _RESPONSE | flags | rcode, 0, 0, 0, 0)
 
 
-def encode_response(question: Query, answer: DnsResponse, size_max: int) -> bytes:
-    """Return the message with an answer. Records that do not fit are left out, and it says so."""
-    message = bytearray(HEADER.size) + question.name + _KIND.pack(question.kind, INTERNET)
-    size_max -= len(question.options)
-    places = {b"": HEADER.size, question.key: HEADER.size}
+def encode_response(query: Query, response: DnsResponse, size_max: int) -> bytes:
+    """Encode a DNS response with name compression. If records do not fit, the TC bit is set."""
+    message = bytearray(HEADER.size) + query.name + _TYPE_AND_CLASS.pack(query.qtype, _CLASS_IN)
+    size_max -= len(query.opt_record)
+    offsets = {b"": HEADER.size, query.lower_name: HEADER.size}
     counts = [0, 0]
-    flags = _RESPONSE | _RECURSION_AVAILABLE | answer.code
-    flags |= question.flags & (_RECURSION_DESIRED | _CHECKING_DISABLED)
-    if answer.is_authoritative:
+    flags = _RESPONSE | _RECURSION_AVAILABLE | response.rcode
+    flags |= query.flags & (_RECURSION_DESIRED | _CHECKING_DISABLED)
+    if response.is_authoritative:
         flags |= _AUTHORITATIVE
-    for section, records in enumerate((answer.records, answer.authority)):
-        for owner, kind, ttl_s, data in records:
+    for section, records in enumerate((response.answers, response.authority)):
+        for owner, rtype, ttl_s, data in records:
             start = len(message)
-            place = places.get(owner, _POINTER)
-            if place < _POINTER >> 2:
-                message += (_POINTER | place).to_bytes(2, "big")
+            offset = offsets.get(owner, _COMPRESSION_POINTER)
+            if offset < _COMPRESSION_POINTER >> 2:
+                message += (_COMPRESSION_POINTER | offset).to_bytes(2, "big")
             else:
-                places[owner] = start
+                offsets[owner] = start
                 message += owner
-            message += _RECORD.pack(kind, INTERNET, ttl_s, len(data))
+            message += _RECORD_HEADER.pack(rtype, _CLASS_IN, ttl_s, len(data))
             if len(message) + len(data) > size_max:
                 del message[start:]
                 flags |= _TRUNCATED
                 break
-            if kind == CNAME:
-                places.setdefault(data, len(message))
+            if rtype == CNAME:
+                offsets.setdefault(data, len(message))
             message += data
             counts[section] += 1
-    HEADER.pack_into(message, 0, question.number, flags, 1, *counts, bool(question.options))
-    return bytes(message + question.options)
+    HEADER.pack_into(message, 0, query.id, flags, 1, *counts, bool(query.opt_record))
+    return bytes(message + query.opt_record)

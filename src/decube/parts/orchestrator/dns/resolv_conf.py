@@ -1,4 +1,4 @@
-"""The machine's name servers, as `/etc/resolv.conf` has them at any time."""
+"""Reads the host's upstream name servers from `/etc/resolv.conf`."""
 
 from __future__ import annotations
 
@@ -13,41 +13,41 @@ if TYPE_CHECKING:
 
 _PORT: Final = 53
 _SERVERS_MAX: Final = 8
-_READ_EVERY_S: Final = 2.0
+_RELOAD_PERIOD_S: Final = 2.0
 
 
 class NameServer(NamedTuple):
-    """Where to ask."""
+    """The address of an upstream DNS server."""
 
     host: str
     port: int = _PORT
 
 
 class ResolvConf:
-    """Follows a file in the format of resolv.conf."""
+    """A resolv.conf file that is reloaded every two seconds."""
 
     def __init__(self, path: Path, clock: Clock) -> None:
         self._path = path
         self._clock = clock
         self._servers: tuple[NameServer, ...] = ()
-        self._read_again_s = clock.monotonic_s()
+        self._next_reload_s = clock.monotonic_s()
 
     def servers(self) -> tuple[NameServer, ...]:
-        """Return the servers of the file, and the former ones while it cannot be read."""
+        """Return the name servers. While the file is unreadable, the previous ones are kept."""
         now_s = self._clock.monotonic_s()
-        if now_s >= self._read_again_s:
-            self._read_again_s = now_s + _READ_EVERY_S
+        if now_s >= self._next_reload_s:
+            self._next_reload_s = now_s + _RELOAD_PERIOD_S
             with suppress(OSError):
                 self._servers = parse_name_servers(self._path.read_text("utf-8", "replace"))
         return self._servers
 
 
-def parse_name_servers(text: str) -> tuple[NameServer, ...]:
-    """Return the servers in a text. Lines without a valid address are ignored, as in C."""
-    found = []
-    for line in text.splitlines():
+def parse_name_servers(content: str) -> tuple[NameServer, ...]:
+    """Parse the `nameserver` lines of a resolv.conf. Like glibc, ignore invalid addresses."""
+    servers = []
+    for line in content.splitlines():
         match line.split():
             case ["nameserver", host, *_]:
                 with suppress(ValueError):
-                    found.append(NameServer(str(ip_address(host))))
-    return tuple(dict.fromkeys(found))[:_SERVERS_MAX]
+                    servers.append(NameServer(str(ip_address(host))))
+    return tuple(dict.fromkeys(servers))[:_SERVERS_MAX]

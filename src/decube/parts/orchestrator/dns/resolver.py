@@ -1,75 +1,72 @@
-"""Answers each question from the cluster's names, from the cache, or by asking other servers."""
+"""Resolves a query from the cluster's zone, from the cache, or through upstream servers."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.dns.messages import (
-    ANY,
-    CNAME,
-    SERVFAIL,
-    SERVFAIL_RESPONSE,
-    DnsResponse,
-    Record,
-)
+from decube.parts.orchestrator.dns.messages import ANY, CNAME, SERVFAIL, SERVFAIL_RESPONSE
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.dns.forwarder import Forwarder
-    from decube.parts.orchestrator.dns.messages import Query
+    from decube.parts.orchestrator.dns.messages import DnsResponse, Query, Record
     from decube.parts.orchestrator.dns.zone import Zone
 
-_ALIASES_MAX: Final = 8
+_CNAME_CHAIN_MAX: Final = 8
 
 
 class Resolver:
-    """What this server knows and can find out."""
+    """Combines the authoritative zone of the cluster with a caching forwarder."""
 
     def __init__(self, zone: Zone, forwarder: Forwarder) -> None:
         self._zone = zone
         self._forwarder = forwarder
 
-    def known(self, question: Query) -> DnsResponse | None:
-        """Return the answer that is in memory, None if other servers must be asked."""
-        answer = self._zone.find(question) or self._forwarder.remembered(question)
-        if answer is None or _is_alias(question, answer):
+    def resolve_nowait(self, query: Query) -> DnsResponse | None:
+        """Return a response from the zone or the cache, or None if `resolve` is needed."""
+        response = self._zone.lookup(query) or self._forwarder.cached(query)
+        if response is None or _is_external_name(query, response):
             return None
-        return _turned(question, answer)
+        return _rotate(query, response)
 
-    async def found(self, question: Query) -> DnsResponse:
-        """Return an answer, and ask other servers for it.
+    async def resolve(self, query: Query) -> DnsResponse:
+        """Resolve a query, forwarding it if necessary.
 
-        It includes what the name of an external service stands for: resolvers expect that.
+        The CNAME of an ExternalName Service is followed, because stub resolvers expect that.
         """
-        records: tuple[Record, ...] = ()
-        asked = question
-        for _ in range(_ALIASES_MAX):
-            answer = self._zone.find(asked) or await self._forwarder.ask(asked)
-            if answer.code == SERVFAIL:
+        answers: tuple[Record, ...] = ()
+        current = query
+        for _ in range(_CNAME_CHAIN_MAX):
+            response = self._zone.lookup(current) or await self._forwarder.forward(current)
+            if response.rcode == SERVFAIL:
                 break
-            records += tuple(one._replace(owner=one.owner or asked.key) for one in answer.records)
-            if not _is_alias(asked, answer):
-                return _turned(question, answer._replace(records=records))
-            target = answer.records[0].data
-            asked = asked._replace(name=target, key=target)
+            answers += tuple(
+                record._replace(owner=record.owner or current.lower_name)
+                for record in response.answers
+            )
+            if not _is_external_name(current, response):
+                return _rotate(query, response._replace(answers=answers))
+            target = response.answers[0].data
+            current = current._replace(name=target, lower_name=target)
         return SERVFAIL_RESPONSE
 
 
-def _is_alias(question: Query, answer: DnsResponse) -> bool:
-    """Return whether a name of the cluster stands for another one."""
+def _is_external_name(query: Query, response: DnsResponse) -> bool:
+    """Return whether a response is a CNAME from the cluster's zone that must be followed."""
     return (
-        answer.is_authoritative
-        and bool(answer.records)
-        and answer.records[0].kind == CNAME
-        and question.kind not in (CNAME, ANY)
+        response.is_authoritative
+        and bool(response.answers)
+        and response.answers[0].rtype == CNAME
+        and query.qtype not in (CNAME, ANY)
     )
 
 
-def _turned(question: Query, answer: DnsResponse) -> DnsResponse:
-    """Let another address be the first each time, because most clients use only that one."""
-    records = answer.records
-    if len(records) < 2:  # noqa: PLR2004 - there is no other
-        return answer
-    start = max((place for place, one in enumerate(records, 1) if one.kind == CNAME), default=0)
-    # Clients choose random numbers.
-    middle = start + question.number % max(len(records) - start, 1)
-    return answer._replace(records=records[:start] + records[middle:] + records[start:middle])
+def _rotate(query: Query, response: DnsResponse) -> DnsResponse:
+    """Rotate the address records, like CoreDNS's `loadbalance`: most clients use only the first."""
+    answers = response.answers
+    if len(answers) <= 1:
+        return response
+    cname_ends = (end for end, record in enumerate(answers, 1) if record.rtype == CNAME)
+    start = max(cname_ends, default=0)
+    # Clients choose query ids at random.
+    middle = start + query.id % max(len(answers) - start, 1)
+    return response._replace(answers=answers[:start] + answers[middle:] + answers[start:middle])

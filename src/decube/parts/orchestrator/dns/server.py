@@ -1,11 +1,11 @@
-"""The DNS server of a node."""
+"""The DNS server of a node: its listeners, and the task that keeps its zone up to date."""
 
 from __future__ import annotations
 
 import asyncio
 import struct
 from ipaddress import ip_address
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import structlog
 
@@ -20,31 +20,35 @@ from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
     from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.dns.resolv_conf import NameServer
-    from decube.parts.orchestrator.dns.zone import Names
-    from decube.parts.orchestrator.model.metadata import ObjectKey
+    from decube.parts.orchestrator.dns.zone import RecordsByName
+    from decube.parts.orchestrator.model.metadata import ObjectKey, TypedObject
     from decube.parts.orchestrator.node_state.problems import NodeProblems
     from decube.parts.orchestrator.node_state.services import ServiceInformers
 
-_RETRY_S: Final = 2.0
+ObjectT = TypeVar("ObjectT", bound="TypedObject")
+_BIND_RETRY_S: Final = 2.0
+_BATCH_SIZE: Final = 50
+"""The number of changes to process before yielding to queries."""
 _NOT_LISTENING: Final = Problem(DNS_DEGRADED, "DNSNotListening")
+_INVALID_SERVICE: Final = Problem(DNS_DEGRADED, "ServiceWithoutNames")
 _log = structlog.get_logger("decube.dns")
 
 
 class ClusterDns:
-    """Answers at an address, which the machine can also get later.
+    """Serves cluster DNS on an IP, which need not be assigned to the host yet.
 
-    `upstreams` returns the servers for other names, like `ResolverFile.servers`. With port 0 the
-    system chooses one; `port` has it when the server is ready.
+    `upstreams` returns the servers to forward to, like `ResolvConf.servers`. With port 0 the kernel
+    chooses a port, which is in `port` once the server is ready.
     """
 
-    def __init__(  # noqa: PLR0913 - what the agent decides
+    def __init__(  # noqa: PLR0913 - its dependencies
         self,
-        objects: ServiceInformers,
+        informers: ServiceInformers,
         address: str,
         port: int,
         upstreams: Callable[[], Sequence[NameServer]],
@@ -55,100 +59,95 @@ class ClusterDns:
     ) -> None:
         self.port = port
         self._address = str(ip_address(address))
-        self._listening = asyncio.Event()
+        self._is_listening = asyncio.Event()
         self._upstreams = upstreams
         self._clock = clock
         self._problems = problems
-        self._zone = Zone(domain, address)
-        self._names = ClusterNames(objects, self._zone, problems)
-        self._answers = Resolver(self._zone, Forwarder(self._others, clock))
+        zone = Zone(domain, address)
+        self._updater = _ZoneUpdater(informers, zone, problems)
+        self._resolver = Resolver(zone, Forwarder(self._upstreams_without_self, clock))
 
     async def run(self) -> None:
-        """Answer until cancelled. Raises `Unauthenticated`."""
-        datagrams, stream = await self._listen()
-        with datagrams, stream:
-            self.port = datagrams.getsockname()[1]
+        """Serve queries until cancelled. Raises `Unauthenticated`."""
+        udp, tcp = await self._bind()
+        with udp, tcp:
+            self.port = udp.getsockname()[1]
             async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(self._names.run(), name="dns-names")
-                tasks.create_task(UdpListener(datagrams, self._answers).run(), name="dns-udp")
-                tasks.create_task(TcpListener(stream, self._answers).run(), name="dns-tcp")
-                _log.info("DNS answers", address=self._address, port=self.port)
-                self._listening.set()
+                tasks.create_task(self._updater.run(), name="dns-zone")
+                tasks.create_task(UdpListener(udp, self._resolver).run(), name="dns-udp")
+                tasks.create_task(TcpListener(tcp, self._resolver).run(), name="dns-tcp")
+                _log.info("DNS is listening", address=self._address, port=self.port)
+                self._is_listening.set()
 
     async def wait_until_ready(self) -> None:
-        """Wait until all names of the cluster are known and questions are answered."""
-        await self._listening.wait()
-        await self._names.complete.wait()
+        """Wait until the server listens and its informers have synced."""
+        await self._is_listening.wait()
+        await self._updater.has_synced.wait()
 
-    async def _listen(self) -> tuple[socket.socket, socket.socket]:
-        """Wait until no other server has the port: the other tasks of an agent do not need it."""
+    async def _bind(self) -> tuple[socket.socket, socket.socket]:
+        """Bind the sockets. While the port is in use, report a node problem and retry."""
         while True:
             try:
                 sockets = listening_sockets(self._address, self.port)
             except OSError as error:
-                text = f"DNS cannot listen at {self._address}:{self.port}: {system_reason(error)}"
-                self._problems.report(_NOT_LISTENING, text)
-                await self._clock.sleep(_RETRY_S)
+                address = f"{self._address}:{self.port}"
+                message = f"DNS cannot listen at {address}: {system_reason(error)}"
+                self._problems.report(_NOT_LISTENING, message)
+                await self._clock.sleep(_BIND_RETRY_S)
             else:
                 self._problems.clear(_NOT_LISTENING)
                 return sockets
 
-    def _others(self) -> list[NameServer]:
-        """Return the servers without this one, which the machine itself can use."""
+    def _upstreams_without_self(self) -> list[NameServer]:
+        """Avoid a forwarding loop: the host's resolv.conf may name this server."""
         own = self._address, self.port
         return [server for server in self._upstreams() if server != own]
 
 
-# MERGED Keeps the zone as the Services and EndpointSlices are.
-# MERGED
-# MERGED While the server of the API is away, the zone stays as it is.
+class _ZoneUpdater:
+    """Updates the zone from the informers of Services and EndpointSlices."""
 
-_AT_ONCE: Final = 50
-"""Changes between which questions can wait."""
-_NO_NAMES: Final = Problem(DNS_DEGRADED, "ServiceWithoutNames")
-
-
-class ClusterNames:
-    """Follows services and their endpoints."""
-
-    def __init__(self, objects: ServiceInformers, zone: Zone, problems: NodeProblems) -> None:
-        self._problems = problems
-        self._invalid: dict[str, str] = {}
+    def __init__(self, informers: ServiceInformers, zone: Zone, problems: NodeProblems) -> None:
+        self._informers = informers
         self._zone = zone
-        self._objects = objects
+        self._problems = problems
         self._slices = EndpointSliceIndex()
-        self._unknown: set[SharedInformer] = {objects.services, objects.slices}
-        self.complete = asyncio.Event()
-        """Set when everything has been read once."""
+        self._errors: dict[str, str] = {}
+        self._unsynced: set[object] = {informers.services, informers.slices}
+        self.has_synced = asyncio.Event()
 
     async def run(self) -> None:
-        """Follow until cancelled. Raises `Unauthenticated`."""
+        """Update the zone until cancelled. Raises `Unauthenticated`."""
+        services, slices = self._informers.services, self._informers.slices
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow(self._objects.services), name="dns-services")
-            tasks.create_task(self._follow(self._objects.slices), name="dns-endpoints")
+            tasks.create_task(self._watch(services, lambda key, _: (key,)), name="dns-services")
+            tasks.create_task(self._watch(slices, self._slices.replace), name="dns-endpoints")
 
-    async def _follow(self, follower: SharedInformer) -> None:
-        async for changes in follower.changes():
-            is_slice = follower is self._objects.slices
-            async for portion in in_portions(changes, _AT_ONCE):
-                for key, found in portion:
-                    for service in self._slices.replace(key, found) if is_slice else (key,):
-                        self._update(service)
-            self._problems.report_each(_NO_NAMES, self._invalid)
-            self._unknown.discard(follower)
-            if not self._unknown:
-                self._zone.is_complete = True
-                self.complete.set()
+    async def _watch(
+        self,
+        informer: SharedInformer[ObjectT],
+        affected_services: Callable[[ObjectKey, ObjectT | None], Iterable[ObjectKey]],
+    ) -> None:
+        async for changes in informer.changes():
+            async for batch in in_portions(changes, _BATCH_SIZE):
+                for change in batch:
+                    for service in affected_services(change.key, change.object):
+                        self._update_service(service)
+            self._problems.report_each(_INVALID_SERVICE, self._errors)
+            self._unsynced.discard(informer)
+            if not self._unsynced:
+                self._zone.has_synced = True
+                self.has_synced.set()
 
-    def _update(self, key: ObjectKey) -> None:
-        service = self._objects.services.objects.get(key)
-        names: Names = {}
-        title = f"Service {key[0]}/{key[1]}"
-        self._invalid.pop(title, None)
+    def _update_service(self, key: ObjectKey) -> None:
+        service = self._informers.services.objects.get(key)
+        records: RecordsByName = {}
+        subject = f"Service {key[0]}/{key[1]}"
+        self._errors.pop(subject, None)
         if service is not None:
             try:
-                names = service_records(service, self._slices.of(key), self._zone.domain)
+                records = service_records(service, self._slices.of(key), self._zone.domain)
             except (Invalid, ValueError, LookupError, TypeError, struct.error) as error:
-                # One service must not end the names of all others.
-                self._invalid[title] = f"it has no names: {error}"
-        self._zone.replace(key, names)
+                # One invalid Service must not break DNS for all others.
+                self._errors[subject] = f"it has no names: {error}"
+        self._zone.replace(key, records)

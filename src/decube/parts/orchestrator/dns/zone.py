@@ -1,7 +1,7 @@
-"""All names of the cluster, in memory.
+"""The cluster's DNS zone, with the records of Kubernetes' DNS specification 1.1.
 
-A name without records exists if there are names below it. The difference matters: resolvers of musl
-end their search at a name that exists, and those of glibc go on.
+A name without records exists if there are names below it (an empty non-terminal). The difference
+to NXDOMAIN matters: musl's resolver stops its search at a name that exists, and glibc's goes on.
 """
 
 from __future__ import annotations
@@ -28,202 +28,205 @@ from decube.parts.orchestrator.dns.messages import (
     Query,
     Record,
     encode_name,
+    subdomain,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.model.api import (
+        DiscoveryV1EndpointPort,
+        EndpointSlice,
+        Service,
+        ServicePort,
+    )
+    from decube.parts.orchestrator.model.metadata import ObjectKey
 
-_VERSION: Final = b"1.1.0"
-_TIMES: Final = struct.pack("!5I", 1, 7200, 1800, 86400, TTL_S)
-"""The serial number, three intervals of secondary servers, and the lifetime of "no such name"."""
-_BUILT_IN: Final = ("", "")
+RecordsByName: TypeAlias = dict[bytes, tuple[Record, ...]]
+_NamedRecord: TypeAlias = tuple[bytes, Record]
+TTL_S: Final = 5
+"""Short, because the endpoints of headless Services change."""
+_SPECIFICATION_VERSION: Final = b"1.1.0"
+_SOA_NUMBERS: Final = struct.pack("!5I", 1, 7200, 1800, 86400, TTL_S)
+"""Serial, refresh, retry, expire, and the TTL of negative responses."""
+_SRV_HEADER: Final = struct.Struct("!HHH")
+_SRV_PRIORITY, _SRV_WEIGHT = 0, 100
+_STATIC_RECORDS_KEY: Final = ("", "")
 
 
 class Zone:
-    """The names of a domain, and those of its addresses. `address` is that of the name server."""
+    """The records of the cluster domain, and the PTR records of its IPs."""
 
-    def __init__(self, domain: str, address: str) -> None:
+    def __init__(self, domain: str, server_ip: str) -> None:
         self.domain = encode_name(domain)
-        self.is_complete = False
-        """Whether a name that is not here does not exist."""
-        self._records: Names = {}
-        self._below: dict[bytes, int] = {}
-        self._names: dict[ObjectKey, Names] = {}
-        self._pods = encode_name("pod")[:-1] + self.domain
-        server = encode_name("ns.dns")[:-1] + self.domain
-        start = server + encode_name("hostmaster")[:-1] + self.domain + _TIMES
-        self._start = (Record(self.domain, SOA, TTL_S, start),)
-        version = Record(b"", TXT, TTL_S, bytes([len(_VERSION)]) + _VERSION)
-        built_in: Names = {
-            self.domain: (*self._start, Record(b"", NS, TTL_S, server)),
-            self._pods: (),
-            encode_name("dns-version")[:-1] + self.domain: (version,),
-            server: (address_record(address),),
+        self.has_synced = False
+        """Whether all Services are loaded. Until then, unknown names get SERVFAIL, not NXDOMAIN."""
+        self._records: RecordsByName = {}
+        self._records_by_service: dict[ObjectKey, RecordsByName] = {}
+        self._descendant_counts: dict[bytes, int] = {}
+        self._pod_domain = subdomain("pod", self.domain)
+        server = subdomain("ns.dns", self.domain)
+        soa = server + subdomain("hostmaster", self.domain) + _SOA_NUMBERS
+        self._soa = (Record(self.domain, SOA, TTL_S, soa),)
+        version = bytes([len(_SPECIFICATION_VERSION)]) + _SPECIFICATION_VERSION
+        static_records: RecordsByName = {
+            self.domain: (*self._soa, Record(b"", NS, TTL_S, server)),
+            self._pod_domain: (),
+            subdomain("dns-version", self.domain): (Record(b"", TXT, TTL_S, version),),
+            server: (_address_record(server_ip),),
         }
-        self.replace(_BUILT_IN, built_in)
+        self.replace(_STATIC_RECORDS_KEY, static_records)
 
-    def replace(self, key: ObjectKey, names: Names) -> None:
-        """Let a service have these names instead of its former ones."""
-        for name, records in self._names.pop(key, {}).items():
-            # Two services can have a pod's address in common.
-            others = tuple(one for one in self._records.pop(name) if one not in records)
-            if others:
-                self._records[name] = others
+    def replace(self, service: ObjectKey, new: RecordsByName) -> None:
+        """Replace all records of a Service."""
+        for name, old in self._records_by_service.pop(service, {}).items():
+            # Two Services can each have a PTR record for the same pod IP.
+            remaining = tuple(record for record in self._records.pop(name) if record not in old)
+            if remaining:
+                self._records[name] = remaining
             else:
-                self._count(name, -1)
-        for name, records in names.items():
+                self._count_descendant(name, -1)
+        for name, records in new.items():
             if name not in self._records:
-                self._count(name, 1)
+                self._count_descendant(name, 1)
             self._records[name] = self._records.get(name, ()) + records
-        if names:
-            self._names[key] = names
+        if new:
+            self._records_by_service[service] = new
 
-    def find(self, question: Query) -> DnsResponse | None:
-        """Return the answer to a question, None if only other servers can know it."""
-        name, kind = question.key, question.kind
+    def lookup(self, query: Query) -> DnsResponse | None:
+        """Return the authoritative response, or None if the query must be forwarded."""
+        name, qtype = query.lower_name, query.qtype
         records = self._records.get(name)
         if not name.endswith(self.domain):
-            return (
-                DnsResponse(NOERROR, records, is_authoritative=True)
-                if records and kind == PTR
-                else None
-            )
-        if records is None and name.endswith(self._pods):
-            records = _pod_records(name.removesuffix(self._pods))
+            if records and qtype == PTR:
+                return DnsResponse(NOERROR, records, is_authoritative=True)
+            return None
+        if records is None and name.endswith(self._pod_domain):
+            records = _pod_records(name.removesuffix(self._pod_domain))
         if records is None:
-            if not self.is_complete:
+            if not self.has_synced:
                 return SERVFAIL_RESPONSE
-            code = NOERROR if name in self._below else NXDOMAIN
-            return DnsResponse(code, (), self._start, is_authoritative=True)
-        found = tuple([one for one in records if one.kind in (kind, CNAME) or kind == ANY])
-        return DnsResponse(NOERROR, found, () if found else self._start, is_authoritative=True)
+            rcode = NOERROR if name in self._descendant_counts else NXDOMAIN
+            return DnsResponse(rcode, (), self._soa, is_authoritative=True)
+        answers = tuple(
+            [record for record in records if record.rtype in (qtype, CNAME) or qtype == ANY]
+        )
+        return DnsResponse(NOERROR, answers, () if answers else self._soa, is_authoritative=True)
 
-    def _count(self, name: bytes, change: int) -> None:
-        """Count a name for all names above it, up to the domain."""
+    def _count_descendant(self, name: bytes, delta: int) -> None:
+        """Add `delta` to the descendant count of each ancestor of a name, up to the domain."""
+        counts = self._descendant_counts
         while name.endswith(self.domain) and name != self.domain:
             name = name[name[0] + 1 :]
-            self._below[name] = self._below.get(name, 0) + change
-            if not self._below[name]:
-                del self._below[name]
-
-
-def _pod_records(labels: bytes) -> tuple[Record, ...] | None:
-    """Return the address in a name like `10-244-1-2.default`."""
-    length = labels[0]
-    address, namespace = labels[1 : length + 1].decode("ascii", "replace"), labels[length + 1 :]
-    if not namespace:
-        return ()
-    if len(namespace) != namespace[0] + 1:
-        return None
-    separator = "." if address.count("-") == 3 and "--" not in address else ":"  # noqa: PLR2004
-    try:
-        return (address_record(str(ip_address(address.replace("-", separator)))),)
-    except ValueError:
-        return None
-
-
-# MERGED The records of a service, by Kubernetes' DNS specification 1.1.
-
-Names: TypeAlias = dict[bytes, tuple[Record, ...]]
-"""Names with their records."""
-_Named: TypeAlias = tuple[bytes, Record]
-TTL_S: Final = 5
-"""Short, because the endpoints of headless services change."""
-_SRV: Final = struct.Struct("!HHH")
-_PRIORITY, _WEIGHT = 0, 100
+            counts[name] = counts.get(name, 0) + delta
+            if not counts[name]:
+                del counts[name]
 
 
 class _Endpoint(NamedTuple):
     name: bytes
-    address: str
+    ip: str
     has_hostname: bool
-    ports: Sequence[Object]
+    ports: Sequence[DiscoveryV1EndpointPort]
 
 
-def service_records(service: Object, slices: Iterable[Object], domain: bytes) -> Names:
-    """Return the names of a service with these EndpointSlices."""
-    found: dict[bytes, dict[Record, None]] = {}
-    for name, record in _records_of(service, slices, domain):
-        found.setdefault(name, {})[record] = None
-    return {name: tuple(records) for name, records in found.items()}
+def service_records(
+    service: Service, slices: Iterable[EndpointSlice], domain: bytes
+) -> RecordsByName:
+    """Return the A, AAAA, SRV, PTR and CNAME records of a Service and its endpoints."""
+    unique: dict[bytes, dict[Record, None]] = {}
+    for name, record in _named_records(service, slices, domain):
+        unique.setdefault(name, {})[record] = None
+    return {name: tuple(records) for name, records in unique.items()}
 
 
-def _records_of(service: Object, slices: Iterable[Object], domain: bytes) -> list[_Named]:
+def _named_records(
+    service: Service, slices: Iterable[EndpointSlice], domain: bytes
+) -> list[_NamedRecord]:
     metadata, spec = service["metadata"], service["spec"]
-    name = encode_name(f"{metadata['name']}.{metadata['namespace']}.svc")[:-1] + domain
+    name = subdomain(f"{metadata['name']}.{metadata['namespace']}.svc", domain)
     if spec.get("type") == "ExternalName":
-        return _external(name, spec.get("externalName", ""))
-    endpoints = list(
-        _endpoints(name, slices, are_all_ready=spec.get("publishNotReadyAddresses", False))
-    )
+        return _cname_records(name, spec.get("externalName", ""))
+    include_unready = spec.get("publishNotReadyAddresses", False)
+    endpoints = list(_endpoints(name, slices, include_unready=include_unready))
     if spec.get("clusterIP") == "None":
-        found = [(name, address_record(endpoint.address)) for endpoint in endpoints]
+        records = [(name, _address_record(endpoint.ip)) for endpoint in endpoints]
         for endpoint in endpoints:
-            found += _service_records(name, endpoint.name, endpoint.ports)
+            records += _srv_records(name, endpoint.name, endpoint.ports)
     else:
-        addresses = spec.get("clusterIPs") or filter(None, [spec.get("clusterIP")])
-        found = _service_records(name, name, spec.get("ports") or ())
-        for address in addresses:
-            found += [(name, address_record(address)), (reverse_name(address), _pointer(name))]
-        # Pods can have a hostname below any service, and others are not asked for by name.
+        records = _srv_records(name, name, spec.get("ports") or ())
+        for ip in spec.get("clusterIPs") or filter(None, [spec.get("clusterIP")]):
+            records += [(name, _address_record(ip)), _ptr_record(ip, name)]
+        # Behind a cluster IP, only endpoints with a `hostname` get their own name.
         endpoints = [endpoint for endpoint in endpoints if endpoint.has_hostname]
     for endpoint in endpoints:
-        found.append((endpoint.name, address_record(endpoint.address)))
+        records.append((endpoint.name, _address_record(endpoint.ip)))
         if endpoint.has_hostname:
-            found.append((reverse_name(endpoint.address), _pointer(endpoint.name)))
-    return found
-
-
-def address_record(address: str) -> Record:
-    """Return the A or AAAA record of an address."""
-    packed = ip_address(address).packed
-    return Record(b"", A if len(packed) == 4 else AAAA, TTL_S, packed)  # noqa: PLR2004 - bytes
-
-
-def reverse_name(address: str) -> bytes:
-    """Return the name that has an address's PTR record."""
-    return encode_name(ip_address(address).reverse_pointer)
-
-
-def _external(name: bytes, target: str) -> list[_Named]:
-    try:
-        ip_address(target)
-    except ValueError:
-        try:
-            return [(name, Record(b"", CNAME, TTL_S, encode_name(target)))]
-        except Invalid:
-            return []
-    return []  # Kubernetes has no records for an address.
+            records.append(_ptr_record(endpoint.ip, endpoint.name))
+    return records
 
 
 def _endpoints(
-    name: bytes, slices: Iterable[Object], *, are_all_ready: bool
+    service_name: bytes, slices: Iterable[EndpointSlice], *, include_unready: bool
 ) -> Iterator[_Endpoint]:
-    for found in slices:
-        if found["addressType"] == "FQDN":
+    for endpoint_slice in slices:
+        if endpoint_slice["addressType"] == "FQDN":
             continue
-        for endpoint in found.get("endpoints") or ():
-            if endpoint.get("conditions", {}).get("ready") is False and not are_all_ready:
+        ports = endpoint_slice.get("ports") or ()
+        for endpoint in endpoint_slice.get("endpoints") or ():
+            if endpoint.get("conditions", {}).get("ready") is False and not include_unready:
                 continue
             hostname = endpoint.get("hostname", "")
-            for address in endpoint["addresses"]:
-                own = encode_name(hostname or address.replace(".", "-").replace(":", "-"))
-                yield _Endpoint(own[:-1] + name, address, bool(hostname), found.get("ports") or ())
+            for ip in endpoint["addresses"]:
+                label = hostname or ip.replace(".", "-").replace(":", "-")
+                yield _Endpoint(subdomain(label, service_name), ip, bool(hostname), ports)
 
 
-def _service_records(name: bytes, target: bytes, ports: Iterable[Object]) -> list[_Named]:
-    """Return the SRV records of the ports that have a name."""
+def _address_record(ip: str) -> Record:
+    """Return the A or AAAA record for an IP."""
+    packed = ip_address(ip).packed
+    return Record(b"", A if len(packed) == 4 else AAAA, TTL_S, packed)  # noqa: PLR2004 - IPv4
+
+
+def _ptr_record(ip: str, target: bytes) -> _NamedRecord:
+    return encode_name(ip_address(ip).reverse_pointer), Record(b"", PTR, TTL_S, target)
+
+
+def _cname_records(name: bytes, external_name: str) -> list[_NamedRecord]:
+    try:
+        ip_address(external_name)
+    except ValueError:
+        try:
+            return [(name, Record(b"", CNAME, TTL_S, encode_name(external_name)))]
+        except Invalid:
+            return []
+    return []  # Kubernetes has no records for an `externalName` that is an IP.
+
+
+def _srv_records(
+    name: bytes, target: bytes, ports: Iterable[ServicePort | DiscoveryV1EndpointPort]
+) -> list[_NamedRecord]:
+    """Return an SRV record for each named port."""
     return [
         (
-            encode_name(f"_{port['name']}._{port.get('protocol', 'TCP')}")[:-1] + name,
-            Record(b"", SRV, TTL_S, _SRV.pack(_PRIORITY, _WEIGHT, port["port"]) + target),
+            subdomain(f"_{port['name']}._{port.get('protocol', 'TCP')}", name),
+            Record(b"", SRV, TTL_S, _SRV_HEADER.pack(_SRV_PRIORITY, _SRV_WEIGHT, number) + target),
         )
         for port in ports
-        if port.get("name") and port.get("port")
+        if port.get("name") and (number := port.get("port"))
     ]
 
 
-def _pointer(target: bytes) -> Record:
-    return Record(b"", PTR, TTL_S, target)
+def _pod_records(labels: bytes) -> tuple[Record, ...] | None:
+    """Return the record for a name like `10-244-1-2.default`, as CoreDNS's `pods insecure`."""
+    length = labels[0]
+    dashed_ip, namespace = labels[1 : length + 1].decode("ascii", "replace"), labels[length + 1 :]
+    if not namespace:
+        return ()
+    if len(namespace) != namespace[0] + 1:
+        return None
+    is_ipv4 = dashed_ip.count("-") == 3 and "--" not in dashed_ip  # noqa: PLR2004 - four octets
+    try:
+        return (_address_record(dashed_ip.replace("-", "." if is_ipv4 else ":")),)
+    except ValueError:
+        return None

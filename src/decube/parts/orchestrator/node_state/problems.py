@@ -1,8 +1,7 @@
-"""What does not work on a node. The parts of an agent report it, and it becomes node conditions.
+"""Problems that the components of an agent report, and the node conditions that result.
 
-A condition is True while one of its problems exists, like Kubernetes' own `DiskPressure`. Only
-`NetworkUnavailable` keeps new pods away. None makes the node NotReady, which would evict the pods
-that still work.
+A condition is True while one of its problems exists, like `DiskPressure`. Only `NetworkUnavailable`
+stops pods from being scheduled. None makes the node NotReady, which would evict healthy pods.
 """
 
 from __future__ import annotations
@@ -15,12 +14,12 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.api import NodeCondition
 
-_LISTED_MAX: Final = 5
-_DETAIL_MAX: Final = 400
+_OBJECTS_LISTED_MAX: Final = 5
+_DETAIL_LENGTH_MAX: Final = 400
 
 
 class ConditionType(NamedTuple):
-    """A type of node condition, with its reason and message while it has no problem."""
+    """A node condition type, with the `reason` and `message` that it has while it is False."""
 
     name: str
     healthy_reason: str
@@ -46,7 +45,7 @@ VOLUMES_DEGRADED: Final = ConditionType(
 ORPHANED_VOLUMES: Final = ConditionType(
     "OrphanedVolumes", "NoOrphanedVolumes", "all volume directories have a PersistentVolume"
 )
-_ALWAYS: Final = (
+_COMMON_CONDITIONS: Final = (
     NETWORK_DEGRADED,
     PROXY_DEGRADED,
     DNS_DEGRADED,
@@ -56,7 +55,7 @@ _ALWAYS: Final = (
 
 
 class Problem(NamedTuple):
-    """A kind of problem. `reason` is that of its condition and of its events."""
+    """A node problem: the condition that it sets, and the `reason` for condition and events."""
 
     condition: ConditionType
     reason: str
@@ -66,43 +65,51 @@ class NodeProblems:
     """The current problems of a node."""
 
     def __init__(self, *, owns_network: bool = True) -> None:
-        """Start without problems. Another program's pod network writes its conditions itself."""
+        """`owns_network` is False with a third-party CNI plugin, which sets its own conditions."""
         self.owns_network = owns_network
-        self._types = (*_ALWAYS, NETWORK_UNAVAILABLE, POLICY_DEGRADED) if owns_network else _ALWAYS
+        self._types = (
+            (*_COMMON_CONDITIONS, NETWORK_UNAVAILABLE, POLICY_DEGRADED)
+            if owns_network
+            else _COMMON_CONDITIONS
+        )
         self.messages: dict[Problem, str] = {}
         self.changed = asyncio.Event()
-        """Set at each change. The reader clears it."""
+        """Set on each change. The status updater clears it."""
 
     def report(self, problem: Problem, message: str) -> None:
-        """Record that a problem exists."""
+        """Record a problem, or update its message."""
         if self.messages.get(problem) != message:
             self.messages[problem] = message
             self.changed.set()
 
     def clear(self, problem: Problem) -> None:
-        """Record that a problem does not exist."""
+        """Record that a problem is resolved."""
         if self.messages.pop(problem, None) is not None:
             self.changed.set()
 
     def report_each(self, problem: Problem, details: Mapping[str, str], remedy: str = "") -> None:
-        """Record which objects have a problem, and why. Without any, it is cleared."""
+        """Report a problem with an error message per affected object, or clear it if none is."""
         if not details:
             self.clear(problem)
             return
-        parts = [f"{name}: {details[name][:_DETAIL_MAX]}" for name in sorted(details)[:_LISTED_MAX]]
-        if len(details) > _LISTED_MAX:
-            parts.append(f"and {len(details) - _LISTED_MAX} more")
+        parts = [
+            f"{name}: {details[name][:_DETAIL_LENGTH_MAX]}"
+            for name in sorted(details)[:_OBJECTS_LISTED_MAX]
+        ]
+        if len(details) > _OBJECTS_LISTED_MAX:
+            parts.append(f"and {len(details) - _OBJECTS_LISTED_MAX} more")
         self.report(problem, "; ".join(filter(None, (*parts, remedy))))
 
     def conditions(self) -> list[NodeCondition]:
-        """Return the conditions, without their times."""
-        return [self._condition(kind) for kind in self._types]
+        """Return the node conditions, without timestamps."""
+        return list(map(self._condition, self._types))
 
-    def _condition(self, kind: ConditionType) -> NodeCondition:
-        present = sorted(problem for problem in self.messages if problem.condition == kind)
+    def _condition(self, condition: ConditionType) -> NodeCondition:
+        active = sorted(problem for problem in self.messages if problem.condition == condition)
         return {
-            "type": kind.name,
-            "status": str(bool(present)),
-            "reason": present[0].reason if present else kind.healthy_reason,
-            "message": "; ".join(map(self.messages.__getitem__, present)) or kind.healthy_message,
+            "type": condition.name,
+            "status": str(bool(active)),
+            "reason": active[0].reason if active else condition.healthy_reason,
+            "message": "; ".join(map(self.messages.__getitem__, active))
+            or condition.healthy_message,
         }

@@ -1,1 +1,1 @@
-"""What NetworkPolicies allow, and the addresses of the pods that they mean."""
+"""NetworkPolicy logic that the API server and the agents share."""

@@ -1,4 +1,4 @@
-"""How policies refer to pods, and what agents get to know about these."""
+"""Pod groups, and the messages in which the server streams their IPs to an agent."""
 
 from __future__ import annotations
 
@@ -9,28 +9,30 @@ import msgspec
 
 
 class PodGroup(NamedTuple):
-    """Pods with certain labels in one namespace, or else in all that a selector has.
+    """The pods that a NetworkPolicy peer selects. On a node, each group is an nftables set.
 
-    Both selectors are JSON. With a `port`, it has only pods with a port of this name, and the
-    elements are like `10.240.1.2 . 6 . 8080`, otherwise like `10.240.1.2`.
+    It has either a `namespace` or a `namespace_selector`; selectors are JSON. Its elements are pod
+    IPs, such as `10.240.1.2`. With a named `port`, it has only the pods that declare this port, and
+    its elements include protocol and port number: `10.240.1.2 . 6 . 8080`.
     """
 
     namespace: str
-    namespaces: str
-    pods: str
+    namespace_selector: str
+    pod_selector: str
     port: str = ""
     protocol: str = ""
 
     @property
     def id(self) -> str:
-        """A short name, which is the same everywhere."""
+        """The name of the nftables set: a hash that the server and all agents compute alike."""
         return "pods_" + sha256(msgspec.json.encode(self)).hexdigest()[:20]
 
 
 class PodGroupUpdate(msgspec.Struct, rename="camel", omit_defaults=True):
-    """What has happened to the groups that a node needs, by their ids.
+    """Changes to the pod groups that a node needs, by group id.
 
-    The `is_first` changes have all of them. Others count in this order.
+    The first update of a stream is a full snapshot. In later ones, the deleted groups in `gone`
+    apply first, then the `removed` elements, then the `added` ones.
     """
 
     is_first: bool = False

@@ -1,12 +1,12 @@
-"""The connections that a NetworkPolicy allows, as expressions of nftables.
+"""Translates the ingress and egress rules of a NetworkPolicy into nftables expressions.
 
-Texts of a policy never get into an expression: only numbers, networks and names of groups do.
+No string from a policy reaches an expression: only numbers, parsed CIDRs and hashed set names do.
 """
 
 from __future__ import annotations
 
 from ipaddress import IPv4Network
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
@@ -16,93 +16,107 @@ from decube.parts.orchestrator.policies.protocol import PodGroup
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        IPBlock,
+        LabelSelector,
+        NetworkPolicy,
+        NetworkPolicyPeer,
+        NetworkPolicyPort,
+    )
 
-_FIELDS: Final = {"Ingress": ("ingress", "from", "saddr"), "Egress": ("egress", "to", "daddr")}
-_ANY: Final = "{}"
+_PEER_ADDRESS: Final = {"Ingress": "saddr", "Egress": "daddr"}
+_ALL_PODS: Final = PodGroup("", "{}", "{}")
 
 
 class AllowRule(NamedTuple):
-    """Connections that match an expression. An empty one matches all."""
+    """An nftables match for allowed connections, and its sets. An empty expression matches all."""
 
     expression: str
     groups: tuple[PodGroup, ...]
 
 
-def allow_rules(policy: Object, direction: str) -> Iterator[AllowRule]:
-    """Yield what a policy allows its pods: `Ingress` or `Egress`."""
-    field, peers, _ = _FIELDS[direction]
-    for rule in policy["spec"].get(field) or ():
-        for peer in rule.get(peers) or (None,):
-            for port in rule.get("ports") or (None,):
-                if (found := _allowed(policy, direction, peer, port)) is not None:
-                    yield found
+def allow_rules(policy: NetworkPolicy, direction: str) -> Iterator[AllowRule]:
+    """Yield a rule for each pair of peer and port, in the direction `Ingress` or `Egress`."""
+    spec = policy["spec"]
+    if direction == "Ingress":
+        rules = [(rule.get("from"), rule.get("ports")) for rule in spec.get("ingress") or ()]
+    else:
+        rules = [(rule.get("to"), rule.get("ports")) for rule in spec.get("egress") or ()]
+    for peers, ports in rules:
+        for peer in peers or (None,):
+            for port in ports or (None,):
+                if (rule := _allow_rule(policy, direction, peer, port)) is not None:
+                    yield rule
 
 
-def groups_of(policy: Object) -> frozenset[PodGroup]:
-    """Return all groups that a policy refers to."""
-    allowed = (one for direction in _FIELDS for one in allow_rules(policy, direction))
-    return frozenset(group for one in allowed for group in one.groups)
+def groups_of(policy: NetworkPolicy) -> frozenset[PodGroup]:
+    """Return all pod groups that the rules of a NetworkPolicy refer to."""
+    rules = (rule for direction in _PEER_ADDRESS for rule in allow_rules(policy, direction))
+    return frozenset(group for rule in rules for group in rule.groups)
 
 
-def _allowed(
-    policy: Object, direction: str, peer: Object | None, port: Object | None
+def _allow_rule(
+    policy: NetworkPolicy,
+    direction: str,
+    peer: NetworkPolicyPeer | None,
+    port: NetworkPolicyPort | None,
 ) -> AllowRule | None:
-    """Return the connections with a peer at a port, None if there can be none."""
+    """Return the rule for one peer and port, or None if no IPv4 connection can match."""
     if port is not None and port.get("protocol", "TCP") not in PROTOCOLS:
         return None
-    side, namespace = _FIELDS[direction][2], policy["metadata"]["namespace"]
-    parts: list[str] = []
+    peer_address, namespace = _PEER_ADDRESS[direction], policy["metadata"]["namespace"]
+    matches: list[str] = []
     groups: list[PodGroup] = []
-    group = None
+    peer_group = None
     if peer is not None and peer.get("ipBlock") is None:
-        group = _group(namespace, peer)
+        peer_group = _peer_group(namespace, peer)
     elif peer is not None:
-        block = _block(peer["ipBlock"], side)
-        if block is None:
+        block_matches = _ip_block_matches(peer["ipBlock"], peer_address)
+        if block_matches is None:
             return None
-        parts += block
-    if port is not None and isinstance(port.get("port"), str):
-        own = PodGroup(namespace, "", _selector(policy["spec"].get("podSelector")))
-        target = own if direction == "Ingress" else group or PodGroup("", _ANY, _ANY)
-        named = target._replace(port=port["port"], protocol=port.get("protocol", "TCP"))
-        groups.append(named)
-        parts.append(f"ip daddr . ip protocol . th dport @{named.id}")
+        matches += block_matches
+    if port is not None and isinstance(port_name := port.get("port"), str):
+        # A named port is resolved on the pods that receive the connection.
+        selected = PodGroup(namespace, "", _encode_selector(policy["spec"].get("podSelector")))
+        destination = selected if direction == "Ingress" else peer_group or _ALL_PODS
+        port_group = destination._replace(port=port_name, protocol=port.get("protocol", "TCP"))
+        groups.append(port_group)
+        matches.append(f"ip daddr . ip protocol . th dport @{port_group.id}")
         if direction == "Egress":
-            group = None
+            peer_group = None
     elif port is not None:
-        parts.append(_numbers(port))
-    if group is not None:
-        groups.append(group)
-        parts.append(f"ip {side} @{group.id}")
-    return AllowRule(" ".join(parts), tuple(groups))
+        matches.append(_port_match(port))
+    if peer_group is not None:
+        groups.append(peer_group)
+        matches.append(f"ip {peer_address} @{peer_group.id}")
+    return AllowRule(" ".join(matches), tuple(groups))
 
 
-def _group(namespace: str, peer: Object) -> PodGroup:
-    pods = _selector(peer.get("podSelector"))
+def _peer_group(namespace: str, peer: NetworkPolicyPeer) -> PodGroup:
+    pod_selector = _encode_selector(peer.get("podSelector"))
     if peer.get("namespaceSelector") is None:
-        return PodGroup(namespace, "", pods)
-    return PodGroup("", _selector(peer["namespaceSelector"]), pods)
+        return PodGroup(namespace, "", pod_selector)
+    return PodGroup("", _encode_selector(peer["namespaceSelector"]), pod_selector)
 
 
-def _selector(selector: Any) -> str:  # noqa: ANN401 - a label selector, or None
+def _encode_selector(selector: LabelSelector | None) -> str:
     return msgspec.json.encode(selector or {}, order="sorted").decode()
 
 
-def _block(block: Object, side: str) -> list[str] | None:
-    """Return the conditions for a range of addresses, None if no pod can have one of them."""
+def _ip_block_matches(block: IPBlock, peer_address: str) -> list[str] | None:
+    """Return the nftables matches for an `ipBlock`, or None if it is not IPv4."""
     try:
-        whole = IPv4Network(block["cidr"], strict=False)
-        excepted = [IPv4Network(one, strict=False) for one in block.get("except") or ()]
+        network = IPv4Network(block["cidr"], strict=False)
+        exceptions = [IPv4Network(cidr, strict=False) for cidr in block.get("except") or ()]
     except ValueError:
-        return None  # IPv6
+        return None
     return [
-        *([f"ip {side} {whole}"] if whole.prefixlen else []),
-        *(f"ip {side} != {one}" for one in excepted),
+        *([f"ip {peer_address} {network}"] if network.prefixlen else []),
+        *(f"ip {peer_address} != {exception}" for exception in exceptions),
     ]
 
 
-def _numbers(port: Object) -> str:
+def _port_match(port: NetworkPolicyPort) -> str:
     protocol = PROTOCOLS[port.get("protocol", "TCP")]
     if port.get("port") is None:
         return f"ip protocol {protocol}"

@@ -1,1 +1,1 @@
-"""Services on a node: connections to their addresses reach their endpoints."""
+"""The equivalent of kube-proxy: load-balances connections to Services across their endpoints."""

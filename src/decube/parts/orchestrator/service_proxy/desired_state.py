@@ -1,4 +1,4 @@
-"""Where all addresses of Services lead on one node, kept up to date with the cluster's objects."""
+"""The desired frontends of all Services on one node, computed incrementally from watch events."""
 
 from __future__ import annotations
 
@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
 from decube.parts.orchestrator.service_proxy.frontends import (
-    LOCAL_SERVICES,
     LocalNode,
     frontends_of,
     validate_frontends,
@@ -18,36 +17,43 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, KeysView
 
     from decube.client.kubernetes.informer import Change
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.model.api import EndpointSlice, Node, Service
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.service_proxy.frontends import Frontend
 
-_SERVICES_AT_ONCE: Final = 500
+_NODE_LOCAL_SERVICES: Final = frozenset({("default", "kubernetes"), ("kube-system", "kube-dns")})
+"""These need no rules: the agent listens on their cluster IPs on every node."""
+_BATCH_SIZE: Final = 500
 
 
 class DesiredState:
-    """Only `update` computes. An address that two services want belongs to the older one."""
+    """The frontends of all Services. `update_*` marks Services dirty, `recompute` handles them.
+
+    If two Services claim the same address, the older one gets it.
+    """
 
     def __init__(self, node: str) -> None:
         self.node = LocalNode(node)
         self.frontends: dict[str, Frontend] = {}
-        self.local: Counter[str] = Counter()
-        """The addresses of this node's endpoints, and how many Services have each."""
+        self.local_ips: Counter[str] = Counter()
+        """The IPs of the endpoints on this node, each with the number of its Services."""
         self.health_ports: dict[ObjectKey, int] = {}
-        """The `healthCheckNodePort` of the Services that have one."""
+        """The `healthCheckNodePort` of each Service that has one."""
         self.invalid: dict[ObjectKey, str] = {}
-        """The Services that are left out because of their content, with the reasons."""
-        self._local: dict[ObjectKey, set[str]] = {}
-        self._services: dict[ObjectKey, Object] = {}
+        """The Services that are skipped because they are invalid, with the errors."""
+        self._services: dict[ObjectKey, Service] = {}
         self._slices = EndpointSliceIndex()
+        self._local_ips_by_service: dict[ObjectKey, set[str]] = {}
+        self._claimed_addresses: dict[ObjectKey, tuple[str, ...]] = {}
         self._owners: dict[str, ObjectKey] = {}
-        self._rivals: defaultdict[str, set[ObjectKey]] = defaultdict(set)
-        self._addresses: dict[ObjectKey, tuple[str, ...]] = {}
-        self._outdated: dict[ObjectKey, None] = {}
+        self._contenders: defaultdict[str, set[ObjectKey]] = defaultdict(set)
+        """The Services that claim an address which an older Service owns."""
+        self._dirty: dict[ObjectKey, None] = {}
 
-    def see_services(self, changes: Iterable[Change]) -> None:
-        """Take over changes of Services."""
+    def update_services(self, changes: Iterable[Change[Service]]) -> None:
+        """Record added, updated and deleted Services."""
         for key, service in changes:
-            if key in LOCAL_SERVICES:
+            if key in _NODE_LOCAL_SERVICES:
                 continue
             if service is None:
                 self._services.pop(key, None)
@@ -56,116 +62,107 @@ class DesiredState:
             self.health_ports.pop(key, None)
             if service is not None and (port := service.get("spec", {}).get("healthCheckNodePort")):
                 self.health_ports[key] = port
-            self._outdated[key] = None
+            self._dirty[key] = None
 
-    def see_slices(self, changes: Iterable[Change]) -> None:
-        """Take over changes of EndpointSlices."""
-        for key, part in changes:
-            is_known = part is not None and part.get("addressType") == "IPv4"
-            for service in self._slices.replace(key, part if is_known else None):
-                self._outdated[service] = None
+    def update_slices(self, changes: Iterable[Change[EndpointSlice]]) -> None:
+        """Record added, updated and deleted EndpointSlices."""
+        for key, endpoint_slice in changes:
+            is_ipv4 = endpoint_slice is not None and endpoint_slice.get("addressType") == "IPv4"
+            for service in self._slices.replace(key, endpoint_slice if is_ipv4 else None):
+                self._dirty[service] = None
 
-    def see_node(self, changes: Iterable[Change]) -> None:
-        """Take over changes of the own Node."""
-        for (_, name), item in changes:
-            if item is None or name != self.node.name:
+    def update_node(self, changes: Iterable[Change[Node]]) -> None:
+        """Record the addresses and `podCIDRs` of this node. A change marks all Services dirty."""
+        for (_, name), node in changes:
+            if node is None or name != self.node.name:
                 continue
-            found = item.get("status", {}).get("addresses") or ()
-            ranges = item.get("spec", {}).get("podCIDRs") or ()
-            node = LocalNode(
-                name,
-                tuple(
-                    dict.fromkeys(
-                        one["address"]
-                        for one in found
-                        if one["type"] in ("InternalIP", "ExternalIP") and ":" not in one["address"]
-                    )
-                ),
-                tuple(one for one in ranges if ":" not in one),
+            ips = dict.fromkeys(
+                address["address"]
+                for address in node.get("status", {}).get("addresses") or ()
+                if address["type"] in ("InternalIP", "ExternalIP") and ":" not in address["address"]
             )
-            if node != self.node:
-                self.node = node
-                self._outdated.update(dict.fromkeys(self._services))
+            cidrs = [cidr for cidr in node.get("spec", {}).get("podCIDRs") or () if ":" not in cidr]
+            if (local_node := LocalNode(name, tuple(ips), tuple(cidrs))) != self.node:
+                self.node = local_node
+                self._dirty.update(dict.fromkeys(self._services))
 
-    def ready_here(self, key: ObjectKey) -> int:
+    def count_local_ready_endpoints(self, service: ObjectKey) -> int:
         """Return the number of ready endpoints that a Service has on this node."""
         return len(
             {
-                one["addresses"][0]
-                for part in self._slices.of(key)
-                for one in part.get("endpoints") or ()
-                if one.get("nodeName") == self.node.name
-                and (one.get("conditions") or {}).get("ready") is not False
+                endpoint["addresses"][0]
+                for endpoint_slice in self._slices.of(service)
+                for endpoint in endpoint_slice.get("endpoints") or ()
+                if endpoint.get("nodeName") == self.node.name
+                and (endpoint.get("conditions") or {}).get("ready") is not False
             }
         )
 
     def owner_of(self, address: str) -> ObjectKey:
-        """Return the Service that has an address of `frontends`."""
+        """Return the Service that owns a frontend address."""
         return self._owners[address]
 
     @property
-    def is_outdated(self) -> bool:
-        """Whether `update` has something to do."""
-        return bool(self._outdated)
+    def is_dirty(self) -> bool:
+        """Whether any Service changed since its frontends were computed."""
+        return bool(self._dirty)
 
-    def update(self) -> KeysView[str]:
-        """Bring `frontends` up to date, for a part of the Services that have changed.
-
-        Return the addresses that now lead elsewhere.
-        """
+    def recompute(self) -> KeysView[str]:
+        """Update `frontends` for one batch of dirty Services, and return the changed addresses."""
         changed: dict[str, None] = {}
-        for key in list(islice(self._outdated, _SERVICES_AT_ONCE)):
-            del self._outdated[key]
-            self._plan(key, changed)
+        for key in list(islice(self._dirty, _BATCH_SIZE)):
+            del self._dirty[key]
+            self._recompute_service(key, changed)
         return changed.keys()
 
-    def _set_local(self, key: ObjectKey, addresses: set[str]) -> None:
-        """Note the endpoints that a Service has on this node."""
-        self.local.subtract(self._local.pop(key, ()))
-        if addresses:
-            self._local[key] = addresses
-            self.local.update(addresses)
-
-    def _age(self, key: ObjectKey) -> tuple[str, ObjectKey]:
-        return self._services[key]["metadata"].get("creationTimestamp", ""), key
-
-    def _frontends_of(self, key: ObjectKey) -> tuple[dict[str, Frontend], set[str]]:
-        """Return what `frontends_of` does, and nothing for a Service that cannot become rules."""
-        self.invalid.pop(key, None)
-        try:
-            wanted, local = frontends_of(self._services.get(key), self._slices.of(key), self.node)
-            validate_frontends(wanted)
-        except ValueError as error:
-            self.invalid[key] = str(error)
-        except (LookupError, TypeError, AttributeError) as error:
-            self.invalid[key] = f"the Service or an EndpointSlice is malformed: {error!r}"
-        else:
-            return wanted, local
-        return {}, set()
-
-    def _plan(self, key: ObjectKey, changed: dict[str, None]) -> None:
-        wanted, local = self._frontends_of(key)
-        if local or key in self._local:
-            self._set_local(key, local)
-        for address in self._addresses.pop(key, ()):
-            if address in wanted:
+    def _recompute_service(self, key: ObjectKey, changed: dict[str, None]) -> None:
+        frontends, local_ips = self._valid_frontends(key)
+        if local_ips or key in self._local_ips_by_service:
+            self._set_local_ips(key, local_ips)
+        for address in self._claimed_addresses.pop(key, ()):
+            if address in frontends:
                 continue
             if self._owners[address] == key:
                 del self._owners[address], self.frontends[address]
-                self._outdated.update(dict.fromkeys(self._rivals.pop(address, ())))
+                self._dirty.update(dict.fromkeys(self._contenders.pop(address, ())))
                 changed[address] = None
             else:
-                self._rivals[address].discard(key)
-        if wanted:
-            self._addresses[key] = tuple(wanted)
-        for address, frontend in wanted.items():
+                self._contenders[address].discard(key)
+        if frontends:
+            self._claimed_addresses[key] = tuple(frontends)
+        for address, frontend in frontends.items():
             owner = self._owners.setdefault(address, key)
             if owner is not key and owner != key:
-                stays = owner in self._services and self._age(owner) < self._age(key)
-                self._rivals[address].add(key if stays else owner)
-                if stays:
+                owner_wins = owner in self._services and self._rank(owner) < self._rank(key)
+                self._contenders[address].add(key if owner_wins else owner)
+                if owner_wins:
                     continue
                 self._owners[address] = key
             if self.frontends.get(address) != frontend:
                 self.frontends[address] = frontend
                 changed[address] = None
+
+    def _valid_frontends(self, key: ObjectKey) -> tuple[dict[str, Frontend], set[str]]:
+        """Call `frontends_of`. An invalid Service gets no frontends and is listed in `invalid`."""
+        self.invalid.pop(key, None)
+        service, slices = self._services.get(key), self._slices.of(key)
+        try:
+            frontends, local_ips = frontends_of(service, slices, self.node)
+            validate_frontends(frontends)
+        except ValueError as error:
+            self.invalid[key] = str(error)
+        except (LookupError, TypeError, AttributeError) as error:
+            self.invalid[key] = f"the Service or an EndpointSlice is malformed: {error!r}"
+        else:
+            return frontends, local_ips
+        return {}, set()
+
+    def _set_local_ips(self, key: ObjectKey, ips: set[str]) -> None:
+        self.local_ips.subtract(self._local_ips_by_service.pop(key, ()))
+        if ips:
+            self._local_ips_by_service[key] = ips
+            self.local_ips.update(ips)
+
+    def _rank(self, key: ObjectKey) -> tuple[str, ObjectKey]:
+        """Return a sort key that puts older Services first."""
+        return self._services[key]["metadata"].get("creationTimestamp") or "", key

@@ -1,4 +1,9 @@
-"""The addresses at which a Service answers on one node, and where each one leads."""
+"""Computes the frontends of a Service on one node, and the endpoints behind each.
+
+A frontend is a cluster IP, external IP, load balancer IP or node port. Addresses are strings in the
+concatenation syntax of nftables: `10.96.0.10 . 6 . 80` (IP, protocol, port) for a frontend, and
+`10.244.1.2 . 8080` for an endpoint. Only IPv4 is proxied.
+"""
 
 from __future__ import annotations
 
@@ -13,182 +18,187 @@ from decube.parts.orchestrator.model.protocols import PROTOCOLS
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import EndpointSlice, Service, ServicePort
 
-LOCAL_SERVICES: Final = frozenset({("default", "kubernetes"), ("kube-system", "kube-dns")})
-"""The agent itself answers for these on each node."""
-_FEW: Final = 16
-_SLOTS_OF_FEW: Final = 64
-_SLOTS_OF_MANY: Final = 1024
-_BYTE: Final = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
+_SMALL_SERVICE_ENDPOINTS_MAX: Final = 16
+_SMALL_SERVICE_SLOTS: Final = 64
+_LARGE_SERVICE_SLOTS: Final = 1024
+_OCTET: Final = r"(?:25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"
 _PORT: Final = r"(?:[1-9]\d{0,3}|[1-5]\d{4}|6[0-4]\d{3}|65[0-4]\d\d|655[0-2]\d|6553[0-5])"
-_TARGET: Final = re.compile(rf"{_BYTE}(?:\.{_BYTE}){{3}}(?: \. \d+)? \. {_PORT}", re.ASCII)
-"""An address of a Service, or an endpoint. It is much faster than `ipaddress`."""
+_ADDRESS: Final = re.compile(rf"{_OCTET}(?:\.{_OCTET}){{3}}(?: \. \d+)? \. {_PORT}", re.ASCII)
+"""Matches a frontend or endpoint address, much faster than `ipaddress` would parse it."""
 
 
 class LocalNode(NamedTuple):
-    """What the proxy needs to know about its node."""
+    """The name, IPv4 addresses and `podCIDRs` of the node on which the proxy runs."""
 
     name: str
     addresses: tuple[str, ...] = ()
-    pod_ranges: tuple[str, ...] = ()
+    pod_cidrs: tuple[str, ...] = ()
 
 
 class Frontend(NamedTuple):
-    """Where connections to an address lead.
+    """The endpoints and traffic policy of one Service address.
 
-    A connection chooses one of the endpoints, which can appear several times. Without any, it is
-    refused, or its packets are dropped because other nodes have endpoints.
+    Without endpoints, connections are rejected, or dropped if only other nodes have endpoints.
     """
 
     endpoints: tuple[str, ...]
-    endpoints_for_others: tuple[str, ...] | None = None
-    """For connections that come neither from this node nor from its pods, if it differs."""
-    is_sticky: bool = False
-    is_elsewhere: bool = False
-    """Other nodes have endpoints."""
-    sources: tuple[str, ...] = ()
-    """The only networks that may connect from outside; empty: all."""
+    """One endpoint per slot. With session affinity, an endpoint fills several slots."""
+    external_endpoints: tuple[str, ...] | None = None
+    """With `externalTrafficPolicy: Local`: for clients other than this node and its pods."""
+    has_affinity: bool = False
+    has_cluster_endpoints: bool = False
+    """Whether the Service has endpoints on any node."""
+    source_ranges: tuple[str, ...] = ()
+    """`loadBalancerSourceRanges`. If empty, all clients are allowed."""
+
+
+class _PortEndpoints(NamedTuple):
+    """The usable endpoints of a Service port: in the whole cluster, and on this node."""
+
+    cluster: tuple[str, ...]
+    local: tuple[str, ...]
 
 
 def frontends_of(
-    service: Object | None, slices: Collection[Object], node: LocalNode
+    service: Service | None, slices: Collection[EndpointSlice], node: LocalNode
 ) -> tuple[dict[str, Frontend], set[str]]:
-    """Return addresses, like `10.96.0.10 . 6 . 80` for TCP, and where they lead.
-
-    The second part has the addresses of endpoints on this node.
-    """
-    found: dict[str, Frontend] = {}
-    local: set[str] = set()
+    """Return the frontends of a Service by address, and the IPs of its endpoints on this node."""
+    frontends: dict[str, Frontend] = {}
+    local_ips: set[str] = set()
     if service is None:
-        return found, local
+        return frontends, local_ips
     spec = service["spec"]
     if spec.get("type") == "ExternalName" or spec.get("clusterIP", "None") in ("", "None"):
-        return found, local
-    is_sticky = spec.get("sessionAffinity") == "ClientIP"
-    is_local = spec.get("internalTrafficPolicy") == "Local"
-    has_more = spec.get("type", "ClusterIP") != "ClusterIP" or "externalIPs" in spec
+        return frontends, local_ips
+    has_affinity = spec.get("sessionAffinity") == "ClientIP"
+    is_internal_local = spec.get("internalTrafficPolicy") == "Local"
+    is_exposed = spec.get("type", "ClusterIP") != "ClusterIP" or "externalIPs" in spec
     for port in spec.get("ports") or ():
-        backends = backends_of(port, slices, node.name)
-        if backends.here:
-            local.update(one.partition(" . ")[0] for one in backends.here)
-        if is_sticky:
-            backends = Backends(
-                assign_affinity_slots(backends.everywhere), assign_affinity_slots(backends.here)
-            )
-        end = f" . {PROTOCOLS[port.get('protocol', 'TCP')]} . {port['port']}"
-        chosen = backends.here if is_local else backends.everywhere
-        cluster_ip = Frontend(chosen, None, is_sticky, bool(backends.everywhere))
-        for address in spec.get("clusterIPs") or (spec["clusterIP"],):
-            if ":" not in address:
-                found[address + end] = cluster_ip
-        if has_more:
-            found.update(_outer(service, port, backends, node))
-    return found, local
+        endpoints = _categorize_endpoints(port, slices, node.name)
+        if endpoints.local:
+            local_ips.update(endpoint.partition(" . ")[0] for endpoint in endpoints.local)
+        if has_affinity:
+            endpoints = _PortEndpoints(*map(assign_affinity_slots, endpoints))
+        suffix = f" . {PROTOCOLS[port.get('protocol', 'TCP')]} . {port['port']}"
+        internal = endpoints.local if is_internal_local else endpoints.cluster
+        frontend = Frontend(internal, None, has_affinity, bool(endpoints.cluster))
+        for ip in spec.get("clusterIPs") or (spec["clusterIP"],):
+            if ":" not in ip:
+                frontends[ip + suffix] = frontend
+        if is_exposed:
+            frontends.update(_external_frontends(service, port, endpoints, node))
+    return frontends, local_ips
 
 
 def validate_frontends(frontends: Mapping[str, Frontend]) -> None:
-    """Raise `ValueError` for an address, port or range that cannot be part of a rule."""
+    """Raise `ValueError` for an IP, port or CIDR that would be invalid in an nftables rule."""
     for address, frontend in frontends.items():
-        for target in (address, *frontend.endpoints, *(frontend.endpoints_for_others or ())):
-            if not _TARGET.fullmatch(target):
+        for target in (address, *frontend.endpoints, *(frontend.external_endpoints or ())):
+            if not _ADDRESS.fullmatch(target):
                 host, *_, port = target.split(" . ")
                 raise ValueError(f"{host}:{port} is not an IPv4 address with a port")
-        for source in frontend.sources:
-            IPv4Network(source, strict=False)
-
-
-def _outer(
-    service: Object, port: Object, backends: Backends, node: LocalNode
-) -> Iterator[tuple[str, Frontend]]:
-    """Yield the addresses for clients outside the cluster."""
-    spec = service["spec"]
-    protocol = PROTOCOLS[port.get("protocol", "TCP")]
-    frontend = Frontend(
-        backends.everywhere,
-        backends.here if spec.get("externalTrafficPolicy") == "Local" else None,
-        spec.get("sessionAffinity") == "ClientIP",
-        bool(backends.everywhere),
-    )
-    end = f" . {protocol} . {port['port']}"
-    for address in spec.get("externalIPs") or ():
-        if ":" not in address:
-            yield address + end, frontend
-    if port.get("nodePort"):
-        for address in node.addresses:
-            yield f"{address} . {protocol} . {port['nodePort']}", frontend
-    if spec.get("type") == "LoadBalancer":
-        ranges = spec.get("loadBalancerSourceRanges") or ()
-        sources = tuple(one.strip() for one in ranges if ":" not in one)
-        for address in balancer_addresses(service, node):
-            yield address + end, frontend._replace(sources=sources)
-
-
-def balancer_addresses(service: Object, node: LocalNode) -> dict[str, None]:
-    """Return a balancer's addresses: its own, and the node's unless another program serves it."""
-    status = service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
-    found = [one["ip"] for one in status if one.get("ip") and one.get("ipMode", "VIP") == "VIP"]
-    if not service["spec"].get("loadBalancerClass"):
-        found += node.addresses
-    return dict.fromkeys(one for one in found if ":" not in one)
+        for cidr in frontend.source_ranges:
+            IPv4Network(cidr, strict=False)
 
 
 @lru_cache(1024)
 def assign_affinity_slots(endpoints: tuple[str, ...]) -> tuple[str, ...]:
-    """Assign endpoints to a fixed number of slots, which are chosen by the client's address.
+    """Assign endpoints to a fixed number of slots by rendezvous hashing, for session affinity.
 
-    A slot keeps its endpoint while that exists, unless a new endpoint takes the slot over.
+    The hash of a client's IP selects a slot. So a client moves only if its endpoint is removed, or
+    if a new endpoint wins its slot.
     """
     if not endpoints:
         return ()
-    slots = _SLOTS_OF_FEW if len(endpoints) <= _FEW else _SLOTS_OF_MANY
-    weights = [memoryview(shake_128(one.encode()).digest(4 * slots)).cast("I") for one in endpoints]
+    is_small = len(endpoints) <= _SMALL_SERVICE_ENDPOINTS_MAX
+    slots = _SMALL_SERVICE_SLOTS if is_small else _LARGE_SERVICE_SLOTS
+    weights = [
+        memoryview(shake_128(endpoint.encode()).digest(4 * slots)).cast("I")
+        for endpoint in endpoints
+    ]
     return tuple(
-        max(zip(of_slot, endpoints, strict=True))[1] for of_slot in zip(*weights, strict=True)
+        max(zip(slot_weights, endpoints, strict=True))[1]
+        for slot_weights in zip(*weights, strict=True)
     )
 
 
-# MERGED Which endpoints answer for a port of a Service, on one node.
+def _external_frontends(
+    service: Service, port: ServicePort, endpoints: _PortEndpoints, node: LocalNode
+) -> Iterator[tuple[str, Frontend]]:
+    """Yield the frontends for the external IPs, node port and load balancer IPs of a port."""
+    spec = service["spec"]
+    protocol = PROTOCOLS[port.get("protocol", "TCP")]
+    frontend = Frontend(
+        endpoints.cluster,
+        endpoints.local if spec.get("externalTrafficPolicy") == "Local" else None,
+        spec.get("sessionAffinity") == "ClientIP",
+        bool(endpoints.cluster),
+    )
+    suffix = f" . {protocol} . {port['port']}"
+    for ip in spec.get("externalIPs") or ():
+        if ":" not in ip:
+            yield ip + suffix, frontend
+    if port.get("nodePort"):
+        for ip in node.addresses:
+            yield f"{ip} . {protocol} . {port['nodePort']}", frontend
+    if spec.get("type") == "LoadBalancer":
+        cidrs = spec.get("loadBalancerSourceRanges") or ()
+        source_ranges = tuple(cidr.strip() for cidr in cidrs if ":" not in cidr)
+        for ip in _load_balancer_ips(service, node):
+            yield ip + suffix, frontend._replace(source_ranges=source_ranges)
 
 
-class Backends(NamedTuple):
-    """Endpoints, like `10.244.1.2 . 8080`: of the whole cluster, and of this node."""
+def _load_balancer_ips(service: Service, node: LocalNode) -> dict[str, None]:
+    """Return the ingress IPs of a Service, plus the node's IPs without a `loadBalancerClass`."""
+    ingresses = service.get("status", {}).get("loadBalancer", {}).get("ingress") or ()
+    ips = [
+        ingress["ip"]
+        for ingress in ingresses
+        if ingress.get("ip") and ingress.get("ipMode", "VIP") == "VIP"
+    ]
+    if not service["spec"].get("loadBalancerClass"):
+        ips += node.addresses
+    return dict.fromkeys(ip for ip in ips if ":" not in ip)
 
-    everywhere: tuple[str, ...]
-    here: tuple[str, ...]
 
+def _categorize_endpoints(
+    port: ServicePort, slices: Collection[EndpointSlice], node: str
+) -> _PortEndpoints:
+    """Return the ready endpoints, falling back to terminating ones that are still serving.
 
-def backends_of(port: Object, slices: Collection[Object], node: str) -> Backends:
-    """Return the ready endpoints, or if there is none, those that end but still serve."""
+    Like kube-proxy's `CategorizeEndpoints`.
+    """
     ready: dict[str, bool] = {}
-    ending: dict[str, bool] = {}
-    for part in slices:
-        if not (number := _number(port, part)):
+    terminating: dict[str, bool] = {}
+    for endpoint_slice in slices:
+        if not (target_port := _target_port(port, endpoint_slice)):
             continue
-        end = f" . {number}"
-        for endpoint in part.get("endpoints") or ():
+        suffix = f" . {target_port}"
+        for endpoint in endpoint_slice.get("endpoints") or ():
             conditions = endpoint.get("conditions")
             if not conditions or conditions.get("ready") is not False:
-                chosen = ready
+                category = ready
             elif conditions.get("terminating") and conditions.get("serving") is not False:
-                chosen = ending
+                category = terminating
             else:
                 continue
-            chosen[endpoint["addresses"][0] + end] = endpoint.get("nodeName") == node
-    return Backends(tuple(ready or ending), _here(ready) or _here(ending))
+            category[endpoint["addresses"][0] + suffix] = endpoint.get("nodeName") == node
+    return _PortEndpoints(tuple(ready or terminating), _local(ready) or _local(terminating))
 
 
-def _here(endpoints: dict[str, bool]) -> tuple[str, ...]:
-    # Few Services have endpoints on one of many nodes.
+def _local(endpoints: dict[str, bool]) -> tuple[str, ...]:
+    # Fast path: in a large cluster, most Services have no endpoint on this node.
     if True not in endpoints.values():
         return ()
-    return tuple([name for name, is_here in endpoints.items() if is_here])
+    return tuple([endpoint for endpoint, is_local in endpoints.items() if is_local])
 
 
-def _number(port: Object, part: Object) -> int:
-    """Return the number that a port of a Service has in a slice; 0: the slice lacks it."""
+def _target_port(port: ServicePort, endpoint_slice: EndpointSlice) -> int:
+    """Return the port number that an EndpointSlice lists for a Service port, or 0."""
     name, protocol = port.get("name") or "", port.get("protocol", "TCP")
-    for one in part.get("ports") or ():
-        if (one.get("name") or "") == name and one.get("protocol", "TCP") == protocol:
-            return one.get("port") or 0
+    for candidate in endpoint_slice.get("ports") or ():
+        if (candidate.get("name") or "") == name and candidate.get("protocol", "TCP") == protocol:
+            return candidate.get("port") or 0
     return 0

@@ -1,7 +1,7 @@
-"""Answers at the `healthCheckNodePort` of Services, as kube-proxy does.
+"""Serves the `healthCheckNodePort` of Services, like kube-proxy's `ServiceHealthServer`.
 
-With `externalTrafficPolicy: Local`, a balancer sends connections only to nodes that answer 200
-there: those with a ready endpoint. The others answer 503.
+With `externalTrafficPolicy: Local`, a load balancer uses only the nodes that respond with 200,
+which means that they have a ready endpoint. The other nodes respond with 503.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
+from decube.kit.addresses import ALL_INTERFACES
 from decube.kit.errors import system_reason
 from decube.kit.http.server import HEALTH_CHECK_LIMITS, HttpServer, Request, Response
 
@@ -21,39 +22,36 @@ if TYPE_CHECKING:
 
 
 class HealthCheckServer:
-    """The open ports of one node."""
+    """Listens on the `healthCheckNodePort` of every Service."""
 
-    def __init__(self, wanted: DesiredState) -> None:
-        self._wanted = wanted
-        self._servers: dict[int, asyncio.Server] = {}
-        self.failures: dict[int, str] = {}
-        """The ports that cannot be opened, with the reasons."""
+    def __init__(self, desired: DesiredState) -> None:
+        self._desired = desired
+        self._listeners: dict[int, asyncio.Server] = {}
+        self.errors: dict[int, str] = {}
+        """An error message for each port that could not be opened."""
 
-    async def update(self) -> None:
-        """Open the ports that Services have now, and close the others."""
-        ports = set(self._wanted.health_ports.values())
-        for port in self._servers.keys() - ports:
-            self._servers.pop(port).close()
-        self.failures = {}
-        for port in ports - self._servers.keys():
+    async def sync(self) -> None:
+        """Open the health check ports of new Services, and close the unused ones."""
+        ports = set(self._desired.health_ports.values())
+        for port in self._listeners.keys() - ports:
+            self._listeners.pop(port).close()
+        self.errors = {}
+        for port in ports - self._listeners.keys():
+            http = HttpServer(partial(self._respond, port), HEALTH_CHECK_LIMITS)
             try:
-                self._servers[port] = await asyncio.start_server(
-                    HttpServer(partial(self._respond, port), HEALTH_CHECK_LIMITS).serve,
-                    "0.0.0.0",  # noqa: S104 - balancers are other machines
-                    port,
-                )
+                self._listeners[port] = await asyncio.start_server(http.serve, ALL_INTERFACES, port)
             except OSError as error:
-                self.failures[port] = f"cannot open the health port {port}: {system_reason(error)}"
+                self.errors[port] = f"cannot open the health port {port}: {system_reason(error)}"
 
     def close(self) -> None:
         """Close all ports."""
-        while self._servers:
-            self._servers.popitem()[1].close()
+        while self._listeners:
+            self._listeners.popitem()[1].close()
 
     async def _respond(self, port: int, _: Request) -> Response:
-        ports = self._wanted.health_ports
-        key = next((key for key, one in ports.items() if one == port), ("", ""))
-        count = self._wanted.ready_here(key)
+        ports = self._desired.health_ports
+        key = next((key for key in ports if ports[key] == port), ("", ""))
+        count = self._desired.count_local_ready_endpoints(key)
         service = {"namespace": key[0], "name": key[1]}
         body = msgspec.json.encode(
             {"service": service, "localEndpoints": count, "serviceProxyHealthy": True}

@@ -1,4 +1,12 @@
-"""Speaks with the kernel's nftables by messages, as in `linux/netfilter/nf_tables.h`."""
+"""Queries nftables and updates set elements over netlink, ten times faster than `nft`.
+
+A transaction is a batch of messages, as defined in `linux/netfilter/nf_tables.h`. A message holds
+type-length-value attributes, some of them nested:
+
+    table, set, elements: [element: [key: [value], data: [value or verdict]], ...]
+
+Each field of a concatenated key is padded to 4 bytes. Interval sets and chains are left to `nft`.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +19,6 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.service_proxy.netlink import (
-    ABOUT_IPV4,
-    ACKNOWLEDGE,
-    ATTRIBUTE,
-    REQUEST,
-    attribute,
-    message,
-)
 from decube.parts.orchestrator.service_proxy.table import TABLE
 
 if TYPE_CHECKING:
@@ -26,218 +26,212 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.service_proxy.table import Slot, TableDelta
 
-_NETFILTER: Final = 12
-_GET_TABLE, _NEW_RULE, _GET_RULE = 0x0A01, 0x0A06, 0x0A07
-_DUMP: Final = 0x300
-REQUEST, ACKNOWLEDGE = 0x001, 0x004
-_ERROR: Final = 2
-_HEAD: Final = struct.Struct("=LHHLL")
-"""The length of a message, its type, flags and number, and the sender."""
-ATTRIBUTE: Final = struct.Struct("=HH")
-ABOUT_IPV4: Final = b"\2\0\0\0"
-_SEND_BUFFER_FORCED: Final = 32
-_OPTIONS, _SHORT_ANSWERS = 270, 10
-_ANSWER_S_MAX: Final = 30.0
+# These have their names from the kernel's headers.
+_NETLINK_NETFILTER: Final = 12
+_SOL_NETLINK, _NETLINK_CAP_ACK, _SO_SNDBUFFORCE = 270, 10, 32
+_NLMSG_ERROR, _NFNL_MSG_BATCH_BEGIN, _NFNL_MSG_BATCH_END = 0x02, 0x10, 0x11
+_NFT_MSG_GETTABLE, _NFT_MSG_NEWRULE, _NFT_MSG_GETRULE = 0x0A01, 0x0A06, 0x0A07
+_NFT_MSG_NEWSETELEM, _NFT_MSG_DELSETELEM = 0x0A0C, 0x0A0E
+_NLM_F_REQUEST, _NLM_F_ACK, _NLM_F_DUMP, _NLM_F_CREATE = 0x001, 0x004, 0x300, 0x400
+_NLA_F_NESTED: Final = 0x8000
+_NF_DROP, _NFT_GOTO = 0, -4
+
+_MESSAGE_HEADER: Final = struct.Struct("=LHHLL")
+"""`nlmsghdr`: length, type, flags, sequence number and port id."""
+_ATTRIBUTE_HEADER: Final = struct.Struct("=HH")
+"""`nlattr`: length and type."""
+_IPV4_HEADER: Final = b"\2\0\0\0"
+"""`nfgenmsg` for the address family IPv4."""
+_BATCH_HEADER: Final = b"\0\0\0\x0a"
+"""`nfgenmsg` for the subsystem nftables."""
+_SLOT_KEY_BYTES: Final = 16
+_ENDPOINT_DATA_BYTES: Final = 16
+_ENDPOINT_DATA_PREFIX: Final = _ATTRIBUTE_HEADER.pack(
+    _ENDPOINT_DATA_BYTES, 2 | _NLA_F_NESTED
+) + _ATTRIBUTE_HEADER.pack(12, 1)
+_INTERVAL_SETS: Final = frozenset({"pod_ranges", "sources"})
+_IP_PAIR_SET: Final = "local_endpoints"
+_ELEMENTS_PER_MESSAGE: Final = 1_000
+"""An attribute holds at most 64 KB."""
+_TIMEOUT_S: Final = 30.0
 
 
 class Batch(NamedTuple):
-    """Messages that the kernel applies together. It confirms the one with the number `last`."""
+    """The messages of one transaction. The kernel acknowledges the last sequence number."""
 
-    batch: bytes
-    last: int
-
-
-def send_batch(transaction: Batch) -> None:
-    """Apply a transaction, and wait for the kernel's answer. It blocks. Raises `Unavailable`."""
-    if transaction.last and (error := _ask(transaction)):
-        raise Unavailable(f"the kernel does not change the services: {os.strerror(-error)}")
+    messages: bytes
+    last_sequence: int
 
 
 def has_ipv4_table(name: str) -> bool:
-    """Return whether a table exists. Raises `Unavailable`."""
-    content = ABOUT_IPV4 + attribute(1, f"{name}\0".encode())
-    error = _ask(Batch(bytes(message(_GET_TABLE, REQUEST | ACKNOWLEDGE, 1, content)), 1))
+    """Return whether an nftables table exists. Blocks. Raises `Unavailable`."""
+    payload = _IPV4_HEADER + _string_attribute(1, name)
+    request = _message(_NFT_MSG_GETTABLE, _NLM_F_REQUEST | _NLM_F_ACK, 1, payload)
+    error = _exchange(Batch(bytes(request), 1))
     if error not in (0, -errno.ENOENT):
         raise Unavailable(f"the kernel does not show its tables: {os.strerror(-error)}")
     return not error
 
 
 def has_ipv4_rules(table: str, chain: str) -> bool:
-    """Return whether a chain exists and has a rule. Raises `Unavailable`."""
-    names = attribute(1, f"{table}\0".encode()) + attribute(2, f"{chain}\0".encode())
-    with _kernel() as kernel:
-        kernel.send(message(_GET_RULE, REQUEST | _DUMP, 1, ABOUT_IPV4 + names))
-        _, kind, *_ = _HEAD.unpack_from(kernel.recv(1 << 16))
-    return bool(kind == _NEW_RULE)
+    """Return whether a chain exists and has a rule. Blocks. Raises `Unavailable`."""
+    payload = _IPV4_HEADER + _string_attribute(1, table) + _string_attribute(2, chain)
+    with _netlink_socket() as kernel:
+        kernel.send(_message(_NFT_MSG_GETRULE, _NLM_F_REQUEST | _NLM_F_DUMP, 1, payload))
+        _, message_type, *_ = _MESSAGE_HEADER.unpack_from(kernel.recv(1 << 16))
+    return bool(message_type == _NFT_MSG_NEWRULE)
+
+
+def can_encode(delta: TableDelta) -> bool:
+    """Return whether `encode_batch` supports a delta: no new chains and no interval sets."""
+    return not delta.needs_chains and _INTERVAL_SETS.isdisjoint((*delta.removed, *delta.added))
+
+
+def encode_batch(deltas: Iterable[TableDelta]) -> Batch:
+    """Encode changes of set elements as one nftables transaction."""
+    messages = [_message(_NFNL_MSG_BATCH_BEGIN, _NLM_F_REQUEST, 0, _BATCH_HEADER)]
+    for delta in deltas:
+        for message_type, flags, sets, slots in (
+            (_NFT_MSG_DELSETELEM, 0, delta.removed, _encode_slot_keys(delta.removed_slots)),
+            (_NFT_MSG_NEWSETELEM, _NLM_F_CREATE, delta.added, _encode_slots(delta.added_slots)),
+        ):
+            encoded = [
+                (name, [_encode_element(name, text) for text in sets[name]]) for name in sets
+            ]
+            for name, elements in (*encoded, ("endpoints", slots)):
+                for payload in _payloads(name, elements):
+                    message = _message(message_type, _NLM_F_REQUEST | flags, len(messages), payload)
+                    messages.append(message)
+    last = len(messages) - 1
+    message_type, flags = struct.unpack_from("=HH", messages[last], 4)
+    struct.pack_into("=HH", messages[last], 4, message_type, flags | _NLM_F_ACK)
+    messages.append(_message(_NFNL_MSG_BATCH_END, _NLM_F_REQUEST, last + 1, _BATCH_HEADER))
+    return Batch(b"".join(messages), last)
+
+
+def send_batch(batch: Batch) -> None:
+    """Commit a transaction, and wait for the kernel's ACK. Blocks. Raises `Unavailable`."""
+    if batch.last_sequence and (error := _exchange(batch)):
+        raise Unavailable(f"the kernel does not change the services: {os.strerror(-error)}")
 
 
 @contextmanager
-def _kernel() -> Iterator[socket.socket]:
-    """Open a socket to nftables. Its errors become `Unavailable`."""
+def _netlink_socket() -> Iterator[socket.socket]:
+    """Open a netfilter socket, and raise its errors as `Unavailable`."""
     try:
-        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETFILTER) as kernel:
-            kernel.settimeout(_ANSWER_S_MAX)
+        with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW, _NETLINK_NETFILTER) as kernel:
+            kernel.settimeout(_TIMEOUT_S)
             yield kernel
-    except OSError as problem:
-        text = f"the kernel cannot be asked about services: {problem.strerror or problem}"
-        raise Unavailable(text) from problem
+    except OSError as error:
+        message = f"the kernel cannot be asked about services: {error.strerror or error}"
+        raise Unavailable(message) from error
 
 
-def _ask(transaction: Batch) -> int:
-    """Return the first error, 0 without one."""
-    batch, last = transaction
-    error, number = 0, -1
-    with _kernel() as kernel:
-        kernel.setsockopt(_OPTIONS, _SHORT_ANSWERS, 1)
-        kernel.setsockopt(socket.SOL_SOCKET, _SEND_BUFFER_FORCED, 2 * len(batch))
-        kernel.send(batch)
-        while not error and number != last:
-            for number, error in _answers(kernel.recv(1 << 16)):  # noqa: B007
+def _exchange(batch: Batch) -> int:
+    """Send a batch, and return the first error as a negative errno, or 0."""
+    error, sequence = 0, -1
+    with _netlink_socket() as kernel:
+        kernel.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
+        kernel.setsockopt(socket.SOL_SOCKET, _SO_SNDBUFFORCE, 2 * len(batch.messages))
+        kernel.send(batch.messages)
+        while not error and sequence != batch.last_sequence:
+            for sequence, error in _parse_acks(kernel.recv(1 << 16)):  # noqa: B007
                 if error:
                     break
     return error
 
 
-def _answers(data: bytes) -> Iterator[tuple[int, int]]:
-    """Yield the number of each answered message, and its error or 0."""
-    at = 0
-    while at < len(data):
-        length, kind, _, number, _ = _HEAD.unpack_from(data, at)
-        if kind == _ERROR:
-            yield number, struct.unpack_from("=i", data, at + _HEAD.size)[0]
-        at += max(_HEAD.size, length + 3 & ~3)
+def _parse_acks(data: bytes) -> Iterator[tuple[int, int]]:
+    """Yield the sequence number and error code of each `NLMSG_ERROR` message. 0 is an ACK."""
+    offset = 0
+    while offset < len(data):
+        length, message_type, _, sequence, _ = _MESSAGE_HEADER.unpack_from(data, offset)
+        if message_type == _NLMSG_ERROR:
+            yield sequence, struct.unpack_from("=i", data, offset + _MESSAGE_HEADER.size)[0]
+        offset += max(_MESSAGE_HEADER.size, length + 3 & ~3)
 
 
-def message(kind: int, flags: int, number: int, content: bytes) -> bytearray:
-    """Return a message with its head."""
-    return bytearray(_HEAD.pack(_HEAD.size + len(content), kind, flags, number, 0) + content)
+def _message(message_type: int, flags: int, sequence: int, payload: bytes) -> bytearray:
+    length = _MESSAGE_HEADER.size + len(payload)
+    return bytearray(_MESSAGE_HEADER.pack(length, message_type, flags, sequence, 0) + payload)
 
 
-def attribute(kind: int, value: bytes) -> bytes:
-    """Return a part of a message."""
-    padding = b"\0" * (-len(value) % 4)
-    return ATTRIBUTE.pack(ATTRIBUTE.size + len(value), kind) + value + padding
+def _attribute(attribute_type: int, value: bytes) -> bytes:
+    header = _ATTRIBUTE_HEADER.pack(_ATTRIBUTE_HEADER.size + len(value), attribute_type)
+    return header + value + b"\0" * (-len(value) % 4)
 
 
-# MERGED Changes elements of the table's sets without `nft`, which needs longer for them than the kernel.
-# MERGED
-# MERGED All changes of a call are one transaction: messages between a begin and an end, as in
-# MERGED `linux/netfilter/nf_tables.h`. A message has attributes, each with its length and type, and some
-# MERGED contain others:
-# MERGED
-# MERGED     table, set, elements: [element: [key: [value], data: [value or verdict]], ...]
-# MERGED
-# MERGED Every part of a key fills 4 bytes. Sets with ranges need more than that, and are left to `nft`.
-
-_WITH_RANGES: Final = frozenset({"pod_ranges", "sources"})
-_OF_PAIRS: Final = "local_endpoints"
-
-_BEGIN, _END, _ADD, _REMOVE = 0x10, 0x11, 0x0A0C, 0x0A0E
-_CREATE: Final = 0x400
-_NESTED: Final = 0x8000
-_ABOUT_TABLES: Final = b"\0\0\0\x0a"
-_GOTO: Final = -4
-_AT_ONCE: Final = 1_000
-"""Elements in a message, whose attributes have at most 64 KB."""
+def _string_attribute(attribute_type: int, value: str) -> bytes:
+    return _attribute(attribute_type, f"{value}\0".encode())
 
 
-def can_encode(changes: TableDelta) -> bool:
-    """Return whether `encode_batch` can do everything."""
-    return not changes.needs_chains and _WITH_RANGES.isdisjoint((*changes.removed, *changes.added))
+def _payloads(set_name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
+    """Split the encoded elements of a set into message payloads."""
+    table = TABLE.removeprefix("ip ")
+    prefix = _IPV4_HEADER + _string_attribute(1, table) + _string_attribute(2, set_name)
+    for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
+        chunk = b"".join(elements[start : start + _ELEMENTS_PER_MESSAGE])
+        yield prefix + _attribute(3 | _NLA_F_NESTED, chunk)
 
 
-def encode_batch(parts: Iterable[TableDelta]) -> Batch:
-    """Return changes as one transaction."""
-    messages = [message(_BEGIN, REQUEST, 0, _ABOUT_TABLES)]
-    for changes in parts:
-        for kind, flags, sets, slots in (
-            (_REMOVE, 0, changes.removed, _keys(changes.removed_slots)),
-            (_ADD, _CREATE, changes.added, _with_endpoints(changes.added_slots)),
-        ):
-            encoded = [(name, [_element(name, one) for one in some]) for name, some in sets.items()]
-            for name, elements in (*encoded, ("endpoints", slots)):
-                for content in _contents(name, elements):
-                    number = len(messages)
-                    messages.append(message(kind, REQUEST | flags, number, content))
-    last = len(messages) - 1
-    kind, flags = struct.unpack_from("=HH", messages[last], 4)
-    struct.pack_into("=HH", messages[last], 4, kind, flags | ACKNOWLEDGE)
-    messages.append(message(_END, REQUEST, last + 1, _ABOUT_TABLES))
-    return Batch(b"".join(messages), last)
-
-
-def _contents(name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
-    """Yield the contents of the messages about some elements of a set."""
-    table = TABLE.partition(" ")[2]
-    place = ABOUT_IPV4 + attribute(1, table.encode() + b"\0") + attribute(2, f"{name}\0".encode())
-    for first in range(0, len(elements), _AT_ONCE):
-        yield place + attribute(3 | _NESTED, b"".join(elements[first : first + _AT_ONCE]))
-
-
-def _element(name: str, text: str) -> bytes:
-    """Encode an element of a set, like `10.96.0.10 . 6 . 80 : goto any_2`."""
-    key_text, _, value = text.partition(" : ")
-    if name == _OF_PAIRS:
+def _encode_element(set_name: str, element: str) -> bytes:
+    """Encode a set element in nft syntax, such as `10.96.0.10 . 6 . 80 : goto any_2`."""
+    key_text, _, verdict = element.partition(" : ")
+    if set_name == _IP_PAIR_SET:
         key, data = b"".join(map(socket.inet_aton, key_text.split(" . "))), b""
     else:
-        key, data = _address_of(key_text), _verdict(value) if value else b""
-    return _start(len(key), len(data)) + key + data
+        key, data = _encode_address(key_text), _encode_verdict(verdict) if verdict else b""
+    return _element_prefix(len(key), len(data)) + key + data
 
 
-def _keys(slots: Iterable[Slot]) -> list[bytes]:
-    """Encode slots that become empty."""
-    start = _start(_SLOT_SIZE, 0)
-    return [start + _address_of(address) + _number(slot) for address, slot, _ in slots]
+def _encode_slot_keys(slots: Iterable[Slot]) -> list[bytes]:
+    """Encode the keys of elements to delete from the map `endpoints`."""
+    prefix = _element_prefix(_SLOT_KEY_BYTES, 0)
+    return [prefix + _encode_address(address) + _encode_index(index) for address, index, _ in slots]
 
 
-def _with_endpoints(slots: Iterable[Slot]) -> list[bytes]:
-    """Encode slots with their endpoints, like `10.244.1.2 . 8080`."""
-    start, found = _start(_SLOT_SIZE, _ENDPOINT_SIZE), []
-    for address, slot, endpoint in slots:
-        host, _, port = endpoint.partition(" . ")
-        key = start + _address_of(address) + _number(slot)
-        found.append(key + _ENDPOINT + socket.inet_aton(host) + _port(port))
-    return found
-
-
-_SLOT_SIZE: Final = 16
-_ENDPOINT_SIZE: Final = 16
-_ENDPOINT: Final = ATTRIBUTE.pack(_ENDPOINT_SIZE, 2 | _NESTED) + ATTRIBUTE.pack(12, 1)
-"""The start of the data of an element that leads to an address and port."""
+def _encode_slots(slots: Iterable[Slot]) -> list[bytes]:
+    """Encode elements to add to the map `endpoints`."""
+    prefix, elements = _element_prefix(_SLOT_KEY_BYTES, _ENDPOINT_DATA_BYTES), []
+    for address, index, endpoint in slots:
+        ip, _, port = endpoint.partition(" . ")
+        key = prefix + _encode_address(address) + _encode_index(index)
+        elements.append(key + _ENDPOINT_DATA_PREFIX + socket.inet_aton(ip) + _encode_port(port))
+    return elements
 
 
 @lru_cache
-def _start(key_size: int, data_size: int) -> bytes:
-    """Return what comes before the key of an element."""
-    value, attribute = ATTRIBUTE.size + key_size, 2 * ATTRIBUTE.size + key_size
+def _element_prefix(key_bytes: int, data_bytes: int) -> bytes:
+    """Return the three nested attribute headers that precede the key of a set element."""
+    header = _ATTRIBUTE_HEADER
     return (
-        ATTRIBUTE.pack(ATTRIBUTE.size + attribute + data_size, 1 | _NESTED)
-        + ATTRIBUTE.pack(attribute, 1 | _NESTED)
-        + ATTRIBUTE.pack(value, 1)
+        header.pack(3 * header.size + key_bytes + data_bytes, 1 | _NLA_F_NESTED)
+        + header.pack(2 * header.size + key_bytes, 1 | _NLA_F_NESTED)
+        + header.pack(header.size + key_bytes, 1)
     )
 
 
 @lru_cache(1024)
-def _number(slot: int) -> bytes:
-    return struct.pack("=L", slot)
+def _encode_index(index: int) -> bytes:
+    return struct.pack("=L", index)
 
 
 @lru_cache(1024)
-def _port(text: str) -> bytes:
-    return struct.pack(">HH", int(text), 0)
+def _encode_port(port: str) -> bytes:
+    return struct.pack(">HH", int(port), 0)
 
 
 @lru_cache(1024)
-def _address_of(text: str) -> bytes:
-    """Encode the address of a Service, like `10.96.0.10 . 6 . 80`."""
-    address, protocol, port = text.split(" . ")
-    return socket.inet_aton(address) + struct.pack(">BBHHH", int(protocol), 0, 0, int(port), 0)
+def _encode_address(address: str) -> bytes:
+    """Encode a frontend address, such as `10.96.0.10 . 6 . 80`."""
+    ip, protocol, port = address.split(" . ")
+    return socket.inet_aton(ip) + struct.pack(">BBHHH", int(protocol), 0, 0, int(port), 0)
 
 
 @lru_cache
-def _verdict(text: str) -> bytes:
-    """Encode `drop`, or `goto` with a chain."""
-    verb, _, chain = text.partition(" ")
-    code = attribute(1, struct.pack(">i", _GOTO if verb == "goto" else 0))
-    name = attribute(2, f"{chain}\0".encode()) if chain else b""
-    return attribute(2 | _NESTED, attribute(2 | _NESTED, code + name))
+def _encode_verdict(verdict: str) -> bytes:
+    """Encode the verdict `drop` or `goto CHAIN`."""
+    verb, _, chain = verdict.partition(" ")
+    code = _attribute(1, struct.pack(">i", _NFT_GOTO if verb == "goto" else _NF_DROP))
+    target = _string_attribute(2, chain) if chain else b""
+    return _attribute(2 | _NLA_F_NESTED, _attribute(2 | _NLA_F_NESTED, code + target))

@@ -1,13 +1,15 @@
-"""Runs `nft`, `conntrack` and `ip`."""
+"""Commits nftables transactions with `nft`, and finds the cause when one is rejected.
+
+The diagnosis uses `nft --check`, which sends a transaction to the kernel without committing it.
+"""
 
 from __future__ import annotations
 
 import asyncio
-import re
 import shutil
 from asyncio.subprocess import PIPE
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.errors import Internal, Unavailable
 from decube.kit.programs import run_program
@@ -15,74 +17,15 @@ from decube.parts.orchestrator.service_proxy.netlink import has_ipv4_rules, has_
 from decube.parts.orchestrator.service_proxy.table import DELETE_TABLE, TABLE, Feature, empty_table
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Sequence
 
-_FLOW: Final = re.compile(
-    r" dst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+) dst=\S+ sport=(\d+) dport=\d+"
-)
-_OWN_ROUTES: Final = "77"
-"""Marks the routes of this proxy."""
-_END: Final = len("}\n")
-_COMMIT_S_MAX: Final = 120.0
-_ERROR_MAX: Final = 300
-
-
-class Flow(NamedTuple):
-    """Connections from anywhere to an address, like `10.96.0.10 . 17 . 53`, and their endpoint."""
-
-    address: str
-    endpoint: str
-
-
-async def commit(text: Iterable[str], *, is_dry_run: bool = False) -> None:
-    """Apply a transaction, which is one text in pieces. Raises `Unavailable`.
-
-    `nft` reads the text while the rest of it is computed. The end of each piece waits for the
-    next piece: if this process ends, `nft` finds an incomplete command and changes nothing.
-    """
-    options = ("--check",) if is_dry_run else ()
-    try:
-        process = await asyncio.create_subprocess_exec(
-            "nft", *options, "-f", "-", stdin=PIPE, stdout=PIPE, stderr=PIPE
-        )
-    except OSError as error:
-        raise Unavailable(f"cannot run nft: {error.strerror}") from error
-    given, output, problem = process.stdin, process.stdout, process.stderr
-    if given is None or output is None or problem is None:
-        raise Internal("nft has no pipes")
-    answers = asyncio.gather(output.read(), problem.read())
-    try:
-        async with asyncio.timeout(_COMMIT_S_MAX):
-            await _write(given, text)
-            _, reason = await answers
-    except BaseException as error:
-        answers.cancel()
-        with suppress(ProcessLookupError):
-            process.kill()
-        await process.wait()
-        if isinstance(error, TimeoutError):
-            raise Unavailable(f"nft has not finished within {_COMMIT_S_MAX:.0f} s") from error
-        raise
-    if await process.wait():
-        raise Unavailable(f"nft failed: {_first_error(reason.decode(errors='replace'))}")
-
-
-def _first_error(output: str) -> str:
-    """Return nft's first error and the command that it quotes, as one line."""
-    lines = [line.strip() for line in output.strip().splitlines()[:2]]
-    return " in: ".join(lines).split("Error: ", 1)[-1][:_ERROR_MAX]
-
-
-async def _write(given: asyncio.StreamWriter, text: Iterable[str]) -> None:
-    """Pass a text to a program, unless it ends early. Its own output says why."""
-    end = ""
-    with suppress(ConnectionError, RuntimeError):  # uvloop raises the second.
-        for piece in text:
-            given.write((end + piece[:-_END]).encode())
-            end = piece[-_END:]
-            await given.drain()
-        given.write(end.encode())
-    given.close()
+ItemT = TypeVar("ItemT")
+ROUTE_PROTOCOL: Final = "77"
+"""The `proto` that marks the IP routes which DeCube adds."""
+_HELD_BACK_CHARACTERS: Final = len("}\n")
+_COMMIT_TIMEOUT_S: Final = 120.0
+_ERROR_LENGTH_MAX: Final = 300
+_DRY_RUNS_MAX: Final = 200
 
 
 def has_nftables() -> bool:
@@ -91,109 +34,114 @@ def has_nftables() -> bool:
 
 
 async def has_table(name: str = TABLE) -> bool:
-    """Return whether a table exists. Other programs can remove all tables at once."""
-    # By a thread, because the kernel can be busy with a large transaction.
+    """Return whether an nftables table exists. A firewall reload can flush the whole ruleset."""
+    # In a thread, because the kernel can be busy with a large transaction.
     return await asyncio.to_thread(has_ipv4_table, name.removeprefix("ip "))
 
 
 async def has_rules(table: str, chain: str) -> bool:
-    """Return whether a chain has rules. Other programs can flush or remove it."""
+    """Return whether a chain has rules. Other programs can flush or delete it."""
     return await asyncio.to_thread(has_ipv4_rules, table.removeprefix("ip "), chain)
 
 
-async def add_local_route(address: str) -> None:
-    """Let this machine answer at an address. Raises `Unavailable`."""
-    await run_program("ip", "route", "replace", "local", address, "dev", "lo", "proto", _OWN_ROUTES)
+async def commit(script: Iterable[str], *, is_dry_run: bool = False) -> None:
+    """Run the chunks of a script as one transaction of `nft -f -`. Raises `Unavailable`.
+
+    `nft` parses the first chunks while the later ones are computed.
+    """
+    options = ("--check",) if is_dry_run else ()
+    try:
+        process = await asyncio.create_subprocess_exec(
+            "nft", *options, "-f", "-", stdin=PIPE, stdout=PIPE, stderr=PIPE
+        )
+    except OSError as error:
+        raise Unavailable(f"cannot run nft: {error.strerror}") from error
+    if process.stdin is None or process.stdout is None or process.stderr is None:
+        raise Internal("nft has no pipes")
+    output = asyncio.gather(process.stdout.read(), process.stderr.read())
+    try:
+        async with asyncio.timeout(_COMMIT_TIMEOUT_S):
+            await _write_script(process.stdin, script)
+            _, stderr = await output
+    except BaseException as error:
+        output.cancel()
+        with suppress(ProcessLookupError):
+            process.kill()
+        await process.wait()
+        if isinstance(error, TimeoutError):
+            raise Unavailable(f"nft has not finished within {_COMMIT_TIMEOUT_S:.0f} s") from error
+        raise
+    if await process.wait():
+        raise Unavailable(f"nft failed: {_first_error(stderr.decode(errors='replace'))}")
 
 
 async def remove_rules() -> None:
-    """Remove everything that the proxy has set up on this machine. Raises `Unavailable`."""
-    await run_program("ip", "route", "flush", "table", "local", "proto", _OWN_ROUTES)
+    """Delete the proxy's table and routes, like `kube-proxy --cleanup`. Raises `Unavailable`."""
+    await run_program("ip", "route", "flush", "table", "local", "proto", ROUTE_PROTOCOL)
     if has_nftables():
         await commit([DELETE_TABLE])
 
 
-async def forget_connections(endpoints: Mapping[str, Collection[str]]) -> None:
-    """End UDP connections to these addresses, unless they lead to one of the address's endpoints.
+async def find_missing_features() -> dict[Feature, str]:
+    """Return the optional features that this kernel or `nft` rejects, with the errors.
 
-    The kernel remembers where the packets of a client went, and continues to send them there.
-    Raises `Unavailable`.
+    Raises `Unavailable` if even the table without optional features is rejected.
     """
-    for address, endpoint in parse_flows(await run_program("conntrack", "-L", "-p", "udp")):
-        if address in endpoints and endpoint not in endpoints[address]:
-            await _forget(address, endpoint)
+    if not await _dry_run(empty_table()):
+        return {}
+    await commit([empty_table(set(Feature))], is_dry_run=True)
+    errors = {feature: await _dry_run(empty_table(set(Feature) - {feature})) for feature in Feature}
+    return {feature: error for feature, error in errors.items() if error}
 
 
-async def _forget(address: str, endpoint: str) -> None:
-    target, _, port = address.split(" . ")
-    source, source_port = endpoint.split(" . ")
-    known = ("--orig-dst", target, "--orig-port-dst", port)
-    answering = ("--reply-src", source, "--reply-port-src", source_port)
+async def find_rejected(
+    items: Sequence[ItemT], script_of: Callable[[Sequence[ItemT]], str]
+) -> dict[ItemT, str]:
+    """Bisect a failing transaction, and return the items that cause it, with the errors.
+
+    After too many dry runs, every item of a group that still fails counts as rejected.
+    """
+    rejected: dict[ItemT, str] = {}
+    groups, dry_runs = [items] if items else [], 0
+    while groups:
+        group = groups.pop(0)
+        dry_runs += 1
+        if not (error := await _dry_run(script_of(group))):
+            continue
+        if len(group) == 1 or dry_runs + len(groups) >= _DRY_RUNS_MAX:
+            rejected |= dict.fromkeys(group, error)
+        else:
+            middle = len(group) // 2
+            groups += (group[:middle], group[middle:])
+    return rejected
+
+
+async def _dry_run(script: str) -> str:
+    """Return the error with which a script would fail, or "" if it would succeed."""
     try:
-        await run_program("conntrack", "-D", "-p", "udp", *known, *answering)
-    except Unavailable as error:
-        if "0 flow entries" not in str(error):
-            raise
-
-
-def parse_flows(listing: str) -> set[Flow]:
-    """Read the output of `conntrack -L -p udp`."""
-    found = set()
-    for line in listing.splitlines():
-        if match := _FLOW.search(line):
-            target, port, source, source_port = match.groups()
-            found.add(Flow(f"{target} . 17 . {port}", f"{source} . {source_port}"))
-    return found
-
-
-# MERGED Finds out which part of a rejected transaction nft or the kernel does not accept.
-# MERGED
-# MERGED `nft --check` sends a transaction to the kernel without committing it, so nothing changes here.
-
-Item = TypeVar("Item")
-_CHECKS_MAX: Final = 200
-
-
-async def rejection_of(text: str) -> str:
-    """Return why a transaction would fail, "" if it would succeed."""
-    try:
-        await commit([text], is_dry_run=True)
+        await commit([script], is_dry_run=True)
     except Unavailable as error:
         return error.message
     return ""
 
 
-async def find_missing_features() -> dict[Feature, str]:
-    """Return the features whose rules do not load here, with the reasons.
+async def _write_script(stdin: asyncio.StreamWriter, script: Iterable[str]) -> None:
+    """Write a script to `nft`, holding back the end of each chunk until the next one is ready.
 
-    Raises `Unavailable` if not even the table without them loads.
+    If this process dies midway, `nft` sees an incomplete command and commits nothing.
     """
-    if not await rejection_of(empty_table()):
-        return {}
-    await commit([empty_table(set(Feature))], is_dry_run=True)
-    reasons = {
-        feature: await rejection_of(empty_table(set(Feature) - {feature})) for feature in Feature
-    }
-    return {feature: reason for feature, reason in reasons.items() if reason}
+    tail = ""
+    # If nft exits early, its stderr has the reason. uvloop raises `RuntimeError` in that case.
+    with suppress(ConnectionError, RuntimeError):
+        for chunk in script:
+            stdin.write((tail + chunk[:-_HELD_BACK_CHARACTERS]).encode())
+            tail = chunk[-_HELD_BACK_CHARACTERS:]
+            await stdin.drain()
+        stdin.write(tail.encode())
+    stdin.close()
 
 
-async def find_rejected(
-    items: Sequence[Item], transaction_of: Callable[[Sequence[Item]], str]
-) -> dict[Item, str]:
-    """Return the items that make a transaction fail, with the reasons, by bisection.
-
-    After too many checks, the items of each group that still fails all count as rejected.
-    """
-    rejected: dict[Item, str] = {}
-    groups, checks = [items] if items else [], 0
-    while groups:
-        group = groups.pop(0)
-        checks += 1
-        if not (reason := await rejection_of(transaction_of(group))):
-            continue
-        if len(group) == 1 or checks + len(groups) >= _CHECKS_MAX:
-            rejected |= dict.fromkeys(group, reason)
-        else:
-            middle = len(group) // 2
-            groups += (group[:middle], group[middle:])
-    return rejected
+def _first_error(stderr: str) -> str:
+    """Return nft's first error and the command that it quotes, as one line."""
+    lines = [line.strip() for line in stderr.strip().splitlines()[:2]]
+    return " in: ".join(lines).split("Error: ", 1)[-1][:_ERROR_LENGTH_MAX]

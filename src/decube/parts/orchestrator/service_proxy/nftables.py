@@ -1,10 +1,10 @@
-"""Keeps the kernel's rules equal to what is wanted.
+"""The nftables proxier: syncs the kernel's table with the desired frontends.
 
-A table that exists is replaced in one transaction of `nft`, also after an agent has started. The
-elements of a table that this process knows are changed directly, which takes a tenth of the time.
+A full sync replaces the table in one `nft` transaction. A partial sync sends only the changed set
+elements, over netlink.
 
-If a transaction fails, the features and addresses that cause it are left out and reported in
-`failures`, so that all other Services work.
+If a transaction fails, the features and frontends that cause the failure are skipped and reported
+in `errors`, so that all other Services keep working.
 """
 
 from __future__ import annotations
@@ -14,12 +14,12 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.service_proxy.conntrack import clean_stale_entries
 from decube.parts.orchestrator.service_proxy.netlink import can_encode, encode_batch, send_batch
 from decube.parts.orchestrator.service_proxy.nft import (
     commit,
     find_missing_features,
     find_rejected,
-    forget_connections,
     has_rules,
     has_table,
 )
@@ -40,170 +40,180 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.service_proxy.table import Feature
 
 _UDP: Final = " . 17 . "
-_AT_ONCE: Final = 5
+_DELTAS_PER_TRANSACTION: Final = 5
 
 
 class NftablesProxier:
-    """Knows what was committed, so that only differences are sent."""
+    """Programs Services into nftables. It caches the committed state to send only differences."""
 
     def __init__(self) -> None:
-        self.is_known = False
-        """Whether the table has what was committed. If not, the next `apply` replaces it."""
+        self.is_synced = False
+        """Whether the kernel's table matches the cache. If not, the next `sync` is a full one."""
         self._frontends: dict[str, Frontend] = {}
         self._chains: set[str] = set()
         self._sets: dict[str, frozenset[str]] = {}
-        self._moved: set[str] = set()
-        """UDP addresses whose clients can still use an old endpoint."""
+        self._stale_udp: set[str] = set()
+        """UDP frontends whose conntrack entries may point to removed endpoints."""
         self._conntrack_error = ""
-        self._missing: dict[Feature, str] = {}
+        self._missing_features: dict[Feature, str] = {}
         self._rejected: dict[str, str] = {}
 
-    async def apply(self, wanted: DesiredState) -> None:
-        """Commit all changes in one transaction. Raises `Unavailable`."""
+    async def sync(self, desired: DesiredState) -> None:
+        """Commit all pending changes, like kube-proxy's `syncProxyRules`. Raises `Unavailable`."""
         try:
-            await self._commit(wanted)
+            await self._commit(desired)
         except Unavailable:
-            while wanted.is_outdated:
-                wanted.update()
-            await self._diagnose(wanted, wanted.frontends)
-            await self._commit(wanted)
-        if self._moved:
-            await self._forget_moved()
+            while desired.is_dirty:
+                desired.recompute()
+            await self._diagnose(desired, desired.frontends)
+            await self._commit(desired)
+        if self._stale_udp:
+            await self._clean_conntrack()
 
-    async def verify(self, wanted: DesiredState) -> None:
-        """Reset `is_known` if the rules are gone, or more would load. Raises `Unavailable`."""
+    async def verify(self, desired: DesiredState) -> None:
+        """Request a full sync if the rules were flushed, or skipped ones would now load.
+
+        Raises `Unavailable`.
+        """
         if not (await has_rules(TABLE, "arriving") and await has_rules(TABLE, "own")):
-            self.is_known = False
-        elif self.failures(wanted):
-            await self._diagnose(wanted, self._rejected)
+            self.is_synced = False
+        elif self.errors(desired):
+            await self._diagnose(desired, self._rejected)
 
-    def failures(self, wanted: DesiredState) -> dict[str, str]:
-        """Return the addresses that do not work as wanted, with the reasons."""
-        found = dict.fromkeys(
-            self._moved, f"UDP clients keep old endpoints: {self._conntrack_error}"
+    def errors(self, desired: DesiredState) -> dict[str, str]:
+        """Return an error message for each frontend address that is not fully programmed."""
+        errors = dict.fromkeys(
+            self._stale_udp, f"UDP clients keep old endpoints: {self._conntrack_error}"
         )
-        for address, frontend in wanted.frontends.items() if self._missing else ():
-            for feature in sorted(features_of(frontend) & self._missing.keys()):
-                found[address] = f"{feature} is not available: {self._missing[feature]}"
-        found |= self._rejected
-        return {address: text for address, text in found.items() if address in wanted.frontends}
-
-    async def _diagnose(self, wanted: DesiredState, addresses: Iterable[str]) -> None:
-        """Find the missing features, and those of these addresses that are rejected."""
-        missing = await find_missing_features()
-        frontends = {
-            address: without_features(wanted.frontends[address], missing)
-            for address in addresses
-            if address in wanted.frontends
-        }
-
-        def transaction_of(group: Sequence[str]) -> str:
-            changes = TableDelta(set(INITIAL_CHAINS))
-            for address in group:
-                changes.move(address, None, frontends[address])
-            return empty_table(missing) + changes.text()
-
-        rejected = await find_rejected(list(frontends), transaction_of)
-        if (missing.keys(), rejected.keys()) != (self._missing.keys(), self._rejected.keys()):
-            self.is_known = False
-        self._missing, self._rejected = missing, rejected
-
-    async def _forget_moved(self) -> None:
-        """End the UDP connections to removed endpoints. The next `apply` repeats what fails."""
-        moved = {address: _endpoints(self._frontends.get(address)) for address in self._moved}
-        try:
-            await forget_connections(moved)
-        except Unavailable as error:
-            self._conntrack_error = error.message
-            self._moved &= self._frontends.keys()
-        else:
-            self._moved.clear()
-
-    async def _commit(self, wanted: DesiredState) -> None:
-        """Try it once. Raises `Unavailable`; then the table is not known."""
-        is_new, self.is_known = not self.is_known, False
-        steps = self._steps(wanted, is_new=is_new)
-        if not is_new:
-            await _change([*steps])
-        elif await has_table():
-            # Connections find the old rules until all new ones are there.
-            texts = (text for step in steps if (text := step.text()))
-            await commit(chain((empty_table(self._missing),), texts))
-        else:
-            # Only `nft` can add the ranges of pods, which are the first step.
-            first = commit((empty_table(self._missing), next(steps).text()))
-            await _fill(steps, asyncio.ensure_future(first))
-        self.is_known = True
+        missing = self._missing_features
+        for address, frontend in desired.frontends.items() if missing else ():
+            for feature in sorted(features_of(frontend) & missing.keys()):
+                errors[address] = f"{feature} is not available: {missing[feature]}"
+        errors |= self._rejected
+        return {address: errors[address] for address in errors if address in desired.frontends}
 
     def close(self) -> None:
-        """Leave all rules: connections need no process."""
+        """Do nothing: the rules stay, so Services keep working while the agent restarts."""
 
-    def _steps(self, wanted: DesiredState, *, is_new: bool) -> Iterator[TableDelta]:
-        """Compute the changes, some Services at a time."""
-        if is_new:
-            known = {*self._frontends, *wanted.frontends}
-            self._moved.update(address for address in known if _UDP in address)
+    async def _commit(self, desired: DesiredState) -> None:
+        """Make one attempt to sync. Raises `Unavailable`, after which a full sync is needed."""
+        is_full_sync, self.is_synced = not self.is_synced, False
+        deltas = self._deltas(desired, is_full_sync=is_full_sync)
+        if not is_full_sync:
+            await _apply([*deltas])
+        elif await has_table():
+            # One transaction, so that the old rules apply until all new ones are loaded.
+            scripts = (script for delta in deltas if (script := delta.script()))
+            await commit(chain((empty_table(self._missing_features),), scripts))
+        else:
+            # The first delta has the pod CIDRs, an interval set that needs `nft`.
+            creation = commit((empty_table(self._missing_features), next(deltas).script()))
+            await _apply_pipelined(deltas, asyncio.ensure_future(creation))
+        self.is_synced = True
+
+    def _deltas(self, desired: DesiredState, *, is_full_sync: bool) -> Iterator[TableDelta]:
+        """Compute the changes to the table lazily, one batch of Services at a time."""
+        if is_full_sync:
+            addresses = {*self._frontends, *desired.frontends}
+            self._stale_udp.update(address for address in addresses if _UDP in address)
             self._frontends, self._sets, self._chains = {}, {}, set(INITIAL_CHAINS)
-        yield self._set("pod_ranges", frozenset(wanted.node.pod_ranges))
-        if is_new:
-            yield self._move(wanted.frontends, wanted)
-        while wanted.is_outdated:
-            yield self._move(wanted.update(), wanted)
-        yield self._set("local_endpoints", frozenset(f"{one} . {one}" for one in +wanted.local))
+        yield self._set_delta("pod_ranges", frozenset(desired.node.pod_cidrs))
+        if is_full_sync:
+            yield self._frontend_delta(desired.frontends, desired)
+        while desired.is_dirty:
+            yield self._frontend_delta(desired.recompute(), desired)
+        hairpins = frozenset(f"{ip} . {ip}" for ip in +desired.local_ips)
+        yield self._set_delta("local_endpoints", hairpins)
 
-    def _set(self, name: str, elements: frozenset[str]) -> TableDelta:
-        """Give a set new elements."""
-        changes = TableDelta(self._chains)
-        changes.change_set(name, self._sets.get(name, ()), elements)
+    def _set_delta(self, name: str, elements: frozenset[str]) -> TableDelta:
+        """Return the delta that gives an nftables set these elements, and update the cache."""
+        delta = TableDelta(self._chains)
+        delta.update_set(name, self._sets.get(name, ()), elements)
         self._sets[name] = elements
-        return changes
+        return delta
 
-    def _move(self, addresses: Iterable[str], wanted: DesiredState) -> TableDelta:
-        """Let addresses lead where they are wanted to."""
-        changes = TableDelta(self._chains)
+    def _frontend_delta(self, addresses: Iterable[str], desired: DesiredState) -> TableDelta:
+        """Return the delta that brings frontends to their desired state, and update the cache."""
+        delta = TableDelta(self._chains)
         for address in addresses:
-            old, new = self._frontends.get(address), wanted.frontends.get(address)
+            old, new = self._frontends.get(address), desired.frontends.get(address)
             if address in self._rejected:
                 new = None
-            elif self._missing and new is not None:
-                new = without_features(new, self._missing)
-            changes.move(address, old, new)
-            # Clients of a new address can have sent packets before it led anywhere.
-            if _UDP in address and (old is None or _endpoints(old) - _endpoints(new)):
-                self._moved.add(address)
+            elif self._missing_features and new is not None:
+                new = without_features(new, self._missing_features)
+            delta.update_frontend(address, old, new)
+            # A new frontend can have stale entries too, from packets sent before it had a rule.
+            if _UDP in address and (old is None or _all_endpoints(old) - _all_endpoints(new)):
+                self._stale_udp.add(address)
             if new is None:
                 self._frontends.pop(address, None)
             else:
                 self._frontends[address] = new
-        return changes
+        return delta
+
+    async def _diagnose(self, desired: DesiredState, addresses: Iterable[str]) -> None:
+        """Find out by dry runs which features, and which of these frontends, `nft` rejects."""
+        missing = await find_missing_features()
+        frontends = {
+            address: without_features(desired.frontends[address], missing)
+            for address in addresses
+            if address in desired.frontends
+        }
+
+        def script_of(group: Sequence[str]) -> str:
+            delta = TableDelta(set(INITIAL_CHAINS))
+            for address in group:
+                delta.update_frontend(address, None, frontends[address])
+            return empty_table(missing) + delta.script()
+
+        rejected = await find_rejected(list(frontends), script_of)
+        if (
+            missing.keys() != self._missing_features.keys()
+            or rejected.keys() != self._rejected.keys()
+        ):
+            self.is_synced = False
+        self._missing_features, self._rejected = missing, rejected
+
+    async def _clean_conntrack(self) -> None:
+        """Delete stale UDP conntrack entries. After an error, the next `sync` retries."""
+        endpoints = {
+            address: _all_endpoints(self._frontends.get(address)) for address in self._stale_udp
+        }
+        try:
+            await clean_stale_entries(endpoints)
+        except Unavailable as error:
+            self._conntrack_error = error.message
+            self._stale_udp &= self._frontends.keys()
+        else:
+            self._stale_udp.clear()
 
 
-async def _fill(parts: Iterator[TableDelta], running: asyncio.Future[None]) -> None:
-    """Apply changes in a few transactions, after one that is running. Raises `Unavailable`.
+async def _apply_pipelined(deltas: Iterator[TableDelta], in_flight: asyncio.Future[None]) -> None:
+    """Apply deltas after `in_flight`, computing each transaction while the previous one commits.
 
-    While the kernel applies one, the next one is computed.
+    Raises `Unavailable`.
     """
     try:
-        await asyncio.sleep(0)  # It starts now.
-        # For each transaction, the kernel looks at all verdicts.
-        while some := [*islice(parts, _AT_ONCE)]:
-            await running
-            running = asyncio.ensure_future(_change(some))
+        await asyncio.sleep(0)  # lets the transaction start
+        # Use few transactions: for each, the kernel validates all verdicts in the table.
+        while batch := [*islice(deltas, _DELTAS_PER_TRANSACTION)]:
+            await in_flight
+            in_flight = asyncio.ensure_future(_apply(batch))
             await asyncio.sleep(0)
     finally:
-        await running
+        await in_flight
 
 
-async def _change(parts: list[TableDelta]) -> None:
-    """Apply changes in one transaction. Raises `Unavailable`."""
-    if all(map(can_encode, parts)):
-        # By a thread, because the kernel can wait for other processors.
-        await asyncio.to_thread(send_batch, encode_batch(parts))
+async def _apply(deltas: list[TableDelta]) -> None:
+    """Apply deltas in one transaction, over netlink if possible. Raises `Unavailable`."""
+    if all(map(can_encode, deltas)):
+        # In a thread, because the kernel can wait for other CPUs.
+        await asyncio.to_thread(send_batch, encode_batch(deltas))
     else:
-        await commit(text for one in parts if (text := one.text()))
+        await commit(script for delta in deltas if (script := delta.script()))
 
 
-def _endpoints(frontend: Frontend | None) -> frozenset[str]:
+def _all_endpoints(frontend: Frontend | None) -> frozenset[str]:
     if frontend is None:
         return frozenset()
-    return frozenset(frontend.endpoints + (frontend.endpoints_for_others or ()))
+    return frozenset(frontend.endpoints + (frontend.external_endpoints or ()))

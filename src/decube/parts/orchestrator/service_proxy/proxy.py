@@ -1,15 +1,16 @@
-"""Runs the proxy as a client of the Kubernetes API."""
+"""The sync loop of the Service proxy: from informers to a proxier, with retries and resyncs."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 import structlog
 
 from decube.client.kubernetes.informer import Change
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Unavailable
+from decube.parts.orchestrator.model.metadata import TypedObject, labels_of
 from decube.parts.orchestrator.node_state.problems import PROXY_DEGRADED, Problem
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
 from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckServer
@@ -22,115 +23,122 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
+    from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_state.problems import NodeProblems
     from decube.parts.orchestrator.node_state.services import ServiceInformers
 
-_OTHERS_PROXY: Final = "service.kubernetes.io/service-proxy-name"
-"""A label of Services that another proxy serves."""
-_CHECK_S: Final = 10.0
-_REPLACE_S: Final = 1800.0
-_RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
-_NOT_LOADED: Final = Problem(PROXY_DEGRADED, "ServiceRulesFailed")
+ObjectT = TypeVar("ObjectT", bound=TypedObject)
+_SERVICE_PROXY_NAME: Final = "service.kubernetes.io/service-proxy-name"
+"""The label of Services that another proxy handles."""
+_VERIFY_PERIOD_S: Final = 10.0
+_FULL_SYNC_PERIOD_S: Final = 1800.0
+_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
+_RULES_FAILED: Final = Problem(PROXY_DEGRADED, "ServiceRulesFailed")
 _NOT_SERVED: Final = Problem(PROXY_DEGRADED, "ServiceNotServed")
 _log = structlog.get_logger("decube.service_proxy")
 
 
 class ServiceProxy:
-    """Leads connections to Services on one node. Its rules stay when it stops."""
+    """Proxies the Services of one node, like kube-proxy. Its nftables rules outlive it."""
 
     def __init__(
         self,
-        nodes: SharedInformer,
-        objects: ServiceInformers,
+        nodes: SharedInformer[Node],
+        informers: ServiceInformers,
         node: str,
         problems: NodeProblems,
         clock: Clock,
     ) -> None:
-        """`nodes` has the node with this name."""
+        """`nodes` must include the Node named `node`."""
+        self._nodes = nodes
+        self._informers = informers
         self._clock = clock
         self._problems = problems
-        self._wanted = DesiredState(node)
-        self._rules = NftablesProxier() if has_nftables() else UserspaceProxier()
-        self._health = HealthCheckServer(self._wanted)
-        self._has_news = asyncio.Event()
-        self._followed = (
-            (nodes, self._wanted.see_node),
-            (objects.services, self._wanted.see_services),
-            (objects.slices, self._wanted.see_slices),
-        )
-        self._missing = len(self._followed)
-        self._is_check_due = False
+        self._desired = DesiredState(node)
+        self._proxier = NftablesProxier() if has_nftables() else UserspaceProxier()
+        self._health_checks = HealthCheckServer(self._desired)
+        self._unsynced: set[object] = {nodes, informers.services, informers.slices}
+        self._needs_sync = asyncio.Event()
+        self._needs_verify = False
 
     async def run(self) -> None:
-        """Follow the cluster until cancelled. Raises `Unauthenticated`."""
-        if isinstance(self._rules, UserspaceProxier):
+        """Keep the rules in sync until cancelled. Raises `Unauthenticated`."""
+        if isinstance(self._proxier, UserspaceProxier):
             _log.warning("services are slow until nftables is installed")
+        desired, informers = self._desired, self._informers
         try:
             async with asyncio.TaskGroup() as tasks:
-                for follower, see in self._followed:
-                    tasks.create_task(self._follow(follower, see), name="proxied-services")
-                tasks.create_task(self._request_checks(), name="checked-service-rules")
-                tasks.create_task(self._apply(), name="applied-services")
+                for watch in (
+                    self._watch(self._nodes, desired.update_node),
+                    self._watch(informers.services, desired.update_services),
+                    self._watch(informers.slices, desired.update_slices),
+                ):
+                    tasks.create_task(watch, name="proxy-watch")
+                tasks.create_task(self._resync_loop(), name="proxy-resync")
+                tasks.create_task(self._sync_loop(), name="proxy-sync")
         finally:
-            self._rules.close()
-            self._health.close()
+            self._proxier.close()
+            self._health_checks.close()
 
-    async def _follow(
-        self, follower: SharedInformer, see: Callable[[Iterable[Change]], None]
+    async def _watch(
+        self, informer: SharedInformer[ObjectT], update: Callable[[Iterable[Change[ObjectT]]], None]
     ) -> None:
-        is_first = True
-        async for changes in follower.changes():
-            see(map(_own, changes))
-            self._missing -= is_first
-            is_first = False
-            # A Service without its endpoints would refuse connections.
-            if not self._missing:
-                self._has_news.set()
+        async for changes in informer.changes():
+            update(map(_hide_if_proxied_elsewhere, changes))
+            self._unsynced.discard(informer)
+            # Wait for all caches: a Service without its endpoints would reject connections.
+            if not self._unsynced:
+                self._needs_sync.set()
 
-    async def _apply(self) -> None:
-        """Commit what has changed. During a commit, the next changes gather."""
-        delays = Backoff(_RETRIES, clock=self._clock)
+    async def _sync_loop(self) -> None:
+        """Sync the proxier after each change. Changes that arrive during a sync are batched."""
+        backoff = Backoff(_BACKOFF, clock=self._clock)
         while True:
-            await self._has_news.wait()
-            self._has_news.clear()
+            await self._needs_sync.wait()
+            self._needs_sync.clear()
             try:
-                if self._is_check_due:
-                    self._is_check_due = False
-                    await self._rules.verify(self._wanted)
-                await self._rules.apply(self._wanted)
+                if self._needs_verify:
+                    self._needs_verify = False
+                    await self._proxier.verify(self._desired)
+                await self._proxier.sync(self._desired)
             except Unavailable as error:
-                self._problems.report(_NOT_LOADED, f"Services cannot be updated: {error.message}")
-                self._has_news.set()
-                await delays.pause()
+                self._problems.report(_RULES_FAILED, f"Services cannot be updated: {error.message}")
+                self._needs_sync.set()
+                await backoff.pause()
             else:
-                delays.reset()
-                await self._health.update()
-                self._problems.clear(_NOT_LOADED)
-                self._problems.report_each(_NOT_SERVED, self._failures())
+                backoff.reset()
+                await self._health_checks.sync()
+                self._problems.clear(_RULES_FAILED)
+                self._problems.report_each(_NOT_SERVED, self._service_errors())
 
-    def _failures(self) -> dict[str, str]:
-        """Return the Services that do not work completely, with the reasons."""
-        wanted, ports = self._wanted, self._health.failures
-        found = {key: ports[port] for key, port in wanted.health_ports.items() if port in ports}
-        for address, reason in self._rules.failures(wanted).items():
-            found[wanted.owner_of(address)] = reason
-        found |= wanted.invalid
-        return {f"Service {namespace}/{name}": text for (namespace, name), text in found.items()}
-
-    async def _request_checks(self) -> None:
-        """Let `_apply` verify the table and repeat what has failed. At times it replaces it."""
-        replaced_s = self._clock.monotonic_s()
+    async def _resync_loop(self) -> None:
+        """Periodically request a check of the table, and less often a full sync."""
+        last_full_sync_s = self._clock.monotonic_s()
         while True:
-            await self._clock.sleep(_CHECK_S)
-            if self._clock.monotonic_s() - replaced_s >= _REPLACE_S:
-                replaced_s = self._clock.monotonic_s()
-                self._rules.is_known = False
-            if not self._missing:
-                self._is_check_due = True
-                self._has_news.set()
+            await self._clock.sleep(_VERIFY_PERIOD_S)
+            if self._clock.monotonic_s() - last_full_sync_s >= _FULL_SYNC_PERIOD_S:
+                last_full_sync_s = self._clock.monotonic_s()
+                self._proxier.is_synced = False
+            if not self._unsynced:
+                self._needs_verify = True
+                self._needs_sync.set()
+
+    def _service_errors(self) -> dict[str, str]:
+        """Return an error message for each Service that is not fully proxied."""
+        desired, port_errors = self._desired, self._health_checks.errors
+        errors = {
+            key: port_errors[port]
+            for key, port in desired.health_ports.items()
+            if port in port_errors
+        }
+        for address, message in self._proxier.errors(desired).items():
+            errors[desired.owner_of(address)] = message
+        errors |= desired.invalid
+        return {f"Service {namespace}/{name}": error for (namespace, name), error in errors.items()}
 
 
-def _own(change: Change) -> Change:
-    """Return a change without an object that another proxy serves."""
-    labels = {} if change.object is None else change.object["metadata"].get("labels", {})
-    return Change(change.key, None) if _OTHERS_PROXY in labels else change
+def _hide_if_proxied_elsewhere(change: Change[ObjectT]) -> Change[ObjectT]:
+    """Treat an object with the `service-proxy-name` label as deleted."""
+    if change.object is not None and _SERVICE_PROXY_NAME in labels_of(change.object):
+        return Change(change.key, None)
+    return change

@@ -1,4 +1,4 @@
-"""Pass the data of connections on to endpoints, in this process."""
+"""Relays TCP connections and UDP datagrams to endpoints, in userspace."""
 
 from __future__ import annotations
 
@@ -10,54 +10,111 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
-_PIECE: Final = 65536
-_CONNECT_S_MAX: Final = 10.0
-_SILENCE_S_MAX: Final = 60.0
-_CLIENTS_MAX: Final = 10_000
+    SelectEndpoint = Callable[[str], str]
+    """Returns the endpoint for a client IP, such as `10.244.1.2 . 8080`, or "" to reject it."""
 
-
-def _place(endpoint: str) -> tuple[str, int]:
-    host, port = endpoint.split(" . ")
-    return host, int(port)
+_BUFFER_BYTES: Final = 65536
+_CONNECT_TIMEOUT_S: Final = 10.0
+_UDP_IDLE_TIMEOUT_S: Final = 60.0
+_UDP_SESSIONS_MAX: Final = 10_000
 
 
 class TcpRelay:
-    """TCP connections to endpoints. They continue when their address is served no more."""
+    """Relays TCP connections. Established connections outlive their listener."""
 
     def __init__(self) -> None:
-        self._running: set[asyncio.Task[None]] = set()
+        self._connections: set[asyncio.Task[None]] = set()
 
-    async def listen(self, choose: Callable[[str], str], host: str, port: int) -> asyncio.Server:
-        """Serve an address. Raises `OSError`.
-
-        `choose` returns the endpoint for a client's address; empty: none.
-        """
+    async def listen(self, select: SelectEndpoint, host: str, port: int) -> asyncio.Server:
+        """Accept connections, and relay each to the selected endpoint. Raises `OSError`."""
 
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            task = asyncio.create_task(_relay(choose, reader, writer), name="relay")
-            self._running.add(task)
-            task.add_done_callback(self._running.discard)
+            task = asyncio.create_task(_relay(select, reader, writer), name="relay")
+            self._connections.add(task)
+            task.add_done_callback(self._connections.discard)
 
         return await asyncio.start_server(accept, host, port)
 
     def close(self) -> None:
-        """End all connections."""
-        for task in self._running:
+        """Close all connections."""
+        for task in self._connections:
             task.cancel()
 
 
+class _UdpSession(NamedTuple):
+    """The endpoint of one UDP client, the socket connected to it, and the idle timer."""
+
+    endpoint: str
+    socket: socket.socket
+    idle_timer: asyncio.TimerHandle
+
+
+class UdpRelay(asyncio.DatagramProtocol):
+    """Relays the datagrams of one UDP frontend. Each client has its own socket until it is idle."""
+
+    def __init__(self, select: SelectEndpoint) -> None:
+        self._select = select
+        self._loop = asyncio.get_running_loop()
+        self._sessions: dict[tuple[str, int], _UdpSession] = {}
+        self._transport: asyncio.DatagramTransport
+
+    def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]
+        """Keep the transport, on which replies are sent to clients."""
+        self._transport = transport
+
+    def datagram_received(self, data: bytes, client: tuple[str, int]) -> None:
+        """Forward a client's datagram to its endpoint."""
+        if (session := self._sessions.pop(client, None)) is not None:
+            session.idle_timer.cancel()
+            endpoint, upstream = session.endpoint, session.socket
+        elif len(self._sessions) < _UDP_SESSIONS_MAX and (endpoint := self._select(client[0])):
+            upstream = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+            upstream.settimeout(0)
+            upstream.connect(_host_and_port(endpoint))
+            self._loop.add_reader(upstream, self._forward_reply, client, upstream)
+        else:
+            return
+        idle_timer = self._loop.call_later(_UDP_IDLE_TIMEOUT_S, self._close_session, client)
+        self._sessions[client] = _UdpSession(endpoint, upstream, idle_timer)
+        with suppress(OSError):  # UDP may lose datagrams.
+            upstream.send(data)
+
+    def retain_endpoints(self, endpoints: Collection[str]) -> None:
+        """Close the sessions to all other endpoints, so that their clients are rebalanced."""
+        for client, session in list(self._sessions.items()):
+            if session.endpoint not in endpoints:
+                self._close_session(client)
+
+    def close(self) -> None:
+        """Close the listener and all sessions."""
+        self.retain_endpoints(())
+        self._transport.close()
+
+    def _forward_reply(self, client: tuple[str, int], upstream: socket.socket) -> None:
+        with suppress(OSError):
+            self._transport.sendto(upstream.recv(_BUFFER_BYTES), client)
+
+    def _close_session(self, client: tuple[str, int]) -> None:
+        session = self._sessions.pop(client)
+        session.idle_timer.cancel()
+        self._loop.remove_reader(session.socket)
+        session.socket.close()
+
+
 async def _relay(
-    choose: Callable[[str], str], reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    select: SelectEndpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
-    """Serve a TCP connection until both sides have ended."""
+    """Relay a TCP connection until both sides have closed it."""
     to_endpoint: asyncio.StreamWriter | None = None
     try:
-        if endpoint := choose(writer.get_extra_info("peername")[0]):
-            async with asyncio.timeout(_CONNECT_S_MAX):
-                from_endpoint, to_endpoint = await asyncio.open_connection(*_place(endpoint))
-            await asyncio.gather(_pass(reader, to_endpoint), _pass(from_endpoint, writer))
+        if endpoint := select(writer.get_extra_info("peername")[0]):
+            async with asyncio.timeout(_CONNECT_TIMEOUT_S):
+                from_endpoint, to_endpoint = await asyncio.open_connection(
+                    *_host_and_port(endpoint)
+                )
+            await asyncio.gather(_copy(reader, to_endpoint), _copy(from_endpoint, writer))
     except OSError:
-        # The client sees a reset, as from the endpoint itself.
+        # The client sees a reset, as it would from the endpoint itself.
         writer.transport.abort()
     finally:
         writer.close()
@@ -65,69 +122,13 @@ async def _relay(
             to_endpoint.close()
 
 
-async def _pass(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    while piece := await reader.read(_PIECE):
-        writer.write(piece)
+async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    while chunk := await reader.read(_BUFFER_BYTES):
+        writer.write(chunk)
         await writer.drain()
     writer.write_eof()
 
 
-class _Client(NamedTuple):
-    """The socket that stands for a client, and the end of its silence."""
-
-    endpoint: str
-    socket: socket.socket
-    end: asyncio.TimerHandle
-
-
-class UdpRelay(asyncio.DatagramProtocol):
-    """Serves a UDP address. Each client has a socket of its own, until it is silent."""
-
-    def __init__(self, choose: Callable[[str], str]) -> None:
-        self._choose = choose
-        self._loop = asyncio.get_running_loop()
-        self._clients: dict[tuple[str, int], _Client] = {}
-        self._transport: asyncio.DatagramTransport
-
-    def connection_made(self, transport: asyncio.DatagramTransport) -> None:  # type: ignore[override]
-        """Remember where answers leave."""
-        self._transport = transport
-
-    def datagram_received(self, data: bytes, address: tuple[str, int]) -> None:
-        """Pass a datagram of a client to its endpoint."""
-        known = self._clients.pop(address, None)
-        if known is not None:
-            known.end.cancel()
-            endpoint, opened = known.endpoint, known.socket
-        elif len(self._clients) < _CLIENTS_MAX and (endpoint := self._choose(address[0])):
-            opened = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
-            opened.settimeout(0)
-            opened.connect(_place(endpoint))
-            self._loop.add_reader(opened, self._answer, address, opened)
-        else:
-            return
-        end = self._loop.call_later(_SILENCE_S_MAX, self._forget, address)
-        self._clients[address] = _Client(endpoint, opened, end)
-        with suppress(OSError):  # Datagrams can be lost.
-            opened.send(data)
-
-    def _answer(self, client: tuple[str, int], opened: socket.socket) -> None:
-        with suppress(OSError):
-            self._transport.sendto(opened.recv(_PIECE), client)
-
-    def _forget(self, client: tuple[str, int]) -> None:
-        known = self._clients.pop(client)
-        known.end.cancel()
-        self._loop.remove_reader(known.socket)
-        known.socket.close()
-
-    def keep(self, endpoints: Collection[str]) -> None:
-        """Let the clients of all other endpoints choose again."""
-        for client, known in list(self._clients.items()):
-            if known.endpoint not in endpoints:
-                self._forget(client)
-
-    def close(self) -> None:
-        """Stop serving."""
-        self.keep(())
-        self._transport.close()
+def _host_and_port(endpoint: str) -> tuple[str, int]:
+    host, port = endpoint.split(" . ")
+    return host, int(port)

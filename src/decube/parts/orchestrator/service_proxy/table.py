@@ -1,15 +1,15 @@
-"""The nftables table of the services, and changes to it as text for `nft -f -`.
+"""The nftables table of Services, and incremental changes to it as scripts for `nft -f -`.
 
-A change costs the same with any number of services, because all that belongs to one service are
-elements of maps. `services` has a verdict for each address: a chain that chooses a slot, by chance
-or by the client's address. `endpoints` has the endpoint in each slot. There is one chain for each
-number of slots in use.
+All state of a Service is in map elements, so the cost of an update does not depend on the number of
+Services. The verdict map `services` sends each frontend to a chain that picks a slot, at random or
+by a hash of the client's IP. The map `endpoints` then gives the DNAT target of that slot. There is
+one chain for each number of slots in use.
 
-The mark 0x4000 has Kubernetes' meaning, but is removed before the packet leaves: it separates these
-connections from those of other programs.
+The packet mark 0x4000 means "masquerade", as in kube-proxy, and is cleared before a packet leaves.
+It separates these connections from the NAT of other programs.
 
-The text must load with every nft since 1.0.2. That version rejects `numgen` and `jhash` inside a
-key, so the slot passes through the priority of a connection's first packet, which is then reset.
+The script must load with nft 1.0.2 and later. That version rejects `numgen` and `jhash` inside a
+key, so the slot is passed in `meta priority` of a connection's first packet, which is then reset.
 """
 
 from __future__ import annotations
@@ -25,17 +25,17 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
 
     Slot = tuple[str, int, str]
-    """An address, the number of one of its slots, and the endpoint in it."""
+    """An element of the map `endpoints`: a frontend address, a slot index and an endpoint."""
 
 TABLE: Final = "ip decube_services"
 DELETE_TABLE: Final = f"table {TABLE}\ndelete table {TABLE}\n"
-"""It also works without the table."""
+"""Declares the table first, so that it also succeeds if the table does not exist."""
 _KEY: Final = "ip daddr . ip protocol . th dport"
-"""For `meta l4proto` in the key of an interval set, nft 1.0.6 emits what Linux 7 rejects."""
-_OTHERS: Final = 65536
-"""The first slot for connections from elsewhere, where these have their own endpoints."""
+"""Not `meta l4proto`: in the key of an interval set, Linux 7 rejects it from nft 1.0.6."""
+_EXTERNAL_OFFSET: Final = 65536
+"""The index of the first slot for `Frontend.external_endpoints`."""
 _ADDRESS_TYPE: Final = "ipv4_addr . inet_proto . inet_service"
-_CORE: Final = f"""{DELETE_TABLE}table {TABLE} {{
+_BASE_TABLE: Final = f"""{DELETE_TABLE}table {TABLE} {{
   map services {{ type {_ADDRESS_TYPE} : verdict; }}
   map services_for_others {{ type {_ADDRESS_TYPE} : verdict; }}
   map endpoints {{ type {_ADDRESS_TYPE} . classid : ipv4_addr . inet_service; }}
@@ -61,11 +61,11 @@ _CORE: Final = f"""{DELETE_TABLE}table {TABLE} {{
   }}
 }}
 """
-_USUAL_SLOTS: Final = 64
+_PREBUILT_SLOTS_MAX: Final = 64
 
 
 class Feature(StrEnum):
-    """What only some Services need, and a kernel or nft can lack. The table works without each."""
+    """An optional Service feature that a kernel or `nft` may not support."""
 
     AFFINITY = "session affinity"
     LOCAL_TRAFFIC = "externalTrafficPolicy Local"
@@ -73,11 +73,14 @@ class Feature(StrEnum):
     REJECTION = "rejecting connections without endpoints"
 
 
-def _chain(name: str) -> str:
-    """Return the chain that chooses one of a number of slots."""
-    *others, kind, slots = name.split("_")
-    choice = "jhash ip saddr" if kind == "same" else "numgen random"
-    offset = f" offset {_OTHERS}" if others else ""
+def _slot_chain(name: str) -> str:
+    """Return the commands that create a load-balancing chain, such as `any_3` or `others_same_64`.
+
+    `any` picks a random slot and `same` hashes the client's IP. `others` is for external clients.
+    """
+    *external, mode, slots = name.split("_")
+    choice = "jhash ip saddr" if mode == "same" else "numgen random"
+    offset = f" offset {_EXTERNAL_OFFSET}" if external else ""
     return (
         f"add chain {TABLE} {name}\n"
         f"add rule {TABLE} {name} meta mark set meta mark | 0x4000"
@@ -86,13 +89,15 @@ def _chain(name: str) -> str:
     )
 
 
-_RANDOM: Final = tuple(
-    f"{others}any_{slots}" for others in ("", "others_") for slots in range(1, _USUAL_SLOTS + 1)
+_RANDOM_CHAINS: Final = tuple(
+    f"{prefix}any_{slots}"
+    for prefix in ("", "others_")
+    for slots in range(1, _PREBUILT_SLOTS_MAX + 1)
 )
-_STICKY: Final = ("same_64", "same_1024", "others_same_64", "others_same_1024")
+_AFFINITY_CHAINS: Final = ("same_64", "same_1024", "others_same_64", "others_same_1024")
 # Each inserted rule comes before the earlier ones.
-_FEATURES: Final = {
-    Feature.AFFINITY: "".join(map(_chain, _STICKY)),
+_FEATURE_SCRIPTS: Final = {
+    Feature.AFFINITY: "".join(map(_slot_chain, _AFFINITY_CHAINS)),
     Feature.LOCAL_TRAFFIC: (
         f"insert rule {TABLE} arriving ip saddr != @pod_ranges fib saddr type != local"
         f" {_KEY} vmap @services_for_others\n"
@@ -107,84 +112,85 @@ _FEATURES: Final = {
 
 
 def empty_table(missing: Collection[Feature] = ()) -> str:
-    """Return the commands that replace the table by one without Services."""
-    features = (text for feature, text in _FEATURES.items() if feature not in missing)
-    return "".join((_CORE, *map(_chain, _RANDOM), *features))
+    """Return the script that recreates the table, empty and without `missing` features."""
+    features = (script for feature, script in _FEATURE_SCRIPTS.items() if feature not in missing)
+    return "".join((_BASE_TABLE, *map(_slot_chain, _RANDOM_CHAINS), *features))
 
 
-INITIAL_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM, *_STICKY})
-"""Verdicts that need no new chain."""
+INITIAL_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM_CHAINS, *_AFFINITY_CHAINS})
+"""The verdict targets that exist in an empty table."""
 INITIAL_TABLE: Final = empty_table()
 
 
 def features_of(frontend: Frontend) -> set[Feature]:
-    """Return the features that an address needs."""
+    """Return the optional features that a frontend needs."""
     needs = {
-        Feature.AFFINITY: frontend.is_sticky,
-        Feature.LOCAL_TRAFFIC: frontend.endpoints_for_others is not None,
-        Feature.SOURCE_RANGES: frontend.sources,
-        Feature.REJECTION: not frontend.endpoints and not frontend.is_elsewhere,
+        Feature.AFFINITY: frontend.has_affinity,
+        Feature.LOCAL_TRAFFIC: frontend.external_endpoints is not None,
+        Feature.SOURCE_RANGES: frontend.source_ranges,
+        Feature.REJECTION: not frontend.endpoints and not frontend.has_cluster_endpoints,
     }
     return {feature for feature, is_needed in needs.items() if is_needed}
 
 
 def without_features(frontend: Frontend, missing: Collection[Feature]) -> Frontend:
-    """Return where an address leads without some features. It never admits more clients."""
-    if frontend.sources and Feature.SOURCE_RANGES in missing:
-        return Frontend((), is_elsewhere=True)
+    """Degrade a frontend to the supported features. Without source ranges, it drops traffic."""
+    if frontend.source_ranges and Feature.SOURCE_RANGES in missing:
+        return Frontend((), has_cluster_endpoints=True)
     if Feature.AFFINITY in missing:
-        frontend = frontend._replace(is_sticky=False)
+        frontend = frontend._replace(has_affinity=False)
     if Feature.LOCAL_TRAFFIC in missing:
-        frontend = frontend._replace(endpoints_for_others=None)
+        frontend = frontend._replace(external_endpoints=None)
     return frontend
 
 
 class TableDelta:
-    """Commands of a transaction. Elements are removed before others are added."""
+    """Changes to the nftables table, for one transaction. Deletions precede additions."""
 
     def __init__(self, chains: set[str]) -> None:
+        """`chains` has the names of the existing chains. New chains are added to it."""
         self._chains = chains
-        """All chains that exist. New ones are added to it."""
         self._new_chains: list[str] = []
         self.removed: dict[str, list[str]] = {}
-        """The keys that go, by set."""
+        """The keys to delete, by the name of their set or map."""
         self.added: dict[str, list[str]] = {}
-        """The new elements, by set."""
+        """The elements to add, by the name of their set or map."""
         self.removed_slots: list[Slot] = []
         self.added_slots: list[Slot] = []
-        """Elements of `endpoints`, most of all. They become text only for `nft`."""
+        """Elements of the map `endpoints`. They are numerous, so only `script` formats them."""
 
-    def move(self, address: str, old: Frontend | None, new: Frontend | None) -> None:
-        """Let an address lead elsewhere."""
-        self._replace("services", address, _verdict(old), _verdict(new))
-        self._fill(address, 0, old.endpoints if old else (), new.endpoints if new else ())
-        old_others = old.endpoints_for_others if old else None
-        new_others = new.endpoints_for_others if new else None
-        if old_others is not None or new_others is not None:
-            before, after = _verdict_for_others(old), _verdict_for_others(new)
-            self._replace("services_for_others", address, before, after)
-            self._fill(address, _OTHERS, old_others or (), new_others or ())
-        if (old and old.sources) or (new and new.sources):
-            self._restrict(address, old.sources if old else (), new.sources if new else ())
+    def update_frontend(self, address: str, old: Frontend | None, new: Frontend | None) -> None:
+        """Record that a frontend is added, changed or removed."""
+        self._update_verdict("services", address, _verdict(old), _verdict(new))
+        self._update_slots(address, 0, old.endpoints if old else (), new.endpoints if new else ())
+        old_external = old.external_endpoints if old else None
+        new_external = new.external_endpoints if new else None
+        if old_external is not None or new_external is not None:
+            verdicts = _external_verdict(old), _external_verdict(new)
+            self._update_verdict("services_for_others", address, *verdicts)
+            self._update_slots(address, _EXTERNAL_OFFSET, old_external or (), new_external or ())
+        old_ranges, new_ranges = old.source_ranges if old else (), new.source_ranges if new else ()
+        if old_ranges or new_ranges:
+            self._update_source_ranges(address, old_ranges, new_ranges)
 
-    def change_set(self, name: str, old: Iterable[str], new: Iterable[str]) -> None:
-        """Replace the elements of a set."""
-        before, after = set(old), set(new)
-        if before - after:
-            self.removed.setdefault(name, []).extend(sorted(before - after))
-        if after - before:
-            self.added.setdefault(name, []).extend(sorted(after - before))
+    def update_set(self, name: str, old: Iterable[str], new: Iterable[str]) -> None:
+        """Record the difference between the old and new elements of an nftables set."""
+        old, new = set(old), set(new)
+        if removed := old - new:
+            self.removed.setdefault(name, []).extend(sorted(removed))
+        if added := new - old:
+            self.added.setdefault(name, []).extend(sorted(added))
 
     @property
     def needs_chains(self) -> bool:
-        """Whether there are new chains."""
+        """Whether the delta creates chains."""
         return bool(self._new_chains)
 
-    def text(self) -> str:
-        """Return the commands; empty: nothing changes."""
+    def script(self) -> str:
+        """Return the delta as `nft` commands, or "" if nothing changes."""
         lines = self._new_chains
-        removed = [f"{address} . {slot}" for address, slot, _ in self.removed_slots]
-        added = [f"{address} . {slot} : {after}" for address, slot, after in self.added_slots]
+        removed = [f"{address} . {index}" for address, index, _ in self.removed_slots]
+        added = [f"{address} . {index} : {target}" for address, index, target in self.added_slots]
         for action, sets in (
             ("delete", {**self.removed, "endpoints": removed}),
             ("add", {**self.added, "endpoints": added}),
@@ -196,54 +202,57 @@ class TableDelta:
             )
         return "".join(lines)
 
-    def _restrict(self, address: str, old: tuple[str, ...], new: tuple[str, ...]) -> None:
-        """Let only some networks connect from outside."""
-        self.change_set("restricted", [address] * bool(old), [address] * bool(new))
-        self.change_set("sources", _sources(address, old), _sources(address, new))
+    def _update_source_ranges(
+        self, address: str, old: tuple[str, ...], new: tuple[str, ...]
+    ) -> None:
+        self.update_set("restricted", [address] * bool(old), [address] * bool(new))
+        self.update_set("sources", _source_elements(address, old), _source_elements(address, new))
 
-    def _replace(self, name: str, address: str, old: str, new: str) -> None:
+    def _update_verdict(self, map_name: str, address: str, old: str, new: str) -> None:
         if old == new:
             return
         if old:
-            self.removed.setdefault(name, []).append(address)
+            self.removed.setdefault(map_name, []).append(address)
         if new:
             chain = new.removeprefix("goto ")
             if chain not in self._chains:
                 self._chains.add(chain)
-                self._new_chains.append(_chain(chain))
-            self.added.setdefault(name, []).append(f"{address} : {new}")
+                self._new_chains.append(_slot_chain(chain))
+            self.added.setdefault(map_name, []).append(f"{address} : {new}")
 
-    def _fill(self, address: str, first: int, old: tuple[str, ...], new: tuple[str, ...]) -> None:
-        """Put endpoints into slots."""
+    def _update_slots(
+        self, address: str, first_index: int, old: tuple[str, ...], new: tuple[str, ...]
+    ) -> None:
         if old == new:
             return
         if not old:
-            self.added_slots += [(address, slot, one) for slot, one in enumerate(new, first)]
+            slots = enumerate(new, first_index)
+            self.added_slots += [(address, index, endpoint) for index, endpoint in slots]
             return
-        for slot, (before, after) in enumerate(zip_longest(old, new), first):
-            if before != after:
-                if before:
-                    self.removed_slots.append((address, slot, before))
-                if after:
-                    self.added_slots.append((address, slot, after))
+        for index, (old_endpoint, new_endpoint) in enumerate(zip_longest(old, new), first_index):
+            if old_endpoint != new_endpoint:
+                if old_endpoint:
+                    self.removed_slots.append((address, index, old_endpoint))
+                if new_endpoint:
+                    self.added_slots.append((address, index, new_endpoint))
 
 
 def _verdict(frontend: Frontend | None) -> str:
     if frontend is None:
         return ""
     if frontend.endpoints:
-        return f"goto {'same' if frontend.is_sticky else 'any'}_{len(frontend.endpoints)}"
-    return "drop" if frontend.is_elsewhere else "goto refuse"
+        return f"goto {'same' if frontend.has_affinity else 'any'}_{len(frontend.endpoints)}"
+    return "drop" if frontend.has_cluster_endpoints else "goto refuse"
 
 
-def _verdict_for_others(frontend: Frontend | None) -> str:
-    if frontend is None or frontend.endpoints_for_others is None:
+def _external_verdict(frontend: Frontend | None) -> str:
+    if frontend is None or frontend.external_endpoints is None:
         return ""
-    verdict = _verdict(frontend._replace(endpoints=frontend.endpoints_for_others))
-    return verdict.replace("goto ", "goto others_") if frontend.endpoints_for_others else verdict
+    verdict = _verdict(frontend._replace(endpoints=frontend.external_endpoints))
+    return verdict.replace("goto ", "goto others_") if frontend.external_endpoints else verdict
 
 
-def _sources(address: str, ranges: Iterable[str]) -> list[str]:
-    """Return elements that do not overlap."""
-    networks = collapse_addresses(IPv4Network(one, strict=False) for one in ranges)
+def _source_elements(address: str, cidrs: Iterable[str]) -> list[str]:
+    """Return the elements of the set `sources`. CIDRs are merged, because they must not overlap."""
+    networks = collapse_addresses(IPv4Network(cidr, strict=False) for cidr in cidrs)
     return [f"{address} . {network}" for network in networks]

@@ -1,8 +1,8 @@
-"""Serves Services without nftables: this process passes the data of each connection.
+"""The userspace proxier, a fallback for hosts without nftables: this process relays the traffic.
 
-The kernel delivers packets for service addresses to this machine, where a socket listens at each
-address that has endpoints. Without a socket, connections are refused. Endpoints see the machine's
-address as that of their client.
+Local routes deliver the packets for Service IPs to this host, where a socket listens on each
+frontend that has endpoints. The kernel rejects connections to the other frontends. Endpoints see
+the node's IP instead of the client's.
 """
 
 from __future__ import annotations
@@ -13,7 +13,8 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import system_reason
-from decube.parts.orchestrator.service_proxy.nft import add_local_route
+from decube.kit.programs import run_program
+from decube.parts.orchestrator.service_proxy.nft import ROUTE_PROTOCOL
 from decube.parts.orchestrator.service_proxy.relays import TcpRelay, UdpRelay
 
 if TYPE_CHECKING:
@@ -25,78 +26,82 @@ if TYPE_CHECKING:
 _TCP, _UDP = "6", "17"
 
 
-def chosen(frontend: Frontend, client: str, number: int, pod_ranges: Iterable[str]) -> str:
-    """Return the endpoint for the nth connection, from a client; empty: none."""
-    address = IPv4Address(client)
-
-    def is_in(ranges: Iterable[str]) -> bool:
-        return any(address in IPv4Network(one, strict=False) for one in ranges)
-
-    endpoints = frontend.endpoints
-    if frontend.endpoints_for_others is not None and not is_in(pod_ranges):
-        endpoints = frontend.endpoints_for_others
-    if not endpoints or (frontend.sources and not is_in(frontend.sources)):
-        return ""
-    return endpoints[(int(address) if frontend.is_sticky else number) % len(endpoints)]
-
-
 class UserspaceProxier:
-    """Has the methods of `KernelRules`."""
+    """Proxies Services through sockets. It has the same interface as `NftablesProxier`."""
 
     def __init__(self) -> None:
-        self.is_known = True
-        self._open: dict[str, asyncio.Server | UdpRelay] = {}
-        self._relays = TcpRelay()
-        self._routes: set[str] = set()
-        self._numbers = count()
-        self._failures: dict[str, str] = {}
+        self.is_synced = True
+        self._listeners: dict[str, asyncio.Server | UdpRelay] = {}
+        self._tcp_relay = TcpRelay()
+        self._routed_ips: set[str] = set()
+        self._connection_counter = count()
+        self._errors: dict[str, str] = {}
 
-    async def apply(self, wanted: DesiredState) -> None:
-        """Listen at all addresses that lead somewhere. Raises `Unavailable`."""
-        while wanted.is_outdated:
-            wanted.update()
-        served = {address for address, one in wanted.frontends.items() if one.endpoints}
-        for address in self._open.keys() - served:
-            self._open.pop(address).close()
-        for address, server in self._open.items():
-            if isinstance(server, UdpRelay):
-                server.keep(wanted.frontends[address].endpoints)
-        self._failures.clear()
-        for address in served - self._open.keys():
-            host, protocol, port = address.split(" . ")
-            if host not in self._routes and host not in wanted.node.addresses:
-                await add_local_route(host)
-                self._routes.add(host)
+    async def sync(self, desired: DesiredState) -> None:
+        """Listen on exactly the frontends that have endpoints. Raises `Unavailable`."""
+        while desired.is_dirty:
+            desired.recompute()
+        served = {address for address, frontend in desired.frontends.items() if frontend.endpoints}
+        for address in self._listeners.keys() - served:
+            self._listeners.pop(address).close()
+        for address, listener in self._listeners.items():
+            if isinstance(listener, UdpRelay):
+                listener.retain_endpoints(desired.frontends[address].endpoints)
+        self._errors.clear()
+        for address in served - self._listeners.keys():
+            ip, protocol, port = address.split(" . ")
+            if ip not in self._routed_ips and ip not in desired.node.addresses:
+                route = ("local", ip, "dev", "lo", "proto", ROUTE_PROTOCOL)
+                await run_program("ip", "route", "replace", *route)
+                self._routed_ips.add(ip)
             try:
-                await self._listen(wanted, address, protocol, (host, int(port)))
+                await self._listen(desired, address, protocol, (ip, int(port)))
             except OSError as error:
-                self._failures[address] = f"cannot listen at {host}:{port}: {system_reason(error)}"
+                self._errors[address] = f"cannot listen at {ip}:{port}: {system_reason(error)}"
 
-    async def verify(self, wanted: DesiredState) -> None:
+    async def verify(self, desired: DesiredState) -> None:
         """Do nothing: no other program can change the sockets."""
 
-    def failures(self, wanted: DesiredState) -> dict[str, str]:  # noqa: ARG002 - as in `KernelRules`
-        """Return the addresses that do not work as wanted, with the reasons."""
-        return self._failures
-
-    async def _listen(
-        self, wanted: DesiredState, address: str, protocol: str, place: tuple[str, int]
-    ) -> None:
-        def choose(client: str) -> str:
-            frontend = wanted.frontends.get(address)
-            ranges = wanted.node.pod_ranges
-            return chosen(frontend, client, next(self._numbers), ranges) if frontend else ""
-
-        if protocol == _TCP:
-            self._open[address] = await self._relays.listen(choose, *place)
-        elif protocol == _UDP:
-            loop = asyncio.get_running_loop()
-            made = await loop.create_datagram_endpoint(lambda: UdpRelay(choose), local_addr=place)
-            self._open[address] = made[1]
+    def errors(self, desired: DesiredState) -> dict[str, str]:  # noqa: ARG002 - shared interface
+        """Return an error message for each frontend address that could not be bound."""
+        return self._errors
 
     def close(self) -> None:
-        """Stop listening."""
-        for server in self._open.values():
-            server.close()
-        self._open.clear()
-        self._relays.close()
+        """Close all listeners and connections."""
+        for listener in self._listeners.values():
+            listener.close()
+        self._listeners.clear()
+        self._tcp_relay.close()
+
+    async def _listen(
+        self, desired: DesiredState, address: str, protocol: str, bind_address: tuple[str, int]
+    ) -> None:
+        def select(client_ip: str) -> str:
+            if not (frontend := desired.frontends.get(address)):
+                return ""
+            turn = next(self._connection_counter)
+            return _select_endpoint(frontend, client_ip, turn, desired.node.pod_cidrs)
+
+        if protocol == _TCP:
+            self._listeners[address] = await self._tcp_relay.listen(select, *bind_address)
+        elif protocol == _UDP:
+            _, self._listeners[address] = await asyncio.get_running_loop().create_datagram_endpoint(
+                lambda: UdpRelay(select), local_addr=bind_address
+            )
+
+
+def _select_endpoint(
+    frontend: Frontend, client_ip: str, turn: int, pod_cidrs: Iterable[str]
+) -> str:
+    """Select an endpoint by round robin or session affinity. Return "" to reject the client."""
+    client = IPv4Address(client_ip)
+
+    def is_client_in(cidrs: Iterable[str]) -> bool:
+        return any(client in IPv4Network(cidr, strict=False) for cidr in cidrs)
+
+    endpoints = frontend.endpoints
+    if frontend.external_endpoints is not None and not is_client_in(pod_cidrs):
+        endpoints = frontend.external_endpoints
+    if not endpoints or (frontend.source_ranges and not is_client_in(frontend.source_ranges)):
+        return ""
+    return endpoints[(int(client) if frontend.has_affinity else turn) % len(endpoints)]

@@ -29,10 +29,10 @@ class Two:
         self.first, self.second = first, second
         self.clock = ManualClock()
         self.servers = [first.address, second.address]
-        self.forwarder = Forwarder(lambda: self.servers, self.clock, asked_at_once=2)
+        self.forwarder = Forwarder(lambda: self.servers, self.clock, concurrency_max=2)
 
     async def ask(self, name: str, kind: str = "A") -> DnsResponse:
-        return await self.forwarder.ask(question(name, kind))
+        return await self.forwarder.forward(question(name, kind))
 
 
 @pytest.fixture
@@ -46,12 +46,12 @@ async def two() -> AsyncIterator[Two]:
 
 
 async def test_answer_is_remembered_as_long_as_it_is_valid(two: Two) -> None:
-    assert [one.ttl_s for one in (await two.ask("www.test")).records] == [60]
+    assert [one.ttl_s for one in (await two.ask("www.test")).answers] == [60]
     await two.clock.advance(59)
-    assert [one.ttl_s for one in (await two.ask("WWW.test")).records] == [1]
+    assert [one.ttl_s for one in (await two.ask("WWW.test")).answers] == [1]
     assert len(two.first.questions) == 1
     await two.clock.advance(1)
-    assert [one.ttl_s for one in (await two.ask("www.test")).records] == [60]
+    assert [one.ttl_s for one in (await two.ask("www.test")).answers] == [60]
     assert len(two.first.questions) == 2
 
 
@@ -62,44 +62,44 @@ async def test_missing_names_are_remembered_as_long_as_the_zone_says(two: Two) -
         for elapsed_s, count in ((0, 1), (19, 1), (1, 2)):
             await two.clock.advance(elapsed_s)
             answer = await two.ask(name, kind)
-            assert (answer.code, answer.records) == (code, ())
+            assert (answer.rcode, answer.answers) == (code, ())
             assert len(two.first.questions) == count
 
 
 async def test_equal_questions_are_asked_once(two: Two) -> None:
     answers = await asyncio.gather(*(two.ask("www.test") for _ in range(50)))
-    assert {answer.code for answer in answers} == {NOERROR}
+    assert {answer.rcode for answer in answers} == {NOERROR}
     assert len(two.first.questions) == 1
 
 
 async def test_large_answer_comes_by_tcp(two: Two) -> None:
     two.first.records["many.test"] = [f"60 IN A 192.0.2.{number}" for number in range(100)]
-    assert len((await two.ask("many.test")).records) == 100
+    assert len((await two.ask("many.test")).answers) == 100
 
 
 async def test_server_without_edns_is_asked_without_it(two: Two) -> None:
     two.first.knows_edns = False
-    assert (await two.ask("www.test")).records
+    assert (await two.ask("www.test")).answers
     assert len(two.first.questions) == 2
 
 
 async def test_next_server_answers_for_a_silent_one(two: Two) -> None:
     two.first.is_silent = True
-    assert (await two.ask("www.test")).records[0].kind == A
+    assert (await two.ask("www.test")).answers[0].rtype == A
     two.second.records["other.test"] = ["60 IN A 192.0.2.2"]
-    assert (await two.ask("other.test")).code == NOERROR
+    assert (await two.ask("other.test")).rcode == NOERROR
     assert two.first.questions == ["www.test. IN A"]
 
 
 async def test_names_fail_sooner_while_all_servers_are_silent(two: Two) -> None:
     """Resolvers ask for each name several times, which took 10 seconds without a network."""
     two.first.is_silent = two.second.is_silent = True
-    forwarder = Forwarder(lambda: two.servers, two.clock, given_up_after_s=1.0)
+    forwarder = Forwarder(lambda: two.servers, two.clock, timeout_s=1.0)
     loop, took_s = asyncio.get_running_loop(), []
     for elapsed_s in (0, 5, 5):
         await two.clock.advance(elapsed_s)
         begun_s = loop.time()
-        assert await forwarder.ask(question("www.test")) is SERVFAIL_RESPONSE
+        assert await forwarder.forward(question("www.test")) is SERVFAIL_RESPONSE
         took_s.append(loop.time() - begun_s)
     assert took_s[1] < 1.0 <= min(took_s[0], took_s[2])
 
@@ -107,19 +107,19 @@ async def test_names_fail_sooner_while_all_servers_are_silent(two: Two) -> None:
 async def test_one_slow_name_leaves_the_others_their_time(two: Two) -> None:
     """After it, all other names had a fifth of their time for 10 seconds."""
     two.first.unanswered = two.second.unanswered = "slow.test"
-    forwarder = Forwarder(lambda: two.servers, two.clock, given_up_after_s=1.0)
+    forwarder = Forwarder(lambda: two.servers, two.clock, timeout_s=1.0)
     slow = question("slow.test")
-    answers = await asyncio.gather(*map(forwarder.ask, (slow, question("www.test"))))
+    answers = await asyncio.gather(*map(forwarder.forward, (slow, question("www.test"))))
     assert [one is SERVFAIL_RESPONSE for one in answers] == [True, False]
     loop = asyncio.get_running_loop()
     begun_s = loop.time()
-    assert await forwarder.ask(slow) is SERVFAIL_RESPONSE
+    assert await forwarder.forward(slow) is SERVFAIL_RESPONSE
     assert loop.time() - begun_s >= 1.0
 
 
 async def test_many_questions_wait_for_their_turn(two: Two) -> None:
     answers = await asyncio.gather(*(two.ask(f"{number}.test") for number in range(10)))
-    assert {answer.code for answer in answers} == {NXDOMAIN}
+    assert {answer.rcode for answer in answers} == {NXDOMAIN}
 
 
 async def test_without_servers_names_fail(two: Two) -> None:

@@ -35,7 +35,7 @@ async def serving(upstream: UpstreamDns) -> AsyncIterator[int]:
     datagrams, stream = listening_sockets("127.0.0.1", 0)
     with datagrams, stream:
         tasks = [
-            asyncio.create_task(UdpListener(datagrams, answers, waiting_max=10).run()),
+            asyncio.create_task(UdpListener(datagrams, answers, pending_max=10).run()),
             asyncio.create_task(TcpListener(stream, answers).run()),
         ]
         try:

@@ -21,4 +21,4 @@ async def test_it_never_asks_itself() -> None:
         server = ClusterDns(
             objects, own, 53, lambda found=upstreams: found, ManualClock(), problems=NodeProblems()
         )
-        assert server._others() == [NameServer("192.0.2.1")]
+        assert server._upstreams_without_self() == [NameServer("192.0.2.1")]

@@ -49,7 +49,7 @@ def test_a_name_ends_with_its_service() -> None:
     zone.replace(("default", "web"), {})
     for name in ("web.default.svc", "default.svc", "_http._tcp.web.default.svc"):
         assert texts(ask(zone, f"{name}.cluster.local")) == ["NXDOMAIN"], name
-    assert zone.find(question("7.0.96.10.in-addr.arpa", "PTR")) is None
+    assert zone.lookup(question("7.0.96.10.in-addr.arpa", "PTR")) is None
 
 
 def test_services_can_have_a_pod_in_common() -> None:
@@ -63,7 +63,7 @@ def test_services_can_have_a_pod_in_common() -> None:
 
 def test_a_name_is_only_missing_once_all_are_known() -> None:
     zone = zone_of((WEB, []))
-    zone.is_complete = False
+    zone.has_synced = False
     assert texts(ask(zone, "other.default.svc.cluster.local")) == ["SERVFAIL"]
     assert texts(ask(zone, "web.default.svc.cluster.local")) == ["10.96.0.7"]
 

@@ -14,25 +14,25 @@ OWN, OTHER = "10.244.1.2", "10.244.2.2"
 
 
 @pytest.fixture
-def wanted() -> DesiredState:
+def desired() -> DesiredState:
     made = DesiredState("one")
-    made.see_node(changes(node("one", "10.99.0.1", "10.244.1.0/24")))
-    made.see_slices(changes(slice_of("web", endpoint(OWN, "one"), endpoint(OTHER, "two"))))
+    made.update_node(changes(node("one", "10.99.0.1", "10.244.1.0/24")))
+    made.update_slices(changes(slice_of("web", endpoint(OWN, "one"), endpoint(OTHER, "two"))))
     return made
 
 
-def test_only_changed_addresses_are_reported(wanted: DesiredState) -> None:
-    wanted.see_services(changes(service(), service("other", "10.96.0.11")))
-    assert wanted.update() == {WEB, "10.96.0.11 . 6 . 80"}
-    assert wanted.frontends[WEB].endpoints == (f"{OWN} . 8080", f"{OTHER} . 8080")
-    wanted.see_services(changes(service()))
-    assert not wanted.update()
-    wanted.see_slices([Change(("default", "web-a"), None)])
-    assert wanted.update() == {WEB}
-    assert wanted.frontends[WEB] == Frontend(())
-    wanted.see_services([Change(("default", "web"), None)])
-    assert wanted.update() == {WEB}
-    assert WEB not in wanted.frontends
+def test_only_changed_addresses_are_reported(desired: DesiredState) -> None:
+    desired.update_services(changes(service(), service("other", "10.96.0.11")))
+    assert desired.recompute() == {WEB, "10.96.0.11 . 6 . 80"}
+    assert desired.frontends[WEB].endpoints == (f"{OWN} . 8080", f"{OTHER} . 8080")
+    desired.update_services(changes(service()))
+    assert not desired.recompute()
+    desired.update_slices([Change(("default", "web-a"), None)])
+    assert desired.recompute() == {WEB}
+    assert desired.frontends[WEB] == Frontend(())
+    desired.update_services([Change(("default", "web"), None)])
+    assert desired.recompute() == {WEB}
+    assert WEB not in desired.frontends
 
 
 @pytest.mark.parametrize(
@@ -43,47 +43,47 @@ def test_only_changed_addresses_are_reported(wanted: DesiredState) -> None:
         service("kubernetes", "10.96.0.1"),
     ],
 )
-def test_some_services_need_no_rules(wanted: DesiredState, made: dict[str, object]) -> None:
-    wanted.see_services(changes(made))
-    assert not wanted.update()
+def test_some_services_need_no_rules(desired: DesiredState, made: dict[str, object]) -> None:
+    desired.update_services(changes(made))
+    assert not desired.recompute()
 
 
-def test_endpoints_of_several_slices_and_named_ports_are_joined(wanted: DesiredState) -> None:
+def test_endpoints_of_several_slices_and_named_ports_are_joined(desired: DesiredState) -> None:
     ports = [{"name": "a", "port": 80}, {"name": "b", "port": 81}]
     first, second = slice_of("web", endpoint(OWN)), slice_of("web", endpoint(OTHER), suffix="b")
     first["ports"] = [{"name": "a", "port": 1}, {"name": "b", "port": 2}]
     second["ports"] = [{"name": "a", "port": 3}]
-    wanted.see_slices(changes(first, second))
-    wanted.see_services(changes(service(ports=ports)))
-    wanted.update()
-    found = {address: frontend.endpoints for address, frontend in wanted.frontends.items()}
+    desired.update_slices(changes(first, second))
+    desired.update_services(changes(service(ports=ports)))
+    desired.recompute()
+    found = {address: frontend.endpoints for address, frontend in desired.frontends.items()}
     assert found == {
         f"{ADDRESS} . 6 . 80": (f"{OWN} . 1", f"{OTHER} . 3"),
         f"{ADDRESS} . 6 . 81": (f"{OWN} . 2",),
     }
 
 
-def test_an_address_belongs_to_the_older_of_two_services(wanted: DesiredState) -> None:
+def test_an_address_belongs_to_the_older_of_two_services(desired: DesiredState) -> None:
     shared = "192.0.2.1 . 6 . 80"
     old, new = (service(name, ADDRESS, externalIPs=["192.0.2.1"]) for name in ("web", "new"))
     new["spec"] |= {"clusterIP": "10.96.0.11", "clusterIPs": ["10.96.0.11"]}
     new["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
-    wanted.see_services(changes(new, old))
-    wanted.update()
-    assert wanted.frontends[shared].endpoints
-    wanted.see_services([Change(("default", "web"), None)])
-    assert wanted.update() == {WEB, shared}
-    assert wanted.update() == {shared}
-    assert wanted.frontends[shared] == Frontend(())
-    assert not wanted.is_outdated
+    desired.update_services(changes(new, old))
+    desired.recompute()
+    assert desired.frontends[shared].endpoints
+    desired.update_services([Change(("default", "web"), None)])
+    assert desired.recompute() == {WEB, shared}
+    assert desired.recompute() == {shared}
+    assert desired.frontends[shared] == Frontend(())
+    assert not desired.is_dirty
 
 
-def test_a_new_address_of_the_node_moves_node_ports(wanted: DesiredState) -> None:
+def test_a_new_address_of_the_node_moves_node_ports(desired: DesiredState) -> None:
     ports = [{"port": 80, "nodePort": 30080}]
-    wanted.see_services(changes(service(type="NodePort", ports=ports)))
-    assert wanted.update() == {WEB, "10.99.0.1 . 6 . 30080"}
-    wanted.see_node(changes(node("one", "10.99.0.7", "10.244.1.0/24")))
-    assert wanted.update() == {"10.99.0.1 . 6 . 30080", "10.99.0.7 . 6 . 30080"}
+    desired.update_services(changes(service(type="NodePort", ports=ports)))
+    assert desired.recompute() == {WEB, "10.99.0.1 . 6 . 30080"}
+    desired.update_node(changes(node("one", "10.99.0.7", "10.244.1.0/24")))
+    assert desired.recompute() == {"10.99.0.1 . 6 . 30080", "10.99.0.7 . 6 . 30080"}
 
 
 def test_clients_move_only_from_removed_and_to_new_endpoints() -> None:

@@ -20,8 +20,8 @@ A, B, C = (f"10.244.1.{number} . 8080" for number in (1, 2, 3))
 def check(old: Frontend | None, new: Frontend | None, *expected: str) -> None:
     """Compare the commands, without those for chains."""
     changes = TableDelta(set(INITIAL_CHAINS))
-    changes.move(WEB, old, new)
-    lines = [line for line in changes.text().splitlines() if " element " in line]
+    changes.update_frontend(WEB, old, new)
+    lines = [line for line in changes.script().splitlines() if " element " in line]
     assert [line.replace(f"element {TABLE} ", "").replace(WEB, "W") for line in lines] == [
         *expected
     ]
@@ -43,18 +43,18 @@ def test_only_slots_that_differ_change() -> None:
         "delete endpoints { W . 1 }",
         f"add endpoints {{ W . 1 : {C} }}",
     )
-    check(Frontend((A, B)), Frontend((A, B), is_elsewhere=True))
+    check(Frontend((A, B)), Frontend((A, B), has_cluster_endpoints=True))
 
 
 def test_a_service_without_endpoints_refuses_or_drops() -> None:
     check(None, Frontend(()), "add services { W : goto refuse }")
-    check(None, Frontend((), is_elsewhere=True), "add services { W : drop }")
+    check(None, Frontend((), has_cluster_endpoints=True), "add services { W : drop }")
 
 
 def test_clients_from_outside_can_have_other_endpoints() -> None:
     check(
         Frontend((A, B)),
-        Frontend((A, B), endpoints_for_others=(B,), is_elsewhere=True),
+        Frontend((A, B), external_endpoints=(B,), has_cluster_endpoints=True),
         "add services_for_others { W : goto others_any_1 }",
         f"add endpoints {{ W . 65536 : {B} }}",
     )
@@ -64,15 +64,15 @@ def test_a_chain_is_added_once_for_an_unusual_number_of_slots() -> None:
     chains = set(INITIAL_CHAINS)
     for number, expected in enumerate((1, 0, 0)):
         changes = TableDelta(chains)
-        changes.move(f"10.96.0.{number} . 6 . 80", None, Frontend((A, B) * 33))
+        changes.update_frontend(f"10.96.0.{number} . 6 . 80", None, Frontend((A, B) * 33))
         assert changes.needs_chains == bool(expected)
-        assert changes.text().count("add chain") == expected
+        assert changes.script().count("add chain") == expected
 
 
 def test_allowed_networks_do_not_overlap() -> None:
     check(
         None,
-        Frontend((), sources=("10.0.0.0/8", "10.1.2.3/16")),
+        Frontend((), source_ranges=("10.0.0.0/8", "10.1.2.3/16")),
         "add services { W : goto refuse }",
         "add restricted { W }",
         "add sources { W . 10.0.0.0/8 }",

@@ -1,1 +1,1 @@
-"""The network of a node: addresses of pods, routes to other nodes, and the way out."""
+"""The pod network of a node: bridge, CNI configuration, routes and NetworkPolicies."""

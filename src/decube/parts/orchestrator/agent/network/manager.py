@@ -1,6 +1,6 @@
-"""Runs everything that connects pods: routes, Services, DNS, and the way to the API.
+"""Runs a node's networking: host setup, routes, Service proxy, DNS and the relay to the API server.
 
-Each part fails alone, and its failure becomes a condition of the node.
+Each component is restarted on its own, and its failures become node conditions.
 """
 
 from __future__ import annotations
@@ -16,13 +16,7 @@ from decube.kit.errors import DecubeError, system_reason
 from decube.kit.programs import run_program
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.agent.network import policy_table, setup
-from decube.parts.orchestrator.agent.network.routes import (
-    OWN_ROUTES,
-    TUNNEL,
-    NodeRoutes,
-    RouteController,
-)
-from decube.parts.orchestrator.agent.network.setup import BRIDGE, FILE, WAY_OUT_REMOVAL
+from decube.parts.orchestrator.agent.network.routes import TUNNEL, NodeRoutes, RouteController
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS
 from decube.parts.orchestrator.node_state.problems import (
@@ -33,13 +27,8 @@ from decube.parts.orchestrator.node_state.problems import (
     PROXY_DEGRADED,
     Problem,
 )
-from decube.parts.orchestrator.service_proxy.nft import commit, has_nftables
+from decube.parts.orchestrator.service_proxy.nft import ROUTE_PROTOCOL, commit, has_nftables
 from decube.parts.orchestrator.service_proxy.relays import TcpRelay
-
-if TYPE_CHECKING:
-    from decube.client.destination import FailoverList
-    from decube.kit.clock import Clock
-    from decube.parts.orchestrator.node_state.problems import NodeProblems
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator
@@ -50,37 +39,41 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policy_controller import NetworkPolicyController
     from decube.parts.orchestrator.agent.options import AgentOptions
+    from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_state.problems import NodeProblems
     from decube.parts.orchestrator.node_state.services import ServiceInformers
 
-    Work = Callable[[], Awaitable[None]]
+    Runnable = Callable[[], Awaitable[None]]
 
+API_PORT: Final = 443
 DNS_PORT: Final = 53
-_LOOK_S: Final = 0.2
-_RETRY_S: Final = 5.0
-_CHECK_S: Final = 10.0
-_RANGE_S_MAX: Final = 30.0
-_RECOVERED_S: Final = 5.0
-"""A task that was restarted works again when it has run for this time."""
-_NO_ADDRESSES: Final = Problem(NETWORK_DEGRADED, "LocalAddressesFailed")
-_NO_BRIDGE: Final = Problem(NETWORK_UNAVAILABLE, "PodNetworkFailed")
-_NO_FILTER: Final = Problem(NETWORK_DEGRADED, "BridgeFilterFailed")
-_NO_MASQUERADE: Final = Problem(NETWORK_DEGRADED, "MasqueradeFailed")
-_CONSEQUENCES: Final = {
-    _NO_ADDRESSES: "pods cannot reach DNS and the API",
-    _NO_BRIDGE: "the network of pods cannot be set up",
-    _NO_FILTER: "Services and network policies do not work between pods of this node",
-    _NO_MASQUERADE: "pods cannot reach addresses outside of the cluster",
+_POD_CIDR_POLL_S: Final = 0.2
+_POD_CIDR_TIMEOUT_S: Final = 30.0
+_API_RETRY_S: Final = 5.0
+_BIND_RETRY_S: Final = 2.0
+_RESYNC_PERIOD_S: Final = 10.0
+_RECOVERY_S: Final = 5.0
+"""A restarted component counts as healthy after running for this long."""
+_API_RELAY_FAILED: Final = Problem(NETWORK_DEGRADED, "APIAddressUnavailable")
+_LOCAL_ADDRESSES_FAILED: Final = Problem(NETWORK_DEGRADED, "LocalAddressesFailed")
+_POD_NETWORK_FAILED: Final = Problem(NETWORK_UNAVAILABLE, "PodNetworkFailed")
+_BRIDGE_FILTER_FAILED: Final = Problem(NETWORK_DEGRADED, "BridgeFilterFailed")
+_MASQUERADE_FAILED: Final = Problem(NETWORK_DEGRADED, "MasqueradeFailed")
+_IMPACT: Final = {
+    _LOCAL_ADDRESSES_FAILED: "pods cannot reach DNS and the API",
+    _POD_NETWORK_FAILED: "the network of pods cannot be set up",
+    _BRIDGE_FILTER_FAILED: "Services and network policies do not work between pods of this node",
+    _MASQUERADE_FAILED: "pods cannot reach addresses outside of the cluster",
 }
 
 
-class _Task(NamedTuple):
+class _Component(NamedTuple):
     name: str
-    run: Work
+    run: Runnable
 
 
 class NetworkManager:
-    """The network of one node."""
+    """Sets up the pod network of a node, and supervises its network components."""
 
     def __init__(
         self, api: KubernetesClient, options: AgentOptions, problems: NodeProblems, clock: Clock
@@ -90,59 +83,84 @@ class NetworkManager:
         self._problems = problems
         self._clock = clock
         self._has_masquerade = False
-        self._ports: set[str] = set()
+        self._bridge_ports: set[str] = set()
 
     async def run(
         self,
         servers: FailoverList,
-        nodes: SharedInformer,
-        objects: ServiceInformers,
+        nodes: SharedInformer[Node],
+        informers: ServiceInformers,
         policies: NetworkPolicyController | None,
     ) -> None:
-        """Set the network up, and keep it until cancelled.
+        """Set up the network, and run its components until cancelled.
 
-        `nodes` has the own node. Without `policies`, the network is that of another program, which
-        also has to keep these.
+        `nodes` must include this Node. `policies` is None if a third-party CNI plugin provides the
+        pod network; that plugin is then also responsible for routes and NetworkPolicies.
         """
         from decube.parts.orchestrator.service_proxy.proxy import ServiceProxy  # noqa: PLC0415
 
         name, problems, clock = self._options.name, self._problems, self._clock
-        pod_range = "" if policies is None else await self._wait_for_pod_range()
-        await self._ensure_machine(pod_range)
-        work: dict[Problem, Work] = {
-            Problem(NETWORK_DEGRADED, "NetworkSetupCrashed"): partial(self._keep, pod_range),
-            Problem(NETWORK_DEGRADED, "APIRelayCrashed"): partial(
-                lead_to_server, servers, problems, clock
-            ),
-            Problem(DNS_DEGRADED, "DNSCrashed"): partial(self._serve_dns, objects),
+        pod_cidr = "" if policies is None else await self._wait_for_pod_cidr()
+        await self._configure_host(pod_cidr)
+        components: dict[Problem, Runnable] = {
+            Problem(NETWORK_DEGRADED, "NetworkSetupCrashed"): partial(self._resync_loop, pod_cidr),
+            Problem(NETWORK_DEGRADED, "APIRelayCrashed"): partial(self._relay_api, servers),
+            Problem(DNS_DEGRADED, "DNSCrashed"): partial(self._serve_dns, informers),
             Problem(PROXY_DEGRADED, "ServiceProxyCrashed"): (
-                lambda: ServiceProxy(nodes, objects, name, problems, clock).run()
+                lambda: ServiceProxy(nodes, informers, name, problems, clock).run()
             ),
         }
         if policies is not None:
-            paths = NodeRoutes(self._options.address, pod_range)
-            routes = RouteController(self._api, name, paths, problems, clock)
-            work[Problem(NETWORK_DEGRADED, "RoutesCrashed")] = routes.run
-            work[Problem(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
+            routes = NodeRoutes(self._options.address, pod_cidr)
+            route_controller = RouteController(self._api, name, routes, problems, clock)
+            components[Problem(NETWORK_DEGRADED, "RoutesCrashed")] = route_controller.run
+            components[Problem(POLICY_DEGRADED, "PoliciesCrashed")] = policies.run
         async with asyncio.TaskGroup() as tasks:
-            for crash, run in work.items():
-                part = crash.reason.removesuffix("Crashed").lower()
-                task = _Task(f"agent-{part}", partial(self._report_crash, crash, run))
-                tasks.create_task(run_supervised(task, clock), name=task.name)
+            for crash, run in components.items():
+                task_name = "agent-" + crash.reason.removesuffix("Crashed").lower()
+                component = _Component(task_name, partial(self._report_crash, crash, run))
+                tasks.create_task(run_supervised(component, clock), name=task_name)
 
-    async def _serve_dns(self, objects: ServiceInformers) -> None:
+    async def _serve_dns(self, informers: ServiceInformers) -> None:
         from decube.parts.orchestrator.dns.resolv_conf import ResolvConf  # noqa: PLC0415
         from decube.parts.orchestrator.dns.server import ClusterDns  # noqa: PLC0415
 
         upstreams = ResolvConf(Path("/etc/resolv.conf"), self._clock).servers
         await ClusterDns(
-            objects, DNS_ADDRESS, DNS_PORT, upstreams, self._clock, problems=self._problems
+            informers, DNS_ADDRESS, DNS_PORT, upstreams, self._clock, problems=self._problems
         ).run()
 
-    async def _report_crash(self, crash: Problem, run: Work) -> None:
-        """Run a task. An unexpected error is a problem until the next run has lasted."""
-        loop = asyncio.get_running_loop()
-        recovery = loop.call_later(_RECOVERED_S, self._problems.clear, crash)
+    async def _relay_api(self, servers: FailoverList) -> None:
+        """Relay TCP connections from the cluster IP of `kubernetes.default` to an API server.
+
+        This also reaches a server that listens only on loopback. TLS passes through unchanged.
+        """
+        relay = TcpRelay()
+
+        def select_server(_: str) -> str:
+            host, port = servers.all()[0]
+            return f"{host} . {port}"
+
+        while True:
+            try:
+                listener = await relay.listen(select_server, API_ADDRESS, API_PORT)
+            except OSError as error:
+                address = f"{API_ADDRESS}:{API_PORT}"
+                message = f"pods cannot reach the API at {address}: {system_reason(error)}"
+                self._problems.report(_API_RELAY_FAILED, message)
+                await self._clock.sleep(_BIND_RETRY_S)
+            else:
+                break
+        self._problems.clear(_API_RELAY_FAILED)
+        try:
+            async with listener:
+                await listener.serve_forever()
+        finally:
+            relay.close()
+
+    async def _report_crash(self, crash: Problem, run: Runnable) -> None:
+        """Run a component. If it crashes, report a node problem until a restart is stable."""
+        recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:
             await run()
         except Exception as error:
@@ -154,101 +172,64 @@ class NetworkManager:
         finally:
             recovery.cancel()
 
-    async def _wait_for_pod_range(self) -> str:
-        """Wait until the node has a range of addresses for its pods, and return it."""
-        late_s = self._clock.monotonic_s() + _RANGE_S_MAX
+    async def _wait_for_pod_cidr(self) -> str:
+        """Wait until the control plane has assigned `spec.podCIDR` to this Node, and return it."""
+        deadline_s = self._clock.monotonic_s() + _POD_CIDR_TIMEOUT_S
         while True:
             try:
-                node = await self._api.call("GET", NODES.path(name=self._options.name))
-            except DecubeError:  # The registration reports it.
-                await self._clock.sleep(_RETRY_S)
+                node = await self._api.get(NODES, "", self._options.name)
+            except DecubeError:  # Node registration reports this error.
+                await self._clock.sleep(_API_RETRY_S)
                 continue
-            if found := node.get("spec", {}).get("podCIDR"):
-                return str(found)
-            if self._clock.monotonic_s() > late_s:
-                self._problems.report(_NO_BRIDGE, "the server assigns no podCIDR to this node")
-            await self._clock.sleep(_LOOK_S)
+            if pod_cidr := node.get("spec", {}).get("podCIDR"):
+                return pod_cidr
+            if self._clock.monotonic_s() > deadline_s:
+                message = "the server assigns no podCIDR to this node"
+                self._problems.report(_POD_NETWORK_FAILED, message)
+            await self._clock.sleep(_POD_CIDR_POLL_S)
 
-    async def _keep(self, pod_range: str) -> None:
-        """Repeat what has failed, and restore what other programs have removed."""
+    async def _resync_loop(self, pod_cidr: str) -> None:
+        """Periodically repeat the host setup, to retry failures and undo external changes."""
         while True:
-            await self._clock.sleep(_CHECK_S)
-            await self._ensure_machine(pod_range)
+            await self._clock.sleep(_RESYNC_PERIOD_S)
+            await self._configure_host(pod_cidr)
 
-    async def _ensure_machine(self, pod_range: str) -> None:
-        """Set up as much as possible. Without a range, pods have another program's network."""
-        with self._reporting(_NO_ADDRESSES):
+    async def _configure_host(self, pod_cidr: str) -> None:
+        """Run all setup steps, even if some fail. `pod_cidr` is "" with a third-party CNI."""
+        with self._report_failure(_LOCAL_ADDRESSES_FAILED):
             await setup.ensure_local_addresses((API_ADDRESS, DNS_ADDRESS))
-        if not pod_range:
+        if not pod_cidr:
             return
-        with self._reporting(_NO_FILTER):
+        with self._report_failure(_BRIDGE_FILTER_FAILED):
             await setup.ensure_bridge_filter()
-        with self._reporting(_NO_MASQUERADE):
-            await setup.ensure_masquerade(pod_range, is_known=self._has_masquerade)
+        with self._report_failure(_MASQUERADE_FAILED):
+            await setup.ensure_masquerade(pod_cidr, is_synced=self._has_masquerade)
             self._has_masquerade = True
-        with self._reporting(_NO_BRIDGE):
-            await setup.ensure_bridge(pod_range)
-            options = self._options
-            setup.ensure_configuration(pod_range, options.cni, options.data / "addresses")
-            self._ports = await setup.ensure_ports(self._ports)
+        with self._report_failure(_POD_NETWORK_FAILED):
+            await setup.ensure_bridge(pod_cidr)
+            setup.ensure_cni_config(pod_cidr, self._options.cni, self._options.data / "addresses")
+            self._bridge_ports = await setup.ensure_ports(self._bridge_ports)
 
     @contextmanager
-    def _reporting(self, problem: Problem) -> Iterator[None]:
-        """Report the error of a step as a problem, or clear that."""
+    def _report_failure(self, problem: Problem) -> Iterator[None]:
+        """Report an error in the block as a node problem, and clear the problem on success."""
         try:
             yield
         except DecubeError as error:
-            self._problems.report(problem, f"{_CONSEQUENCES[problem]}: {error.message}")
+            self._problems.report(problem, f"{_IMPACT[problem]}: {error.message}")
         else:
             self._problems.clear(problem)
 
 
-# MERGED Leads the address of `kubernetes.default` to a server, also if that listens only on loopback.
-# MERGED
-# MERGED The connections are passed on as they are, so pods talk to the server with its own certificate.
-
-API_PORT: Final = 443
-_RETRY_S: Final = 2.0
-_NOT_LISTENING: Final = Problem(NETWORK_DEGRADED, "APIAddressUnavailable")
-
-
-async def lead_to_server(servers: FailoverList, problems: NodeProblems, clock: Clock) -> None:
-    """Serve the address until cancelled, as soon as no other program has its port."""
-    relays = TcpRelay()
-
-    def choose(_: str) -> str:
-        host, port = servers.all()[0]
-        return f"{host} . {port}"
-
-    while True:
-        try:
-            listening = await relays.listen(choose, API_ADDRESS, API_PORT)
-        except OSError as error:
-            text = f"pods cannot reach the API at {API_ADDRESS}:{API_PORT}: {system_reason(error)}"
-            problems.report(_NOT_LISTENING, text)
-            await clock.sleep(_RETRY_S)
-        else:
-            break
-    problems.clear(_NOT_LISTENING)
-    try:
-        async with listening:
-            await listening.serve_forever()
-    finally:
-        relays.close()
-
-
-# MERGED Removes the network of pods from a machine.
-
-
-async def remove_network(directory: Path) -> None:
-    """Remove the configuration, rules, routes and devices of the agent. Raises `Unavailable`."""
-    (directory / FILE).unlink(missing_ok=True)
+async def remove_network(cni_directory: Path) -> None:
+    """Delete the agent's CNI configuration, rules, routes and devices. Raises `Unavailable`."""
+    (cni_directory / setup.CNI_CONFIG_FILE).unlink(missing_ok=True)
     if has_nftables():
         await policy_table.remove_tables()
-        await commit([WAY_OUT_REMOVAL])
-    await run_program("ip", "route", "flush", "proto", OWN_ROUTES)
+        await commit([setup.DELETE_MASQUERADE_TABLE])
+    await run_program("ip", "route", "flush", "proto", ROUTE_PROTOCOL)
     for address in (API_ADDRESS, DNS_ADDRESS):
         await run_program("ip", "address", "flush", "dev", "lo", "to", f"{address}/32")
     for _, name in socket.if_nameindex():
-        if name in (BRIDGE, TUNNEL):
+        if name in (setup.BRIDGE, TUNNEL):
             await run_program("ip", "link", "delete", name)

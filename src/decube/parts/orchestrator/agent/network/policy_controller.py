@@ -1,12 +1,13 @@
-"""Keeps the connections of this node's pods to what their NetworkPolicies allow.
+"""Enforces NetworkPolicies for the pods of this node.
 
-The agent finds the policies of its pods itself, so a pod is protected before its containers start.
-The server sends the addresses of other pods.
+The agent matches policies against its own pods, so a pod is isolated before its containers start.
+The server streams the IPs of the peer pods.
 """
 
 from __future__ import annotations
 
 import asyncio
+from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -24,6 +25,7 @@ from decube.parts.orchestrator.agent.network.policy_table import (
 )
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import NETWORK_POLICIES
+from decube.parts.orchestrator.model.metadata import labels_of, namespace_of, uid_of
 from decube.parts.orchestrator.node_state.problems import POLICY_DEGRADED, Problem
 from decube.parts.orchestrator.policies.protocol import PodGroupUpdate
 
@@ -35,216 +37,215 @@ if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policy_table import ParsedPolicy, PodChains
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.node_state.problems import NodeProblems
 
-_SILENCE_S_MAX: Final = 45.0
-_CHECK_S: Final = 10.0
-_OK: Final = 200
-_COMPLETE_S_MAX: Final = 20.0
-_RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
-_NOT_LOADED: Final = Problem(POLICY_DEGRADED, "PolicyRulesFailed")
-_LEFT_OUT: Final = Problem(POLICY_DEGRADED, "PolicyRuleLeftOut")
-_NO_ADDRESSES: Final = Problem(POLICY_DEGRADED, "PolicyAddressesUnavailable")
-_FAILURES_UNTIL_REPORTED: Final = 4
-"""The restart of a server is not a problem of this node."""
+_STREAM_IDLE_TIMEOUT_S: Final = 45.0
+_VERIFY_PERIOD_S: Final = 10.0
+_INITIAL_SYNC_TIMEOUT_S: Final = 20.0
+_BACKOFF: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
+_RULES_FAILED: Final = Problem(POLICY_DEGRADED, "PolicyRulesFailed")
+_RULE_SKIPPED: Final = Problem(POLICY_DEGRADED, "PolicyRuleLeftOut")
+_ADDRESSES_UNAVAILABLE: Final = Problem(POLICY_DEGRADED, "PolicyAddressesUnavailable")
+_FAILURE_THRESHOLD: Final = 4
+"""Stream failures before a problem is reported, so that a server restart is tolerated."""
 _log = structlog.get_logger("decube.agent")
 
 
 class NetworkPolicyController:
-    """The policies of a node. Its rules stay when it stops."""
+    """Syncs the node's nftables rules with the NetworkPolicies. The rules outlive the agent."""
 
-    def __init__(  # noqa: PLR0913 - what the agent decides
+    def __init__(  # noqa: PLR0913 - its dependencies
         self,
         api: KubernetesClient,
-        access: ClientConfig,
+        config: ClientConfig,
         runtime: ContainerRuntime,
-        name: str,
+        node: str,
         clock: Clock,
         *,
         problems: NodeProblems,
     ) -> None:
         self._problems = problems
-        self._access = access
+        self._config = config
         self._runtime = runtime
         self._clock = clock
-        self._path = f"/decube/v1/agents/{name}/policy-addresses"
-        self._followed = Informer(api, NETWORK_POLICIES)
-        self._policies: dict[tuple[str, str], ParsedPolicy] = {}
+        self._stream_path = f"/decube/v1/agents/{node}/policy-addresses"
+        self._informer = Informer(api, NETWORK_POLICIES)
+        self._policies: dict[ObjectKey, ParsedPolicy] = {}
         self._pods: dict[str, LocalPod] = {}
-        self._rules = PolicyTable()
-        self._wanted: PodChains | None = None
-        self._missing = {"pods", "policies", "addresses"}
-        self._is_complete = asyncio.Event()
-        self._has_news = asyncio.Event()
-        self._applying = asyncio.Lock()
+        self._table = PolicyTable()
+        self._desired: PodChains | None = None
+        """None after pods or policies have changed."""
+        self._unsynced = {"pods", "policies", "addresses"}
+        self._has_synced = asyncio.Event()
+        self._needs_sync = asyncio.Event()
+        self._table_lock = asyncio.Lock()
 
-    def note(self, pod: Object, address: str) -> None:
-        """Note the address and the labels of a pod."""
-        metadata = pod["metadata"]
-        found = LocalPod(metadata["namespace"], metadata.get("labels", {}), address)
-        if self._pods.get(metadata["uid"]) != found:
-            # The address can be that of a pod that has ended a moment ago.
-            self._pods = {uid: one for uid, one in self._pods.items() if one.address != address}
-            self._pods[metadata["uid"]] = found
-            self._change()
+    def track_pod(self, pod: Pod, ip: str) -> None:
+        """Record the IP and labels of a pod on this node."""
+        new = LocalPod(namespace_of(pod), labels_of(pod), ip)
+        if self._pods.get(uid_of(pod)) != new:
+            # The IP may be reused from a pod that has just terminated.
+            self._pods = {uid: tracked for uid, tracked in self._pods.items() if tracked.ip != ip}
+            self._pods[uid_of(pod)] = new
+            self._invalidate_chains()
 
-    async def protect(self, uid: str, *, can_wait: bool) -> None:
-        """Let a pod have only the connections that it may have. Raises `Unavailable`.
+    def untrack_pod(self, uid: str) -> None:
+        """Remove the rules of a deleted pod."""
+        if self._pods.pop(uid, None) is not None:
+            self._invalidate_chains()
 
-        If it cannot wait until the server has answered, it is protected afterwards.
+    async def enforce(self, uid: str, *, can_wait: bool) -> None:
+        """Load the policy rules of a pod, before its containers start. Raises `Unavailable`.
+
+        Without `can_wait`, as for static pods, the rules follow once the server is reachable.
         """
         if uid not in self._pods:
-            return  # it has the network of the machine
+            return  # it uses the host network
         if can_wait:
-            await self._wait_until_complete()
-        if not self._is_complete.is_set():
+            await self._wait_until_synced()
+        if not self._has_synced.is_set():
             return
         try:
-            await self._apply()
+            await self._sync()
         except Unavailable:
-            # Rules that do not load only stop the pods that need them.
+            # A failed sync blocks only the pods that a policy selects.
             pods = [self._pods[uid]] if uid in self._pods else []
             if any(plan_chains(pods, self._policies.values()).values()):
                 raise
 
-    async def _wait_until_complete(self) -> None:
-        try:
-            async with asyncio.timeout(_COMPLETE_S_MAX):
-                await self._is_complete.wait()
-        except TimeoutError as error:
-            what = " and ".join(sorted(self._missing))
-            raise Unavailable(f"the {what} for network policies have not come yet") from error
-
-    def forget(self, uid: str) -> None:
-        """Note that a pod is gone."""
-        if self._pods.pop(uid, None) is not None:
-            self._change()
-
     async def run(self) -> None:
-        """Follow the cluster until cancelled. Raises `Unauthenticated`."""
+        """Keep the rules in sync until cancelled. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._find_pods(), name="policies-pods")
-            tasks.create_task(self._follow_policies(), name="policies")
-            tasks.create_task(self._follow_addresses(), name="policies-addresses")
-            tasks.create_task(self._keep(), name="applied-policies")
-            tasks.create_task(self._check(), name="checked-policies")
+            tasks.create_task(self._load_running_pods(), name="policies-pods")
+            tasks.create_task(self._watch_policies(), name="policies")
+            tasks.create_task(self._watch_addresses(), name="policies-addresses")
+            tasks.create_task(self._sync_loop(), name="policies-sync")
+            tasks.create_task(self._verify_loop(), name="policies-verify")
 
-    async def _find_pods(self) -> None:
-        """Note the pods that run already: the first rules must not leave one out."""
-        delays = Backoff(_RETRIES, clock=self._clock)
+    async def _wait_until_synced(self) -> None:
+        try:
+            async with asyncio.timeout(_INITIAL_SYNC_TIMEOUT_S):
+                await self._has_synced.wait()
+        except TimeoutError as error:
+            sources = " and ".join(sorted(self._unsynced))
+            raise Unavailable(f"the {sources} for network policies have not come yet") from error
+
+    async def _load_running_pods(self) -> None:
+        """Track the sandboxes that already run, so that the first sync omits no pod."""
+        backoff = Backoff(_BACKOFF, clock=self._clock)
         while True:
             try:
-                for pod in await self._runtime.list_sandboxes({}):
-                    addresses = await self._runtime.sandbox_ips(pod.id) if pod.is_ready else []
-                    if addresses and POD_UID_LABEL in pod.labels:
-                        found = LocalPod(pod.namespace, pod.labels, addresses[0])
-                        self._pods.setdefault(pod.uid, found)
+                for sandbox in await self._runtime.list_sandboxes({}):
+                    ips = await self._runtime.sandbox_ips(sandbox.id) if sandbox.is_ready else []
+                    if ips and POD_UID_LABEL in sandbox.labels:
+                        pod = LocalPod(sandbox.namespace, sandbox.labels, ips[0])
+                        self._pods.setdefault(sandbox.uid, pod)
             except DecubeError as error:
                 _log.warning("the pods of this node are unknown", error=error.message)
-                await delays.pause()
+                await backoff.pause()
             else:
-                self._has_come("pods")
+                self._mark_synced("pods")
+                self._invalidate_chains()
                 return
 
-    async def _follow_policies(self) -> None:
-        async for changes in self._followed.changes():
-            for key, item in changes:
+    async def _watch_policies(self) -> None:
+        async for changes in self._informer.changes():
+            for key, policy in changes:
                 self._policies.pop(key, None)
-                if item is not None and (policy := parse_policy(item)) is not None:
-                    self._policies[key] = policy
-            self._has_come("policies")
+                if policy is not None and (parsed := parse_policy(policy)) is not None:
+                    self._policies[key] = parsed
+            self._mark_synced("policies")
+            self._invalidate_chains()
 
-    async def _follow_addresses(self) -> None:
-        delays, failures = Backoff(_RETRIES, clock=self._clock), 0
+    async def _watch_addresses(self) -> None:
+        backoff, failures = Backoff(_BACKOFF, clock=self._clock), 0
         while True:
             try:
-                async for changes in self._changes():
-                    self._rules.note(changes)
-                    self._has_come("addresses")
-                    self._problems.clear(_NO_ADDRESSES)
-                    delays.reset()
+                async for update in self._stream_updates():
+                    self._table.update_groups(update)
+                    self._mark_synced("addresses")
+                    self._needs_sync.set()
+                    self._problems.clear(_ADDRESSES_UNAVAILABLE)
+                    backoff.reset()
                     failures = 0
             except DecubeError as error:
                 failures += 1
-                if failures >= _FAILURES_UNTIL_REPORTED and self._policies:
-                    text = f"the addresses of pods for policies are outdated: {error.message}"
-                    self._problems.report(_NO_ADDRESSES, text)
-            await delays.pause()
+                if failures >= _FAILURE_THRESHOLD and self._policies:
+                    message = f"the addresses of pods for policies are outdated: {error.message}"
+                    self._problems.report(_ADDRESSES_UNAVAILABLE, message)
+            await backoff.pause()
 
-    async def _changes(self) -> AsyncIterator[PodGroupUpdate]:
-        """Yield what the server sends, until the connection ends. Raises `DecubeError`."""
-        http, token = HttpClient(self._access.destination), self._access.token
+    async def _stream_updates(self) -> AsyncIterator[PodGroupUpdate]:
+        """Yield the server's updates of pod groups until the stream ends. Raises `DecubeError`."""
+        http = HttpClient(self._config.destination)
         try:
-            opened = http.stream(self._path, token=token, idle_timeout_s=_SILENCE_S_MAX)
-            async with opened as (answer, arriving):
-                if answer.status != _OK:
-                    raise Unavailable(f"the server answers with {answer.status}")
-                async for lines in arriving:
+            async with http.stream(
+                self._stream_path, token=self._config.token, idle_timeout_s=_STREAM_IDLE_TIMEOUT_S
+            ) as (response, batches):
+                if response.status != HTTPStatus.OK:
+                    raise Unavailable(f"the server responded with status {response.status}")
+                async for lines in batches:
                     for line in lines:
                         yield msgspec.json.decode(line, type=PodGroupUpdate)
         finally:
             http.close()
 
-    def _has_come(self, what: str) -> None:
-        self._missing.discard(what)
-        if not self._missing:
-            self._is_complete.set()
-        if what != "addresses":
-            self._wanted = None
-        self._has_news.set()
+    def _mark_synced(self, source: str) -> None:
+        self._unsynced.discard(source)
+        if not self._unsynced:
+            self._has_synced.set()
 
-    def _change(self) -> None:
-        self._wanted = None
-        self._has_news.set()
+    def _invalidate_chains(self) -> None:
+        self._desired = None
+        self._needs_sync.set()
 
-    async def _keep(self) -> None:
-        """Apply what has changed. During a commit, the next changes gather."""
-        delays = Backoff(_RETRIES, clock=self._clock)
-        await self._is_complete.wait()
+    async def _sync_loop(self) -> None:
+        """Sync the table after each change. Changes that arrive during a sync are batched."""
+        backoff = Backoff(_BACKOFF, clock=self._clock)
+        await self._has_synced.wait()
         while True:
-            await self._has_news.wait()
-            self._has_news.clear()
+            await self._needs_sync.wait()
+            self._needs_sync.clear()
             try:
-                await self._apply()
+                await self._sync()
             except Unavailable as error:
-                text = f"network policies cannot be updated: {error.message}"
-                self._problems.report(_NOT_LOADED, text)
-                self._has_news.set()
-                await delays.pause()
+                message = f"network policies cannot be updated: {error.message}"
+                self._problems.report(_RULES_FAILED, message)
+                self._needs_sync.set()
+                await backoff.pause()
             else:
-                delays.reset()
-                self._problems.clear(_NOT_LOADED)
-                self._problems.report_each(_LEFT_OUT, self._failures())
+                backoff.reset()
+                self._problems.clear(_RULES_FAILED)
+                self._problems.report_each(_RULE_SKIPPED, self._policy_errors())
 
-    def _failures(self) -> dict[str, str]:
-        """Return the policies that do not work completely, with the reasons."""
-        found, rejected = {}, self._rules.rejected
+    async def _sync(self) -> None:
+        async with self._table_lock:
+            if self._desired is None:
+                self._desired = plan_chains(self._pods.values(), self._policies.values())
+            await self._table.sync(self._desired)
+
+    async def _verify_loop(self) -> None:
+        """Periodically restore rules that another program flushed, and retry skipped ones."""
+        await self._has_synced.wait()
+        while True:
+            await self._clock.sleep(_VERIFY_PERIOD_S)
+            async with self._table_lock:
+                try:
+                    await self._table.verify()
+                except Unavailable:
+                    self._table.is_synced = False  # The next sync reports the error.
+            self._needs_sync.set()
+
+    def _policy_errors(self) -> dict[str, str]:
+        """Return an error message for each NetworkPolicy that is not fully programmed."""
+        errors, rejected = {}, self._table.rejected
         for (namespace, name), policy in self._policies.items():
-            rules = (
-                (rule for rules in policy.allowed.values() for rule in rules) if rejected else ()
-            )
+            rules = (rule for rules in policy.rules.values() for rule in rules) if rejected else ()
             reasons = (rejected[rule.expression] for rule in rules if rule.expression in rejected)
             if reason := policy.error or next(reasons, ""):
-                found[f"NetworkPolicy {namespace}/{name}"] = f"a rule allows nothing: {reason}"
-        if self._rules.ipv6_error and self._policies:
-            found["link-local IPv6"] = f"it is not blocked: {self._rules.ipv6_error}"
-        return found
-
-    async def _apply(self) -> None:
-        async with self._applying:
-            if self._wanted is None:
-                self._wanted = plan_chains(self._pods.values(), self._policies.values())
-            await self._rules.apply(self._wanted)
-
-    async def _check(self) -> None:
-        """Load the rules again after another program has removed them, or when more would load."""
-        await self._is_complete.wait()
-        while True:
-            await self._clock.sleep(_CHECK_S)
-            async with self._applying:
-                try:
-                    await self._rules.verify()
-                except Unavailable:
-                    self._rules.is_known = False  # The next commit reports it.
-            self._has_news.set()
+                errors[f"NetworkPolicy {namespace}/{name}"] = f"a rule allows nothing: {reason}"
+        if self._table.ipv6_error and self._policies:
+            errors["link-local IPv6"] = f"it is not blocked: {self._table.ipv6_error}"
+        return errors

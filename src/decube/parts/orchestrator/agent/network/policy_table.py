@@ -1,13 +1,13 @@
-"""The nftables table of network policies, and its changes.
+"""Enforces NetworkPolicies with an nftables table.
 
-The maps `leaving` and `arriving` have a chain for the address of each pod with a policy. A chain is
-named for its content, so pods with the same policies share one, and a chain never changes. The
-addresses of other pods are in sets: a changed pod is one element.
+The verdict maps `leaving` (egress) and `arriving` (ingress) send each isolated pod's IP to a chain.
+A chain is named by a hash of its rules, so pods with the same policies share it, and it never
+changes. The IPs of peer pods are in sets, so a changed peer updates one element.
 
-Connections that exist continue. Those of the machine itself do not pass here.
+Established connections continue. Connections of the host itself are not filtered.
 
-Every rule of a policy only accepts. So one that nft rejects is left out: its connections are
-dropped, and all other rules work.
+Policy rules only accept. So a rule that `nft` rejects can be skipped safely: its connections are
+dropped, and all other rules keep working.
 """
 
 from __future__ import annotations
@@ -27,283 +27,276 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
     from decube.model.selector import Selector
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import NetworkPolicy
     from decube.parts.orchestrator.policies.protocol import PodGroup, PodGroupUpdate
 
 TABLE: Final = "ip decube_policies"
-_TABLE_6: Final = "ip6 decube_policies"
-_REMOVAL: Final = f"table {TABLE}\ndelete table {TABLE}\n"
-_REMOVAL_6: Final = f"table {_TABLE_6}\ndelete table {_TABLE_6}\n"
-"""Both also work without the table."""
-_IPV6: Final = Path("/proc/sys/net/ipv6")
-_COMMON: Final = """\
+_IPV6_TABLE: Final = "ip6 decube_policies"
+# Declaring a table first lets its deletion succeed even if it does not exist.
+_DELETE_TABLE: Final = f"table {TABLE}\ndelete table {TABLE}\n"
+_DELETE_IPV6_TABLE: Final = f"table {_IPV6_TABLE}\ndelete table {_IPV6_TABLE}\n"
+_IPV6_SYSCTLS: Final = Path("/proc/sys/net/ipv6")
+_VERDICT_MAPS: Final = {"Egress": "leaving", "Ingress": "arriving"}
+_ALWAYS_ACCEPTED: Final = """\
     ct state established,related accept
     ip saddr . ip daddr @themselves accept"""
-_EMPTY_TABLE: Final = f"""{_REMOVAL}table {TABLE} {{
+_EMPTY_TABLE: Final = f"""{_DELETE_TABLE}table {TABLE} {{
   map leaving {{ type ipv4_addr : verdict; }}
   map arriving {{ type ipv4_addr : verdict; }}
   set themselves {{ type ipv4_addr . ipv4_addr; }}
   chain from_pods {{
     type filter hook forward priority filter;
-{_COMMON}
+{_ALWAYS_ACCEPTED}
     ip saddr vmap @leaving
   }}
   chain to_pods {{
     type filter hook forward priority filter + 1;
-{_COMMON}
+{_ALWAYS_ACCEPTED}
     ip daddr vmap @arriving
   }}
 }}
 """
-_NO_IPV6: Final = f"""{_REMOVAL_6}table {_TABLE_6} {{
+_BLOCK_IPV6: Final = f"""{_DELETE_IPV6_TABLE}table {_IPV6_TABLE} {{
   chain between_pods {{
     type filter hook forward priority filter;
     iifname {BRIDGE} oifname {BRIDGE} drop
   }}
 }}
 """
-"""Pods have IPv6 addresses only for their own link, which policies do not know."""
+"""Pods have link-local IPv6 addresses, with which they could bypass their policies."""
+
+
+class LocalPod(NamedTuple):
+    """The namespace, labels and IP of a pod on this node."""
+
+    namespace: str
+    labels: Mapping[str, str]
+    ip: str
+
+
+class ParsedPolicy(NamedTuple):
+    """A NetworkPolicy with its rules by policy type. A missing type is not restricted."""
+
+    namespace: str
+    selector: Selector
+    rules: dict[str, tuple[AllowRule, ...]]
+    error: str = ""
+    """Set if the rules are malformed. The policy then denies everything."""
 
 
 class Chain(NamedTuple):
-    """The only connections that a pod may have in one direction."""
+    """An nftables chain that accepts the connections matching `expressions` and drops the rest."""
 
     name: str
     expressions: tuple[str, ...]
     groups: frozenset[PodGroup]
 
 
-def chain_of(allowed: Iterable[AllowRule]) -> Chain:
-    """Return the chain that accepts these connections and drops all others."""
-    found = list(allowed)
-    expressions = tuple(sorted({one.expression for one in found}))
-    name = "only_" + sha256("\n".join(expressions).encode()).hexdigest()[:20]
-    return Chain(name, expressions, frozenset(group for one in found for group in one.groups))
-
-
 PodChains = dict[str, dict[str, Chain]]
-"""For each map, the chains of pods by their addresses."""
+"""The chain of each isolated pod, by verdict map and then by pod IP."""
+
+
+def parse_policy(policy: NetworkPolicy) -> ParsedPolicy | None:
+    """Parse a NetworkPolicy. Return None if its `podSelector` is invalid."""
+    spec = policy.get("spec", {})
+    try:
+        selector = read_selector(spec.get("podSelector") or {})
+    except Invalid:
+        return None
+    types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
+    namespace, directions = policy["metadata"]["namespace"], _VERDICT_MAPS.keys() & types
+    try:
+        rules = {direction: tuple(allow_rules(policy, direction)) for direction in directions}
+    except (LookupError, TypeError, AttributeError, ValueError) as error:
+        deny_all: dict[str, tuple[AllowRule, ...]] = dict.fromkeys(directions, ())
+        return ParsedPolicy(namespace, selector, deny_all, f"malformed: {error!r}")
+    return ParsedPolicy(namespace, selector, rules)
+
+
+def plan_chains(pods: Iterable[LocalPod], policies: Collection[ParsedPolicy]) -> PodChains:
+    """Return the chains of all pods that a policy selects. The policies of a pod are additive."""
+    chains: PodChains = {name: {} for name in _VERDICT_MAPS.values()}
+    for pod in pods:
+        selecting = [
+            policy.rules
+            for policy in policies
+            if policy.namespace == pod.namespace and policy.selector.matches(pod.labels)
+        ]
+        for direction, name in _VERDICT_MAPS.items():
+            if rule_lists := [rules[direction] for rules in selecting if direction in rules]:
+                chains[name][pod.ip] = _chain_of([rule for rules in rule_lists for rule in rules])
+    return chains
 
 
 class PolicyTable:
-    """Knows what was committed, so that only differences are sent."""
+    """Programs pod chains into nftables. It caches the committed state to send only differences."""
 
     def __init__(self) -> None:
-        self.is_known = False
-        """Whether the table has what was committed. If not, the next `apply` replaces it."""
-        self._groups: dict[str, set[str]] = {}
-        """The elements of each group, as the server has them."""
-        self._flipped: dict[str, set[str]] = {}
-        """The elements that have come or gone since the last commit."""
+        self.is_synced = False
+        """Whether the kernel's table matches the cache. If not, the next `sync` replaces it."""
+        self.rejected: dict[str, str] = {}
+        """The expressions that are skipped because `nft` rejects them, with the errors."""
+        self.ipv6_error = ""
+        """Set if link-local IPv6 traffic between pods could not be blocked."""
+        self._group_elements: dict[str, set[str]] = {}
+        """The elements of each pod group, as last reported by the server."""
+        self._toggled: dict[str, set[str]] = {}
+        """The elements added to or removed from each group since the last commit."""
         self._applied: PodChains | None = None
         self._sets: dict[str, PodGroup] = {}
         self._chains: dict[str, Chain] = {}
-        self._elements: dict[str, dict[str, str]] = {}
-        self.rejected: dict[str, str] = {}
-        """The expressions that are left out, with the reasons."""
-        self.ipv6_error = ""
-        """Why pods can bypass their policies with link-local IPv6 addresses."""
+        self._pod_elements: dict[str, dict[str, str]] = {}
 
-    def note(self, changes: PodGroupUpdate) -> None:
-        """Take over changed groups."""
-        gone = self._groups.keys() - changes.added.keys() if changes.is_first else changes.gone
-        for group in list(gone):
-            self._flip(group, self._groups.pop(group, set()))
-        for group, elements in changes.added.items():
-            known = self._groups.setdefault(group, set())
-            removed = known.intersection(changes.removed.get(group, ()))
-            if changes.is_first:
-                removed = known.difference(elements)
-            added = set(elements) - known
-            known -= removed
-            known |= added
-            self._flip(group, removed | added)
+    def update_groups(self, update: PodGroupUpdate) -> None:
+        """Record an update of pod groups from the server, for the next `sync`."""
+        groups = self._group_elements
+        deleted = groups.keys() - update.added.keys() if update.is_first else update.gone
+        for group in list(deleted):
+            self._toggle(group, groups.pop(group, set()))
+        for group, elements in update.added.items():
+            current = groups.setdefault(group, set())
+            removed = current.intersection(update.removed.get(group, ()))
+            if update.is_first:
+                removed = current.difference(elements)
+            added = set(elements) - current
+            current -= removed
+            current |= added
+            self._toggle(group, removed | added)
 
-    def _flip(self, group: str, elements: set[str]) -> None:
-        self._flipped[group] = self._flipped.get(group, set()) ^ elements
-
-    async def apply(self, wanted: PodChains) -> None:
-        """Commit all changes in one transaction. Raises `Unavailable`."""
-        if self.is_known and wanted is self._applied and not self._flipped:
+    async def sync(self, desired: PodChains) -> None:
+        """Commit all pending changes in one transaction. Raises `Unavailable`."""
+        if self.is_synced and desired is self._applied and not self._toggled:
             return
         try:
-            await self._commit(wanted)
+            await self._commit(desired)
         except Unavailable:
-            await self._diagnose(wanted)
-            await self._commit(wanted)
-        self._applied = wanted
+            await self._diagnose(desired)
+            await self._commit(desired)
+        self._applied = desired
 
     async def verify(self) -> None:
-        """Reset `is_known` if the rules are gone, or more would load. Raises `Unavailable`."""
+        """Request a full sync if the rules were flushed, or skipped ones would now load.
+
+        Raises `Unavailable`.
+        """
         if not await has_rules(TABLE, "to_pods"):
-            self.is_known = False
+            self.is_synced = False
         elif self.rejected and self._applied is not None:
             await self._diagnose(self._applied)
         if self.ipv6_error and self._chains:
             await self._block_ipv6()
 
-    async def _commit(self, wanted: PodChains) -> None:
-        start = ""
-        if not self.is_known:
+    def _toggle(self, group: str, elements: set[str]) -> None:
+        self._toggled[group] = self._toggled.get(group, set()) ^ elements
+
+    async def _commit(self, desired: PodChains) -> None:
+        reset = ""
+        if not self.is_synced:
             await self._block_ipv6()
-            start = _EMPTY_TABLE
-            self._sets, self._chains, self._elements = {}, {}, {}
-        if text := start + "".join(self._changes(wanted)):
-            self.is_known = False
-            await commit([text])
-            self.is_known = True
+            reset = _EMPTY_TABLE
+            self._sets, self._chains, self._pod_elements = {}, {}, {}
+        if script := reset + "".join(self._commands(desired)):
+            self.is_synced = False
+            await commit([script])
+            self.is_synced = True
 
     async def _block_ipv6(self) -> None:
-        """Load its table alone, because a kernel can lack the whole family."""
+        """Load the IPv6 table in its own transaction, because the kernel may lack IPv6."""
         try:
-            await commit([_NO_IPV6])
+            await commit([_BLOCK_IPV6])
         except Unavailable as error:
-            self.ipv6_error = error.message if _IPV6.exists() else ""
+            self.ipv6_error = error.message if _IPV6_SYSCTLS.exists() else ""
         else:
             self.ipv6_error = ""
 
-    async def _diagnose(self, wanted: PodChains) -> None:
-        """Find the rejected expressions. Raises `Unavailable` if even the empty table is."""
+    async def _diagnose(self, desired: PodChains) -> None:
+        """Find the expressions that `nft` rejects. Raises `Unavailable` if no table loads."""
         await commit([_EMPTY_TABLE], is_dry_run=True)
-        chains = [chain for of_pods in wanted.values() for chain in of_pods.values()]
+        chains = [chain for by_ip in desired.values() for chain in by_ip.values()]
         groups = {group for chain in chains for group in chain.groups}
 
-        def transaction_of(expressions: Sequence[str]) -> str:
-            rules = "".join(_rules("trial", expressions))
-            sets = (_new_set(group) for group in groups if group.id in rules)
+        def script_of(expressions: Sequence[str]) -> str:
+            rules = "".join(_add_chain("trial", expressions))
+            sets = (_add_set(group) for group in groups if group.id in rules)
             return "".join((_EMPTY_TABLE, *sets, rules))
 
-        expressions = sorted({text for chain in chains for text in chain.expressions})
-        rejected = await find_rejected(expressions, transaction_of)
+        expressions = sorted({expression for chain in chains for expression in chain.expressions})
+        rejected = await find_rejected(expressions, script_of)
         if rejected.keys() != self.rejected.keys():
-            self.is_known = False
+            self.is_synced = False
         self.rejected = rejected
 
-    def _accepted(self, chain: Chain) -> list[str]:
-        return [text for text in chain.expressions if text not in self.rejected]
+    def _loadable(self, chain: Chain) -> list[str]:
+        return [expression for expression in chain.expressions if expression not in self.rejected]
 
-    def _changes(self, wanted: PodChains) -> Iterator[str]:
-        chains = {chain.name: chain for one in wanted.values() for chain in one.values()}
+    def _commands(self, desired: PodChains) -> Iterator[str]:
+        """Yield the `nft` commands from the cached to the desired state, and update the cache."""
+        chains = {chain.name: chain for by_ip in desired.values() for chain in by_ip.values()}
         sets = {group.id: group for chain in chains.values() for group in chain.groups}
-        if self.rejected:  # The set of a rejected expression can be the cause.
-            used = " ".join(text for chain in chains.values() for text in self._accepted(chain))
+        if self.rejected:  # An expression may have been rejected because of its set.
+            used = " ".join(match for chain in chains.values() for match in self._loadable(chain))
             sets = {name: group for name, group in sets.items() if name in used}
-        flipped, self._flipped = self._flipped, {}
+        toggled, self._toggled = self._toggled, {}
         for name, group in sets.items():
-            present = self._groups.get(name, set())
+            current = self._group_elements.get(name, set())
             if name not in self._sets:
-                yield _new_set(group)
-                yield from _elements("add", name, present)
-            elif changed := flipped.get(name):
-                yield from _elements("delete", name, changed - present)
-                yield from _elements("add", name, changed & present)
+                yield _add_set(group)
+                yield from _element_command("add", name, current)
+            elif changed := toggled.get(name):
+                yield from _element_command("delete", name, changed - current)
+                yield from _element_command("add", name, changed & current)
         for name, chain in chains.items():
             if name not in self._chains:
-                yield from _rules(name, self._accepted(chain))
-        yield from self._place(wanted)
+                yield from _add_chain(name, self._loadable(chain))
+        yield from self._dispatch_commands(desired)
         for name in self._chains.keys() - chains.keys():
             yield f"flush chain {TABLE} {name}\ndelete chain {TABLE} {name}\n"
         for name in self._sets.keys() - sets.keys():
             yield f"delete set {TABLE} {name}\n"
         self._chains, self._sets = chains, sets
 
-    def _place(self, wanted: PodChains) -> Iterator[str]:
-        """Lead the connections of pods to their chains."""
-        new = {
-            name: {address: f"{address} : goto {chain.name}" for address, chain in one.items()}
-            for name, one in wanted.items()
+    def _dispatch_commands(self, desired: PodChains) -> Iterator[str]:
+        """Yield the commands that update the verdict maps and the set for hairpin traffic."""
+        pod_elements = {
+            name: {ip: f"{ip} : goto {chain.name}" for ip, chain in by_ip.items()}
+            for name, by_ip in desired.items()
         }
-        addresses = {address for one in wanted.values() for address in one}
-        new["themselves"] = {one: f"{one} . {one}" for one in addresses}
-        for name, elements in new.items():
-            old = self._elements.get(name, {})
-            yield from _elements("delete", name, _without_verdicts(old, elements))
-            yield from _elements("add", name, set(elements.values()) - set(old.values()))
-        self._elements = new
+        ips = {ip for by_ip in desired.values() for ip in by_ip}
+        pod_elements["themselves"] = {ip: f"{ip} . {ip}" for ip in ips}
+        for name, new in pod_elements.items():
+            old = self._pod_elements.get(name, {})
+            stale_keys = [old[ip].partition(" : ")[0] for ip in old if new.get(ip) != old[ip]]
+            yield from _element_command("delete", name, stale_keys)
+            yield from _element_command("add", name, set(new.values()) - set(old.values()))
+        self._pod_elements = pod_elements
 
 
 async def remove_tables() -> None:
-    """Remove the rules of policies from this machine. Raises `Unavailable`."""
-    await commit([_REMOVAL])
-    with suppress(Unavailable):  # A kernel without this family has no such table.
-        await commit([_REMOVAL_6])
+    """Delete the nftables tables of NetworkPolicies. Raises `Unavailable`."""
+    await commit([_DELETE_TABLE])
+    with suppress(Unavailable):  # A kernel without IPv6 has no such table.
+        await commit([_DELETE_IPV6_TABLE])
 
 
-def _new_set(group: PodGroup) -> str:
-    kind = "ipv4_addr . inet_proto . inet_service" if group.port else "ipv4_addr"
-    return f"add set {TABLE} {group.id} {{ type {kind}; }}\n"
+def _chain_of(rules: Sequence[AllowRule]) -> Chain:
+    expressions = tuple(sorted({rule.expression for rule in rules}))
+    name = "only_" + sha256("\n".join(expressions).encode()).hexdigest()[:20]
+    return Chain(name, expressions, frozenset(group for rule in rules for group in rule.groups))
 
 
-def _rules(chain: str, expressions: Iterable[str]) -> Iterator[str]:
-    """Yield the commands for a chain that accepts only these connections."""
+def _add_set(group: PodGroup) -> str:
+    key_type = "ipv4_addr . inet_proto . inet_service" if group.port else "ipv4_addr"
+    return f"add set {TABLE} {group.id} {{ type {key_type}; }}\n"
+
+
+def _add_chain(chain: str, expressions: Iterable[str]) -> Iterator[str]:
+    """Yield the commands for a chain that accepts only the matching connections."""
     yield f"add chain {TABLE} {chain}\n"
     for expression in expressions:
         yield f"add rule {TABLE} {chain} {expression} accept\n"
     yield f"add rule {TABLE} {chain} drop\n"
 
 
-def _without_verdicts(old: Mapping[str, str], new: Mapping[str, str]) -> list[str]:
-    """Return the keys of elements that are gone or have changed."""
-    return [text.partition(" : ")[0] for key, text in old.items() if new.get(key) != text]
-
-
-def _elements(action: str, name: str, elements: Iterable[str]) -> Iterator[str]:
+def _element_command(action: str, name: str, elements: Iterable[str]) -> Iterator[str]:
     if listed := ", ".join(sorted(elements)):
         yield f"{action} element {TABLE} {name} {{ {listed} }}\n"
-
-
-# MERGED Which connections the pods of a node may have, as a function of their policies.
-
-_MAPS: Final = {"Egress": "leaving", "Ingress": "arriving"}
-
-
-class LocalPod(NamedTuple):
-    """What matters of a pod of this node."""
-
-    namespace: str
-    labels: Mapping[str, str]
-    address: str
-
-
-class ParsedPolicy(NamedTuple):
-    """A NetworkPolicy. A direction that is missing in `allowed` is not restricted."""
-
-    namespace: str
-    selector: Selector
-    allowed: dict[str, tuple[AllowRule, ...]]
-    error: str = ""
-    """Why its rules cannot be read. It then allows nothing."""
-
-
-def parse_policy(item: Object) -> ParsedPolicy | None:
-    """Return what a policy says, None if its selector is not valid."""
-    spec = item.get("spec", {})
-    try:
-        selector = read_selector(spec.get("podSelector") or {})
-    except Invalid:
-        return None
-    types = spec.get("policyTypes") or ["Ingress", *(["Egress"] if spec.get("egress") else [])]
-    namespace, directions = item["metadata"]["namespace"], _MAPS.keys() & types
-    try:
-        allowed = {direction: tuple(allow_rules(item, direction)) for direction in directions}
-    except (LookupError, TypeError, AttributeError, ValueError) as error:
-        return ParsedPolicy(
-            namespace, selector, dict.fromkeys(directions, ()), f"malformed: {error!r}"
-        )
-    return ParsedPolicy(namespace, selector, allowed)
-
-
-def plan_chains(pods: Iterable[LocalPod], policies: Collection[ParsedPolicy]) -> PodChains:
-    """Return the chains of all pods that a policy selects. What one of them allows is allowed."""
-    wanted: PodChains = {name: {} for name in _MAPS.values()}
-    for pod in pods:
-        own = [
-            policy.allowed
-            for policy in policies
-            if policy.namespace == pod.namespace and policy.selector.matches(pod.labels)
-        ]
-        for direction, name in _MAPS.items():
-            if found := [one[direction] for one in own if direction in one]:
-                allowed = (one for several in found for one in several)
-                wanted[name][pod.address] = chain_of(allowed)
-    return wanted

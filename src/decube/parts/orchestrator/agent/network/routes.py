@@ -1,9 +1,12 @@
-"""Keeps the paths to the pods of other nodes while nodes come and go."""
+"""Routes to the pod CIDRs of other nodes: directly within a subnet, through VXLAN beyond it.
+
+This resembles flannel's `DirectRouting`. There is one VXLAN device. The IP and MAC of each node's
+tunnel endpoint (VTEP) are derived from its pod CIDR, so nodes need to publish nothing else.
+"""
 
 from __future__ import annotations
 
 import asyncio
-import ipaddress
 import json
 from contextlib import suppress
 from ipaddress import IPv4Address, IPv4Network
@@ -13,231 +16,231 @@ from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError
 from decube.kit.programs import run_program
 from decube.parts.orchestrator.model.kinds import NODES
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, Problem
+from decube.parts.orchestrator.service_proxy.nft import ROUTE_PROTOCOL
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Node
     from decube.parts.orchestrator.node_state.problems import NodeProblems
 
-_CHECK_S: Final = 10.0
-_NO_ROUTES: Final = Problem(NETWORK_DEGRADED, "RoutesFailed")
-_NO_ADDRESS: Final = Problem(NETWORK_DEGRADED, "NodeAddressInvalid")
+TUNNEL: Final = "decube1"
+_VXLAN_PORT: Final = 4789
+_VXLAN_ID: Final = 1
+_VXLAN_MTU: Final = 1450
+"""Ethernet's 1500 bytes minus the VXLAN overhead."""
+_VERIFY_PERIOD_S: Final = 10.0
+_ROUTES_FAILED: Final = Problem(NETWORK_DEGRADED, "RoutesFailed")
+_INVALID_ADDRESS: Final = Problem(NETWORK_DEGRADED, "NodeAddressInvalid")
 
 
 class RouteController:
-    """Follows the nodes for one of them."""
+    """Watches the Nodes, and keeps this node's routes to their pod CIDRs in sync."""
 
     def __init__(
         self,
         api: KubernetesClient,
-        name: str,
-        paths: NodeRoutes,
+        node: str,
+        routes: NodeRoutes,
         problems: NodeProblems,
         clock: Clock,
     ) -> None:
-        self._name = name
-        self._nodes = Informer(api, NODES)
-        self._paths = paths
+        self._node = node
+        self._informer = Informer(api, NODES)
+        self._routes = routes
         self._problems = problems
         self._clock = clock
-        self._updating = asyncio.Lock()
+        self._lock = asyncio.Lock()
 
     async def run(self) -> None:
-        """Follow them until cancelled. The paths stay. Raises `Unauthenticated`."""
+        """Sync the routes until cancelled, and leave them in place. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
-            checking = None
-            async for _ in self._nodes.changes():
-                await self._update()
-                checking = checking or tasks.create_task(self._check(), name="checked-routes")
+            verifier = None
+            async for _ in self._informer.changes():
+                await self._sync()
+                verifier = verifier or tasks.create_task(self._verify_loop(), name="routes-verify")
 
-    async def _check(self) -> None:
-        """Restore routes that were removed, and repeat what has failed."""
+    async def _verify_loop(self) -> None:
+        """Periodically restore deleted routes, and retry failed ones."""
         while True:
-            await self._clock.sleep(_CHECK_S)
-            async with self._updating:
-                with suppress(DecubeError):  # `_update` reports a broken `ip`.
-                    await self._paths.verify()
-            await self._update()
+            await self._clock.sleep(_VERIFY_PERIOD_S)
+            async with self._lock:
+                with suppress(DecubeError):  # `_sync` reports a broken `ip`.
+                    await self._routes.verify()
+            await self._sync()
 
-    async def _update(self) -> None:
-        async with self._updating:
-            addresses, invalid = _others(self._nodes.objects.values(), self._name)
-            self._problems.report_each(_NO_ADDRESS, invalid)
+    async def _sync(self) -> None:
+        async with self._lock:
+            node_ips, errors = _peer_ips(self._informer.objects.values(), self._node)
+            self._problems.report_each(_INVALID_ADDRESS, errors)
             try:
-                await self._paths.lead(addresses)
+                await self._routes.sync(node_ips)
             except DecubeError as error:
-                text = f"the pods of some nodes cannot be reached: {error.message}"
-                self._problems.report(_NO_ROUTES, text)
+                message = f"the pods of some nodes cannot be reached: {error.message}"
+                self._problems.report(_ROUTES_FAILED, message)
             else:
-                self._problems.clear(_NO_ROUTES)
+                self._problems.clear(_ROUTES_FAILED)
 
 
-def _others(nodes: Iterable[Object], own: str) -> tuple[dict[str, str], dict[str, str]]:
-    """Return the addresses of other nodes by the ranges of their pods, and the unusable nodes."""
-    found, invalid = {}, {}
-    for node in nodes:
-        name, addresses = node["metadata"]["name"], node.get("status", {}).get("addresses") or ()
-        at = next((one["address"] for one in addresses if one["type"] == "InternalIP"), "")
-        network = node.get("spec", {}).get("podCIDR", "")
-        if name == own or not at or not network:
-            continue
-        try:
-            # Nodes write their addresses themselves, and these become commands.
-            found[str(IPv4Network(network))] = str(IPv4Address(at))
-        except ValueError:
-            invalid[f"node {name}"] = f"no route, because {at} or {network} is not IPv4"
-    return found, invalid
+class _Route(NamedTuple):
+    """The node behind a pod CIDR. It is tunneled if it is in none of this host's subnets."""
 
-
-# MERGED Leads to the pods of other nodes: directly on one network, and through a tunnel beyond routers.
-# MERGED
-# MERGED The tunnel is one VXLAN device. Each node's end of it has addresses that follow from the range of
-# MERGED its pods, so nodes need not know more of each other.
-
-TUNNEL: Final = "decube1"
-OWN_ROUTES: Final = "77"
-"""Marks the routes to other nodes."""
-_PORT: Final = 4789
-_ID: Final = 1
-_MTU: Final = 1450
-"""The usual size of packets without the 50 bytes that the tunnel adds."""
-
-
-class _Path(NamedTuple):
-    """The address of a node, and whether a router is between."""
-
-    address: str
-    is_far: bool
+    node_ip: str
+    is_tunneled: bool
 
 
 class NodeRoutes:
-    """The paths from one node. `pod_range` is that of its own pods."""
+    """The kernel's routes from this node to the pod CIDRs of other nodes."""
 
-    def __init__(self, address: str, pod_range: str) -> None:
-        self._address = address
-        self._range = pod_range
-        self._present: dict[str, _Path] = {}
-        self._is_first = True
+    def __init__(self, node_ip: str, pod_cidr: str) -> None:
+        self._node_ip = node_ip
+        self._pod_cidr = pod_cidr
+        self._installed: dict[str, _Route] = {}
+        self._needs_cleanup = True
         self._has_tunnel = False
 
-    async def lead(self, nodes: Mapping[str, str]) -> None:
-        """Lead to these nodes: their addresses by the ranges of their pods. Raises `Unavailable`.
+    async def sync(self, node_ips: Mapping[str, str]) -> None:
+        """Route each pod CIDR to its node's IP, and delete all other routes of DeCube.
 
-        What cannot be done for one node does not keep others from being reached.
+        Raises `Unavailable`. A failure for one node does not prevent the routes to the others.
         """
-        if self._is_first:
-            await _remove_routes(await _own_routes() - nodes.keys())  # of a former agent
-            self._is_first = False
-        if nodes == {pods: path.address for pods, path in self._present.items()}:
+        if self._needs_cleanup:
+            await _delete_routes(await _routed_cidrs() - node_ips.keys())  # from a previous agent
+            self._needs_cleanup = False
+        if node_ips == {cidr: route.node_ip for cidr, route in self._installed.items()}:
             return
-        near = await _near_networks()
-        wanted = {pods: _Path(at, not _is_in(at, near)) for pods, at in nodes.items()}
-        changed = {pods: path for pods, path in wanted.items() if self._present.get(pods) != path}
-        gone = {pods: path for pods, path in self._present.items() if pods not in wanted}
-        for pods in gone:  # Their removal fails if it is repeated.
-            del self._present[pods]
-        await _remove_routes(gone)
-        await _forget_ends({pods: path.address for pods, path in gone.items() if path.is_far})
-        lines = [
-            f"route replace {pods} via {path.address} proto {OWN_ROUTES}"
-            for pods, path in changed.items()
-            if not path.is_far
+        subnets = await _local_subnets()
+        desired = {
+            cidr: _Route(ip, not any(IPv4Address(ip) in subnet for subnet in subnets))
+            for cidr, ip in node_ips.items()
+        }
+        changed = {
+            cidr: desired[cidr] for cidr in desired if self._installed.get(cidr) != desired[cidr]
+        }
+        # Forget these first: deleting a tunnel endpoint twice fails.
+        removed = {
+            cidr: self._installed.pop(cidr) for cidr in [*self._installed] if cidr not in desired
+        }
+        await _delete_routes(removed)
+        await _delete_tunnel_endpoints(_tunneled(removed))
+        direct = [
+            f"route replace {cidr} via {route.node_ip} proto {ROUTE_PROTOCOL}"
+            for cidr, route in changed.items()
+            if not route.is_tunneled
         ]
-        far = {pods: path.address for pods, path in changed.items() if path.is_far}
         try:
-            if lines:
-                await run_program("ip", "-force", "-batch", "-", text=_text(lines))
+            if direct:
+                await _run_batch("ip", direct)
         finally:
-            if far:
-                await self._open_tunnel()
-                await _lead_through_tunnel(far)
-        self._present = wanted
+            if tunneled := _tunneled(changed):
+                await self._ensure_tunnel()
+                await _add_tunnel_routes(tunneled)
+        self._installed = desired
 
     async def verify(self) -> None:
-        """Let the next `lead` restore routes that are gone. Raises `Unavailable`.
+        """Make the next `sync` reinstall all routes if one is missing. Raises `Unavailable`.
 
-        The kernel removes them when their interface goes down.
+        The kernel deletes routes when their interface goes down.
         """
-        if self._present and self._present.keys() - await _own_routes():
-            self._present, self._is_first, self._has_tunnel = {}, True, False
+        if self._installed and self._installed.keys() - await _routed_cidrs():
+            self._installed, self._needs_cleanup, self._has_tunnel = {}, True, False
 
-    async def _open_tunnel(self) -> None:
-        """Make this node's end of the tunnel, which can be left of a former address."""
+    async def _ensure_tunnel(self) -> None:
+        """Create the VXLAN device. An existing one is replaced: it may have an old node IP."""
         if self._has_tunnel:
             return
         if TUNNEL in await run_program("ip", "-brief", "link", "show", "type", "vxlan"):
             await run_program("ip", "link", "delete", TUNNEL)
-        kind = f"type vxlan id {_ID} local {self._address} dstport {_PORT} nolearning"
-        command = f"link add {TUNNEL} address {_hardware(self._range)} mtu {_MTU} {kind}"
-        await run_program("ip", *command.split())
-        lines = [f"link set {TUNNEL} up", f"address replace {_end(self._range)}/32 dev {TUNNEL}"]
-        await run_program("ip", "-batch", "-", text=_text(lines))
+        link = f"link add {TUNNEL} address {_vtep_mac(self._pod_cidr)} mtu {_VXLAN_MTU}"
+        vxlan = f"type vxlan id {_VXLAN_ID} local {self._node_ip} dstport {_VXLAN_PORT} nolearning"
+        await run_program("ip", *link.split(), *vxlan.split())
+        address = f"address replace {_vtep_ip(self._pod_cidr)}/32 dev {TUNNEL}"
+        await run_program("ip", "-batch", "-", text=f"link set {TUNNEL} up\n{address}\n")
         self._has_tunnel = True
 
 
-async def _own_routes() -> set[str]:
-    """Return the ranges to which an agent has added routes."""
-    found = json.loads(await run_program("ip", "-json", "-4", "route", "show", "proto", OWN_ROUTES))
-    return {one["dst"] for one in found}
+def _peer_ips(nodes: Iterable[Node], own_name: str) -> tuple[dict[str, str], dict[str, str]]:
+    """Return the `InternalIP` of the other Nodes by `podCIDR`, and errors for invalid Nodes."""
+    node_ips, errors = {}, {}
+    for node in nodes:
+        addresses = node.get("status", {}).get("addresses") or ()
+        ip = next((entry["address"] for entry in addresses if entry["type"] == "InternalIP"), "")
+        cidr = node.get("spec", {}).get("podCIDR", "")
+        if name_of(node) == own_name or not ip or not cidr:
+            continue
+        try:
+            # Nodes report their own addresses, which end up in commands: parse them strictly.
+            node_ips[str(IPv4Network(cidr))] = str(IPv4Address(ip))
+        except ValueError:
+            errors[f"node {name_of(node)}"] = f"no route, because {ip} or {cidr} is not IPv4"
+    return node_ips, errors
 
 
-async def _remove_routes(ranges: Iterable[str]) -> None:
-    for pods in ranges:
-        await run_program("ip", "route", "flush", "exact", pods, "proto", OWN_ROUTES)
+def _tunneled(routes: Mapping[str, _Route]) -> dict[str, str]:
+    return {cidr: route.node_ip for cidr, route in routes.items() if route.is_tunneled}
 
 
-async def _lead_through_tunnel(nodes: Mapping[str, str]) -> None:
-    ends = [
-        f"fdb replace {_hardware(pods)} dev {TUNNEL} dst {address}"
-        for pods, address in nodes.items()
-    ]
-    await run_program("bridge", "-force", "-batch", "-", text=_text(ends))
-    lines: list[str] = []
-    for pods in nodes:
-        lines += (
-            f"neighbour replace {_end(pods)} lladdr {_hardware(pods)} dev {TUNNEL}",
-            f"route replace {pods} via {_end(pods)} dev {TUNNEL} proto {OWN_ROUTES} onlink",
-        )
-    await run_program("ip", "-force", "-batch", "-", text=_text(lines))
+async def _routed_cidrs() -> set[str]:
+    """Return the destinations of the routes that an agent has added."""
+    listing = await run_program("ip", "-json", "-4", "route", "show", "proto", ROUTE_PROTOCOL)
+    return {route["dst"] for route in json.loads(listing)}
 
 
-async def _forget_ends(nodes: Mapping[str, str]) -> None:
-    if not nodes:
-        return
-    lines = [f"neighbour delete {_end(pods)} dev {TUNNEL}" for pods in nodes]
-    await run_program("ip", "-force", "-batch", "-", text=_text(lines))
-    ends = [f"fdb delete {_hardware(pods)} dev {TUNNEL} dst {nodes[pods]}" for pods in nodes]
-    await run_program("bridge", "-force", "-batch", "-", text=_text(ends))
-
-
-def _end(pods: str) -> str:
-    """Return the address of a node's end of the tunnel, which no pod has."""
-    return str(ipaddress.ip_network(pods).network_address)
-
-
-def _hardware(pods: str) -> str:
-    """Return the hardware address of a node's end of the tunnel."""
-    return "02:" + ":".join(f"{part:02x}" for part in (*ipaddress.ip_address(_end(pods)).packed, 2))
-
-
-async def _near_networks() -> list[ipaddress.IPv4Network]:
-    """Return the networks that this machine reaches without a router."""
-    found = json.loads(await run_program("ip", "-json", "-4", "address", "show", "scope", "global"))
+async def _local_subnets() -> list[IPv4Network]:
+    """Return the subnets to which this host is directly attached."""
+    listing = await run_program("ip", "-json", "-4", "address", "show", "scope", "global")
     return [
-        ipaddress.IPv4Network(f"{one['local']}/{one['prefixlen']}", strict=False)
-        for link in found
-        for one in link.get("addr_info", ())
-        if one  # those of another scope are empty
+        IPv4Network(f"{address['local']}/{address['prefixlen']}", strict=False)
+        for link in json.loads(listing)
+        for address in link.get("addr_info", ())
+        if address  # addresses of other scopes are listed as {}
     ]
 
 
-def _is_in(address: str, networks: list[ipaddress.IPv4Network]) -> bool:
-    return any(ipaddress.ip_address(address) in network for network in networks)
+async def _delete_routes(cidrs: Iterable[str]) -> None:
+    for cidr in cidrs:
+        await run_program("ip", "route", "flush", "exact", cidr, "proto", ROUTE_PROTOCOL)
 
 
-def _text(lines: list[str]) -> str:
-    return "".join(f"{line}\n" for line in lines)
+async def _add_tunnel_routes(node_ips: Mapping[str, str]) -> None:
+    await _run_batch("bridge", _fdb_commands("replace", node_ips))
+    commands: list[str] = []
+    for cidr in node_ips:
+        commands += (
+            f"neighbour replace {_vtep_ip(cidr)} lladdr {_vtep_mac(cidr)} dev {TUNNEL}",
+            f"route replace {cidr} via {_vtep_ip(cidr)} dev {TUNNEL} proto {ROUTE_PROTOCOL} onlink",
+        )
+    await _run_batch("ip", commands)
+
+
+async def _delete_tunnel_endpoints(node_ips: Mapping[str, str]) -> None:
+    if node_ips:
+        commands = [f"neighbour delete {_vtep_ip(cidr)} dev {TUNNEL}" for cidr in node_ips]
+        await _run_batch("ip", commands)
+        await _run_batch("bridge", _fdb_commands("delete", node_ips))
+
+
+def _fdb_commands(action: str, node_ips: Mapping[str, str]) -> list[str]:
+    return [
+        f"fdb {action} {_vtep_mac(cidr)} dev {TUNNEL} dst {ip}" for cidr, ip in node_ips.items()
+    ]
+
+
+async def _run_batch(program: str, commands: Iterable[str]) -> None:
+    """Run commands of `ip` or `bridge`, continuing after errors. Raises `Unavailable`."""
+    script = "".join(f"{command}\n" for command in commands)
+    await run_program(program, "-force", "-batch", "-", text=script)
+
+
+def _vtep_ip(pod_cidr: str) -> IPv4Address:
+    """Return the IP of a node's VXLAN endpoint: the network address, which no pod gets."""
+    return IPv4Network(pod_cidr).network_address
+
+
+def _vtep_mac(pod_cidr: str) -> str:
+    """Return the MAC address of a node's VXLAN endpoint."""
+    return bytes((2, *_vtep_ip(pod_cidr).packed, 2)).hex(":")

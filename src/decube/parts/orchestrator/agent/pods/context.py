@@ -154,13 +154,13 @@ class NodeContext:
     def register_pod_ip(self, pod: Pod, ip: str) -> None:
         """Tell the network policy controller the IP of a running pod."""
         if self._policies is not None:
-            self._policies.note(pod, ip)
+            self._policies.track_pod(pod, ip)
 
     async def apply_network_policies(self, pod: Pod) -> None:
         """Apply the network policies of a pod before a container starts. Raises `Unavailable`."""
         uid = uid_of(pod)
         if self._policies is not None:
-            await self._policies.protect(uid, can_wait=uid not in self.static_pods.pods)
+            await self._policies.enforce(uid, can_wait=uid not in self.static_pods.pods)
 
     async def write_status(self, pod: Pod, status: PodStatus, *, is_forced: bool = True) -> Pod:
         """Patch a pod's status and return the updated pod. `NotFound` and `Conflict` are ignored.
@@ -209,5 +209,5 @@ class NodeContext:
         self.waiting_reasons.pop(uid, None)
         self.images.remove_pod(uid)
         if self._policies is not None:
-            self._policies.forget(uid)
+            self._policies.untrack_pod(uid)
         shutil.rmtree(log_directory(pod, self.config.log_root), ignore_errors=True)

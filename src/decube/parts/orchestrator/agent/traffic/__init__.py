@@ -1,1 +1,1 @@
-"""Sends real traffic between pods, for `decube agent check`."""
+"""Connectivity checks with temporary pod network namespaces, for `decube agent check`."""

@@ -1,4 +1,4 @@
-"""The requirements of a machine that only real traffic shows."""
+"""The preflight checks that send real traffic: to a pod, a Service, DNS and the API server."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from decube.containers.simulated.network import CniNetwork
 from decube.kit.errors import Unavailable, system_reason
 from decube.parts.orchestrator.agent.network.manager import API_PORT, DNS_PORT
 from decube.parts.orchestrator.agent.network.setup import is_local_address, owns_cni_config
-from decube.parts.orchestrator.agent.traffic.probes import Outcome, outcome_of, probe_live_node
-from decube.parts.orchestrator.agent.traffic.trial_node import probe_trial_node, try_rules
+from decube.parts.orchestrator.agent.traffic.probes import ProbeResult, probe_live_node, run_probe
+from decube.parts.orchestrator.agent.traffic.trial_node import check_nftables, probe_trial_node
 from decube.parts.orchestrator.dns.listeners import IP_FREEBIND
 from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS
 
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
     from pathlib import Path
 
-_FORWARD: Final = "let the firewall forward the packets of decube0"
-_INPUT: Final = "let the firewall accept the packets of decube0"
-_CONDITIONS: Final = "kubectl describe node shows what a running agent reports"
+_FORWARD_REMEDY: Final = "let the firewall forward the packets of decube0"
+_INPUT_REMEDY: Final = "let the firewall accept the packets of decube0"
+_CONDITIONS_HINT: Final = "kubectl describe node shows what a running agent reports"
 _REMEDIES: Final = {
-    "pod to pod": _FORWARD,
-    "pod to Service": _FORWARD,
-    "pod to DNS": _INPUT,
-    "pod to API": _INPUT,
+    "pod to pod": _FORWARD_REMEDY,
+    "pod to Service": _FORWARD_REMEDY,
+    "pod to DNS": _INPUT_REMEDY,
+    "pod to API": _INPUT_REMEDY,
 }
 _PORTS: Final = {
     "pod to DNS": (DNS_ADDRESS, DNS_PORT, (socket.SOCK_DGRAM, socket.SOCK_STREAM)),
@@ -34,42 +34,44 @@ _PORTS: Final = {
 
 
 async def check_traffic(
-    configurations: Path, plugins: Sequence[str]
-) -> AsyncIterator[tuple[str, Outcome, str]]:
-    """Yield the name, outcome and remedy of each probe. The directories are those of the CNI.
+    cni_directory: Path, plugin_directories: Sequence[str]
+) -> AsyncIterator[tuple[str, ProbeResult, str]]:
+    """Yield the name, result and remedy of each connectivity check.
 
-    A node is probed as it is. Other machines, and nodes whose pod network belongs to another
-    program, get a trial network.
+    A running node is checked in place. A host that has not joined, or that uses a third-party CNI
+    plugin, is checked in a temporary network namespace.
     """
     remedy = "install nft 1.0.2 or later, and the nftables modules of the running kernel"
-    yield "nftables rules", await outcome_of(try_rules()), remedy
+    yield "nftables rules", await run_probe(check_nftables()), remedy
     is_node = is_local_address(DNS_ADDRESS)
-    is_live = is_node and owns_cni_config(configurations)
+    is_live = is_node and owns_cni_config(cni_directory)
     try:
         if is_live:
-            outcomes = await probe_live_node(CniNetwork(configurations, plugins))
+            results = await probe_live_node(CniNetwork(cni_directory, plugin_directories))
         else:
-            outcomes = await probe_trial_node(plugins)
+            results = await probe_trial_node(plugin_directories)
     except Unavailable as error:
-        remedy = _CONDITIONS if is_live else "the kernel needs bridge, veth and br_netfilter"
-        yield "pod network", Outcome(is_working=False, found=error.message), remedy
+        remedy = _CONDITIONS_HINT if is_live else "the kernel needs bridge, veth and br_netfilter"
+        yield "pod network", ProbeResult(is_working=False, detail=error.message), remedy
         return
-    for (name, remedy), outcome in zip(_REMEDIES.items(), outcomes, strict=True):
+    for (name, remedy), outcome in zip(_REMEDIES.items(), results, strict=True):
         if is_live:
-            yield name, outcome, f"start the agent, or {remedy}; {_CONDITIONS}"
+            yield name, outcome, f"start the agent, or {remedy}; {_CONDITIONS_HINT}"
         elif not is_node and name in _PORTS and (reason := _port_conflict(*_PORTS[name])):
-            remedy_of_port = "let the program with this port listen only on its own addresses"
-            yield name, Outcome(is_working=False, found=reason), remedy_of_port
+            port_remedy = "let the program with this port listen only on its own addresses"
+            yield name, ProbeResult(is_working=False, detail=reason), port_remedy
         else:
-            yield name, outcome._replace(found=f"in a trial network: {outcome.found}"), remedy
+            yield name, outcome._replace(detail=f"in a trial network: {outcome.detail}"), remedy
 
 
-def _port_conflict(address: str, port: int, kinds: Sequence[socket.SocketKind]) -> str:
-    """Return why an agent could not listen at an address, "" if it could."""
-    for kind in kinds:
-        with socket.socket(socket.AF_INET, kind) as probe:
+def _port_conflict(address: str, port: int, socket_types: Sequence[socket.SocketKind]) -> str:
+    """Return the error that binding an address would cause, or "" if it is free."""
+    for socket_type in socket_types:
+        with socket.socket(socket.AF_INET, socket_type) as probe:
             probe.setsockopt(socket.IPPROTO_IP, IP_FREEBIND, 1)
-            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, kind == socket.SOCK_STREAM)
+            probe.setsockopt(
+                socket.SOL_SOCKET, socket.SO_REUSEADDR, socket_type == socket.SOCK_STREAM
+            )
             try:
                 probe.bind((address, port))
             except OSError as error:

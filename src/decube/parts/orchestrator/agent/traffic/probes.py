@@ -1,7 +1,7 @@
-"""Two trial pods, and the connections that one of them makes.
+"""Connectivity probes from a test pod to another pod, a Service, DNS and the API server.
 
-A trial pod is a network namespace that the CNI plugins have connected. It needs no image, and
-neither the container runtime nor an agent sees it. The sockets belong to this process.
+A test pod is only a network namespace that the CNI plugins have set up. It needs no image, and
+neither the container runtime nor an agent sees it. Its sockets belong to this process.
 """
 
 from __future__ import annotations
@@ -30,26 +30,26 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable
 
     from decube.containers.simulated.network import CniNetwork
-    from decube.parts.orchestrator.agent.traffic.probes import Outcome, TrialPod
 
 PORT: Final = 8080
 SERVICE_ADDRESS: Final = str(SERVICE_NETWORK.network_address)
-"""No real Service gets the first address of the network."""
+"""The network address of the Service CIDR, which is never allocated to a real Service."""
 SERVICE_PORT: Final = 80
+_SERVICE_FRONTEND: Final = f"{SERVICE_ADDRESS} . 6 . {SERVICE_PORT}"
 API_NAME: Final = "kubernetes.default.svc.cluster.local"
-_RESPONSE_S_MAX: Final = 5.0
+_TIMEOUT_S: Final = 5.0
 _RESPONSE_BYTES_MAX: Final = 4096
 
 
-class Outcome(NamedTuple):
-    """What a probe has found."""
+class ProbeResult(NamedTuple):
+    """Whether a connectivity probe succeeded, and a message for the user."""
 
     is_working: bool
-    found: str
+    detail: str
 
 
 class TrialPod(NamedTuple):
-    """The path of a network namespace, and its address."""
+    """A network namespace that stands in for a pod: its path and its IP."""
 
     namespace: str
     address: str
@@ -57,7 +57,7 @@ class TrialPod(NamedTuple):
 
 @asynccontextmanager
 async def trial_pods(network: CniNetwork) -> AsyncIterator[tuple[TrialPod, TrialPod]]:
-    """Provide a client, and a server that listens at `PORT`. Raises `Unavailable`."""
+    """Create a client pod, and a server pod that listens on `PORT`. Raises `Unavailable`."""
     async with _trial_pod(network, "client") as client, _trial_pod(network, "server") as server:
         with namespaces.socket_in(server.namespace) as listener:
             listener.bind((server.address, PORT))
@@ -70,7 +70,7 @@ async def _trial_pod(network: CniNetwork, role: str) -> AsyncIterator[TrialPod]:
     name = f"decube-check-{role}"
     with closing(namespaces.create_namespaces(frozenset({"net"}), "", {})) as created:
         namespace = created.paths["net"]
-        with suppress(Unavailable):  # A check that was killed has left its address reserved.
+        with suppress(Unavailable):  # A killed check may have left its IP allocated.
             await network.remove(name, namespace, ())
         try:
             addresses = await network.add(name, namespace, ())
@@ -79,22 +79,22 @@ async def _trial_pod(network: CniNetwork, role: str) -> AsyncIterator[TrialPod]:
             await network.remove(name, namespace, ())
 
 
-async def outcome_of(probe: Awaitable[str]) -> Outcome:
-    """Return the result of a probe, or why it has failed."""
+async def run_probe(probe: Awaitable[str]) -> ProbeResult:
+    """Run a probe, and return its message or its error as a result."""
     try:
-        return Outcome(is_working=True, found=await probe)
+        return ProbeResult(is_working=True, detail=await probe)
     except Unavailable as error:
-        return Outcome(is_working=False, found=error.message)
+        return ProbeResult(is_working=False, detail=error.message)
 
 
 async def connect(client: TrialPod, host: str, port: int) -> str:
-    """Open a TCP connection. Raises `Unavailable`."""
+    """Open a TCP connection from a test pod. Raises `Unavailable`."""
     async with _connection(client, host, port):
         return f"{host}:{port} responds"
 
 
 async def resolve(client: TrialPod) -> str:
-    """Ask the node's DNS server for the name of the API. Raises `Unavailable`."""
+    """Resolve `kubernetes.default` with the node's DNS server. Raises `Unavailable`."""
     loop, query = asyncio.get_running_loop(), dns.message.make_query(API_NAME, "A")
     async with _connection(client, DNS_ADDRESS, DNS_PORT, socket.SOCK_DGRAM) as connection:
         await loop.sock_sendall(connection, query.to_wire())
@@ -107,7 +107,7 @@ async def resolve(client: TrialPod) -> str:
 
 
 async def request_api(client: TrialPod) -> str:
-    """Send a request without credentials to the API. Raises `Unavailable`."""
+    """Send an anonymous request to the API server. Raises `Unavailable`."""
     # Nothing secret is sent and nothing is trusted, so the check needs no CA.
     async with _connection(client, API_ADDRESS, API_PORT) as connection:
         reader, writer = await asyncio.open_connection(
@@ -127,13 +127,13 @@ async def request_api(client: TrialPod) -> str:
 
 @asynccontextmanager
 async def _connection(
-    client: TrialPod, host: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM
+    client: TrialPod, host: str, port: int, socket_type: socket.SocketKind = socket.SOCK_STREAM
 ) -> AsyncIterator[socket.socket]:
-    """Connect from a pod. Errors and delays of the whole block become `Unavailable`."""
+    """Connect from a test pod. Errors and a timeout in the block raise `Unavailable`."""
     try:
-        with namespaces.socket_in(client.namespace, kind) as connection:
+        with namespaces.socket_in(client.namespace, socket_type) as connection:
             connection.settimeout(0)
-            async with asyncio.timeout(_RESPONSE_S_MAX):
+            async with asyncio.timeout(_TIMEOUT_S):
                 await asyncio.get_running_loop().sock_connect(connection, (host, port))
                 yield connection
     except TimeoutError as error:
@@ -142,15 +142,8 @@ async def _connection(
         raise Unavailable(f"{host}:{port}: {system_reason(error) or 'closed'}") from error
 
 
-# MERGED Sends traffic through the network of a node, as its agent has set it up.
-# MERGED
-# MERGED The trial Service is two elements in the agent's table, at an address that the agent never uses.
-
-_ADDRESS: Final = f"{SERVICE_ADDRESS} . 6 . {SERVICE_PORT}"
-
-
-async def probe_live_node(network: CniNetwork) -> list[Outcome]:
-    """Return whether a pod reaches a pod, a Service, DNS and the API. Raises `Unavailable`."""
+async def probe_live_node(network: CniNetwork) -> list[ProbeResult]:
+    """Run all probes in the network that the node's agent has set up. Raises `Unavailable`."""
     async with trial_pods(network) as (client, server):
         attempts = (
             connect(client, server.address, PORT),
@@ -158,25 +151,25 @@ async def probe_live_node(network: CniNetwork) -> list[Outcome]:
             resolve(client),
             request_api(client),
         )
-        return await asyncio.gather(*map(outcome_of, attempts))
+        return await asyncio.gather(*map(run_probe, attempts))
 
 
 async def connect_through_service(client: TrialPod, server: TrialPod) -> str:
-    """Add a Service for the server, connect to it, and remove it. Raises `Unavailable`."""
+    """Connect through a temporary frontend in the proxy's table. Raises `Unavailable`."""
     if not await has_table():
         raise Unavailable("the rules of Services are not loaded")
     frontend = Frontend((f"{server.address} . {PORT}",))
-    with suppress(Unavailable):  # It only exists after a check that was killed.
-        _change(frontend, None)
-    _change(None, frontend)
+    with suppress(Unavailable):  # It exists only after a killed check.
+        _update_frontend(frontend, None)
+    _update_frontend(None, frontend)
     try:
         return await connect(client, SERVICE_ADDRESS, SERVICE_PORT)
     finally:
-        with suppress(Unavailable):  # The agent can have replaced the table.
-            _change(frontend, None)
+        with suppress(Unavailable):  # The agent may have replaced the table.
+            _update_frontend(frontend, None)
 
 
-def _change(old: Frontend | None, new: Frontend | None) -> None:
-    changes = TableDelta(set(INITIAL_CHAINS))
-    changes.move(_ADDRESS, old, new)
-    send_batch(encode_batch([changes]))
+def _update_frontend(old: Frontend | None, new: Frontend | None) -> None:
+    delta = TableDelta(set(INITIAL_CHAINS))
+    delta.update_frontend(_SERVICE_FRONTEND, old, new)
+    send_batch(encode_batch([delta]))

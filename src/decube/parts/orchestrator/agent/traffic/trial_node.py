@@ -1,7 +1,7 @@
-"""Builds the network of a node in a namespace of its own, for a machine that is not a node yet.
+"""Builds a node's pod network in a temporary network namespace, to check a host before it joins.
 
-It uses the agent's code, and the machine's kernel, nft and CNI plugins. It also gets a copy of the
-machine's firewall. The namespace ends with the trial, so the machine's network never changes.
+It uses the agent's code, the host's kernel, `nft` and CNI plugins, and a copy of the host's
+firewall rules. The host's own network is never changed.
 """
 
 from __future__ import annotations
@@ -41,67 +41,68 @@ from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
 
-    from decube.parts.orchestrator.agent.traffic.probes import Outcome, TrialPod
+    from decube.parts.orchestrator.agent.traffic.probes import ProbeResult, TrialPod
+    from decube.parts.orchestrator.model.api import NetworkPolicy, NetworkPolicyIngressRule, Service
 
 T = TypeVar("T")
-_POD_RANGE: Final = f"{POD_NETWORK.network_address}/24"
-_API_SERVICE: Final = {
+_POD_CIDR: Final = f"{POD_NETWORK.network_address}/24"
+_API_SERVICE: Final[Service] = {
     "metadata": {"namespace": "default", "name": "kubernetes"},
     "spec": {"clusterIP": API_ADDRESS},
 }
-_RULE: Final = {
-    "from": [{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8", "except": [_POD_RANGE]}}],
+_RULE: Final[NetworkPolicyIngressRule] = {
+    "from": [{"podSelector": {}}, {"ipBlock": {"cidr": "10.0.0.0/8", "except": [_POD_CIDR]}}],
     "ports": [{"port": 80}, {"port": "http"}, {"port": 1, "endPort": 9, "protocol": "SCTP"}],
 }
-_POLICY: Final = {"metadata": {"namespace": "default"}, "spec": {"ingress": [_RULE]}}
-"""It needs each kind of expression."""
+_POLICY: Final[NetworkPolicy] = {"metadata": {"namespace": "default"}, "spec": {"ingress": [_RULE]}}
+"""A policy that needs every kind of nftables expression."""
 
 
-async def try_rules() -> str:
-    """Load every kind of rule that an agent uses. Raises `Unavailable`."""
+async def check_nftables() -> str:
+    """Check that every kind of rule that an agent uses can be loaded. Raises `Unavailable`."""
 
     async def load() -> None:
-        await setup.ensure_masquerade(_POD_RANGE, is_known=False)
+        await setup.ensure_masquerade(_POD_CIDR, is_synced=False)
         if missing := await find_missing_features():
             raise Unavailable("; ".join(f"{name}: {reason}" for name, reason in missing.items()))
         rules, pod = PolicyTable(), LocalPod("default", {}, str(POD_NETWORK[2]))
-        await rules.apply(plan_chains([pod], [*filter(None, [parse_policy(_POLICY)])]))
+        await rules.sync(plan_chains([pod], [*filter(None, [parse_policy(_POLICY)])]))
         if reason := next(iter(rules.rejected.values()), rules.ipv6_error):
             raise Unavailable(f"network policies: {reason}")
 
-    await _isolated(load)
-    return "those of Services and network policies load"
+    await _in_new_namespace(load)
+    return "the rules of Services and network policies load"
 
 
-async def probe_trial_node(plugins: Sequence[str]) -> list[Outcome]:
-    """Return whether a pod reaches a pod, a Service, DNS and the API's address.
-
-    Raises `Unavailable`.
-    """
+async def probe_trial_node(plugin_directories: Sequence[str]) -> list[ProbeResult]:
+    """Run all connectivity probes in a temporary pod network. Raises `Unavailable`."""
     firewall = await _read_firewall()
 
-    async def probe() -> list[Outcome]:
+    async def probe() -> list[ProbeResult]:
         for command, rules in firewall:
-            with suppress(Unavailable):  # Rules can name devices that only the machine has.
+            with suppress(Unavailable):  # Rules can name devices that only the host has.
                 await run_program(*command.split(), text=rules)
         await setup.ensure_local_addresses((API_ADDRESS, DNS_ADDRESS))
         await setup.ensure_bridge_filter()
-        await setup.ensure_bridge(_POD_RANGE)
+        await setup.ensure_bridge(_POD_CIDR)
         with tempfile.TemporaryDirectory(prefix="decube-check-") as name:
-            setup.ensure_configuration(_POD_RANGE, Path(name), Path(name, "addresses"))
-            async with probes.trial_pods(CniNetwork(Path(name), plugins)) as (client, server):
+            setup.ensure_cni_config(_POD_CIDR, Path(name), Path(name, "addresses"))
+            async with probes.trial_pods(CniNetwork(Path(name), plugin_directories)) as (
+                client,
+                server,
+            ):
                 attempts = (
                     probes.connect(client, server.address, probes.PORT),
                     _connect_through_service(client, server),
                     _resolve(client),
                     _connect_to_api_address(client),
                 )
-                return await asyncio.gather(*map(probes.outcome_of, attempts))
+                return await asyncio.gather(*map(probes.run_probe, attempts))
 
-    return await _isolated(probe)
+    return await _in_new_namespace(probe)
 
 
-async def _isolated(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+async def _in_new_namespace(function: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Run a coroutine in a new network namespace. Raises `Unavailable`.
 
     It has its own thread and loop, because the programs and threads that it starts inherit the
@@ -110,7 +111,7 @@ async def _isolated(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
 
     async def run() -> T:
         await run_program("ip", "link", "set", "lo", "up")
-        return await work()
+        return await function()
 
     def in_thread() -> T:
         try:
@@ -125,32 +126,34 @@ async def _isolated(work: Callable[[], Coroutine[Any, Any, T]]) -> T:
 
 
 async def _read_firewall() -> list[tuple[str, str]]:
-    """Return the machine's IPv4 rules, each part with the command that loads it."""
-    found: list[tuple[str, str]] = []
+    """Return the host's IPv4 firewall as pairs of a restore command and its input."""
+    rulesets: list[tuple[str, str]] = []
     with suppress(Unavailable):
         for line in (await run_program("nft", "list", "tables")).splitlines():
             _, family, name = line.split(maxsplit=2)
             if family != "ip6" and not name.startswith("decube_"):
-                found.append(("nft -f -", await run_program("nft", "list", "table", family, name)))
+                rulesets.append(
+                    ("nft -f -", await run_program("nft", "list", "table", family, name))
+                )
     with suppress(Unavailable):
         if rules := await run_program("iptables-save"):
-            found.append(("iptables-restore", rules))
-    return found
+            rulesets.append(("iptables-restore", rules))
+    return rulesets
 
 
 async def _connect_through_service(client: TrialPod, server: TrialPod) -> str:
-    wanted = DesiredState("trial")
-    wanted.node = wanted.node._replace(pod_ranges=(_POD_RANGE,))
-    await NftablesProxier().apply(wanted)
+    desired = DesiredState("trial")
+    desired.node = desired.node._replace(pod_cidrs=(_POD_CIDR,))
+    await NftablesProxier().sync(desired)
     return await connect_through_service(client, server)
 
 
 async def _resolve(client: TrialPod) -> str:
     zone = Zone("cluster.local", DNS_ADDRESS)
     zone.replace(("default", "kubernetes"), service_records(_API_SERVICE, (), zone.domain))
-    datagrams, stream = listening_sockets(DNS_ADDRESS, DNS_PORT)
-    with datagrams, stream:
-        server = UdpListener(datagrams, Resolver(zone, Forwarder(list, SystemClock())))
+    udp, tcp = listening_sockets(DNS_ADDRESS, DNS_PORT)
+    with udp, tcp:
+        server = UdpListener(udp, Resolver(zone, Forwarder(list, SystemClock())))
         serving = asyncio.create_task(server.run(), name="trial-dns")
         try:
             return await probes.resolve(client)

@@ -1,7 +1,7 @@
-"""The addresses of groups of pods, and which agents need them.
+"""Tracks the IPs in each pod group of NetworkPolicies, and which agents subscribe to it.
 
-A changed pod is compared with the groups of its namespace, and with those of several namespaces.
-Only changed addresses are passed on, and only to the nodes whose pods have such a policy.
+A changed pod is matched only against the groups of its namespace and the groups with a namespace
+selector. Only changed IPs are sent, and only to nodes with a pod whose policy refers to the group.
 """
 
 from __future__ import annotations
@@ -24,169 +24,178 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.policies.protocol import PodGroup
 
-_SELECTOR: Final = msgspec.json.Decoder(LabelSelector)
+_SELECTOR_DECODER: Final = msgspec.json.Decoder(LabelSelector)
 
 
 class PodInfo(NamedTuple):
-    """What matters of a pod. Without addresses, it belongs to no group."""
+    """The fields of a pod that NetworkPolicies depend on. Without IPs, it is in no group."""
 
     labels: Mapping[str, str]
     node: str
-    addresses: tuple[str, ...]
-    ports: tuple[tuple[str, str, int], ...]
-    """The name, protocol and number of each named port."""
+    ips: tuple[str, ...]
+    named_ports: tuple[tuple[str, str, int], ...]
+    """The name, protocol and number of each named container port."""
 
 
 class Subscriber:
-    """An agent: the groups that its node needs, and what it does not know of them yet."""
+    """A connected agent: the pod groups that its node needs, and the changes not yet sent."""
 
     def __init__(self, node: str) -> None:
         self.node = node
         self.groups: frozenset[PodGroup] = frozenset()
         self.namespaces: frozenset[str] = frozenset()
-        self.has_news = asyncio.Event()
-        self.is_over = False
-        self._gone: set[str] = set()
-        self._changed: defaultdict[str, dict[str, bool]] = defaultdict(dict)
+        """The namespaces of the node's pods."""
+        self.has_update = asyncio.Event()
+        self.is_closed = False
+        self._dropped: set[str] = set()
+        self._pending: defaultdict[str, dict[str, bool]] = defaultdict(dict)
 
-    def change(self, group: str, elements: Mapping[str, bool]) -> None:
-        """Note elements that are in a group now, or not any more."""
-        self._changed[group].update(elements)
-        self.has_news.set()
+    def queue_elements(self, group_id: str, elements: Mapping[str, bool]) -> None:
+        """Queue elements that were added to a group (True) or removed from it (False)."""
+        self._pending[group_id].update(elements)
+        self.has_update.set()
 
-    def drop(self, group: str) -> None:
-        """Note that a group is not needed any more."""
-        self._changed.pop(group, None)
-        self._gone.add(group)
-        self.has_news.set()
+    def queue_drop(self, group_id: str) -> None:
+        """Queue the deletion of a group that the node no longer needs."""
+        self._pending.pop(group_id, None)
+        self._dropped.add(group_id)
+        self.has_update.set()
 
-    def take(self) -> PodGroupUpdate:
-        """Return the news, and forget them."""
-        found = PodGroupUpdate(gone=sorted(self._gone))
-        for group, elements in self._changed.items():
-            found.added[group] = [one for one, is_in in elements.items() if is_in]
-            if removed := [one for one, is_in in elements.items() if not is_in]:
-                found.removed[group] = removed
-        self._gone.clear()
-        self._changed.clear()
-        self.has_news.clear()
-        return found
-
-
-class _Members:
-    """The elements of one group. Two pods can have the same for a moment."""
-
-    def __init__(self, group: PodGroup) -> None:
-        self.readers: set[Subscriber] = set()
-        self._group = group
-        self._pods = _read(group.pods)
-        self._namespaces = _read(group.namespaces) if group.namespaces else None
-        self._of_pods: dict[ObjectKey, tuple[str, ...]] = {}
-        self._counts: Counter[str] = Counter()
-
-    def all(self) -> dict[str, bool]:
-        """Return all elements, as a reader notes them."""
-        return dict.fromkeys(self._counts, True)
-
-    def set(self, place: ObjectKey, pod: PodInfo | None, labels: Mapping[str, str]) -> None:
-        """Take over a pod, None if it is gone. `labels` are those of its namespace."""
-        new = () if pod is None else tuple(self._elements(pod, labels))
-        old = self._of_pods.pop(place, ())
-        if new:
-            self._of_pods[place] = new
-        if new == old:
-            return
-        before = {one: one in self._counts for one in (*old, *new)}
-        self._counts.subtract(old)
-        self._counts.update(new)
-        for one in old:
-            if not self._counts[one]:
-                del self._counts[one]
-        changed = {one: not was for one, was in before.items() if was is not (one in self._counts)}
-        for reader in self.readers if changed else ():
-            reader.change(self._group.id, changed)
-
-    def _elements(self, pod: PodInfo, labels: Mapping[str, str]) -> Iterator[str]:
-        if not self._pods.matches(pod.labels):
-            return
-        if self._namespaces is not None and not self._namespaces.matches(labels):
-            return
-        if not self._group.port:
-            yield from pod.addresses
-            return
-        for name, protocol, number in pod.ports:
-            if (name, protocol) == (self._group.port, self._group.protocol):
-                for address in pod.addresses:
-                    yield f"{address} . {PROTOCOLS[protocol]} . {number}"
+    def take_update(self) -> PodGroupUpdate:
+        """Return the queued changes as one update, and clear the queue."""
+        update = PodGroupUpdate(gone=sorted(self._dropped))
+        for group_id, elements in self._pending.items():
+            update.added[group_id] = [element for element in elements if elements[element]]
+            if removed := [element for element in elements if not elements[element]]:
+                update.removed[group_id] = removed
+        self._dropped.clear()
+        self._pending.clear()
+        self.has_update.clear()
+        return update
 
 
 class PodGroupIndex:
-    """The groups that readers need now, and all pods."""
+    """All pods and namespaces, and the members of the pod groups that have subscribers."""
 
     def __init__(self) -> None:
-        self.pods: dict[str, dict[str, PodInfo]] = {}
-        """By namespace and name."""
-        self.namespaces: dict[str, Mapping[str, str]] = {}
-        """The labels of each."""
-        self._members: dict[PodGroup, _Members] = {}
-        self._of_namespaces: defaultdict[str, set[PodGroup]] = defaultdict(set)
-        """The groups that have pods of one namespace only; under "" all others."""
+        self._pods: dict[str, dict[str, PodInfo]] = {}
+        """By namespace, then by name."""
+        self._namespace_labels: dict[str, Mapping[str, str]] = {}
+        self._members: dict[PodGroup, _GroupMembers] = {}
+        self._groups_by_namespace: defaultdict[str, set[PodGroup]] = defaultdict(set)
+        """Groups with a namespace selector are under ""."""
 
-    def set_pod(self, place: ObjectKey, pod: PodInfo | None) -> PodInfo | None:
-        """Take over a pod, None if it is gone. Return what was known of it."""
-        namespace, name = place
-        known = self.pods.setdefault(namespace, {})
-        before = known.pop(name, None)
+    def set_pod(self, key: ObjectKey, pod: PodInfo | None) -> PodInfo | None:
+        """Update a pod, or delete it with None. Return its previous state."""
+        namespace, name = key
+        pods = self._pods.setdefault(namespace, {})
+        old = pods.pop(name, None)
         if pod is not None:
-            known[name] = pod
-        elif not known:
-            del self.pods[namespace]
-        if pod != before:
-            labels = self.namespaces.get(namespace, {})
-            for group in (*self._of_namespaces.get(namespace, ()), *self._of_namespaces[""]):
-                self._members[group].set(place, pod, labels)
-        return before
+            pods[name] = pod
+        elif not pods:
+            del self._pods[namespace]
+        if pod != old:
+            labels, groups = self._namespace_labels.get(namespace, {}), self._groups_by_namespace
+            for group in (*groups.get(namespace, ()), *groups[""]):
+                self._members[group].set_pod(key, pod, labels)
+        return old
 
-    def set_namespace(self, name: str, labels: Mapping[str, str] | None) -> None:
-        """Take over the labels of a namespace, None if it is gone."""
-        if self.namespaces.get(name) == labels:
+    def set_namespace(self, namespace: str, labels: Mapping[str, str] | None) -> None:
+        """Update the labels of a namespace, or delete it with None."""
+        if self._namespace_labels.get(namespace) == labels:
             return
         if labels is None:
-            del self.namespaces[name]
+            del self._namespace_labels[namespace]
         else:
-            self.namespaces[name] = labels
-        for group in self._of_namespaces[""]:
-            for pod, found in self.pods.get(name, {}).items():
-                self._members[group].set((name, pod), found, labels or {})
+            self._namespace_labels[namespace] = labels
+        for group in self._groups_by_namespace[""]:
+            for name, pod in self._pods.get(namespace, {}).items():
+                self._members[group].set_pod((namespace, name), pod, labels or {})
 
-    def need(self, reader: Subscriber, groups: frozenset[PodGroup]) -> None:
-        """Let a reader have exactly these groups."""
-        for group in reader.groups - groups:
+    def subscribe(self, subscriber: Subscriber, groups: frozenset[PodGroup]) -> None:
+        """Subscribe an agent to exactly these groups, and queue the differences for it."""
+        for group in subscriber.groups - groups:
             members = self._members[group]
-            members.readers.discard(reader)
-            reader.drop(group.id)
-            if not members.readers:
+            members.subscribers.discard(subscriber)
+            subscriber.queue_drop(group.id)
+            if not members.subscribers:
                 del self._members[group]
-                self._of_namespaces[group.namespace].discard(group)
-        for group in groups - reader.groups:
+                self._groups_by_namespace[group.namespace].discard(group)
+        for group in groups - subscriber.groups:
             if group not in self._members:
-                self._open(group)
-            self._members[group].readers.add(reader)
-            reader.change(group.id, self._members[group].all())
-        reader.groups = groups
+                self._add_group(group)
+            self._members[group].subscribers.add(subscriber)
+            subscriber.queue_elements(group.id, self._members[group].snapshot())
+        subscriber.groups = groups
 
-    def _open(self, group: PodGroup) -> None:
-        self._members[group] = members = _Members(group)
-        self._of_namespaces[group.namespace].add(group)
-        for namespace in [group.namespace] if group.namespace else list(self.pods):
-            labels = self.namespaces.get(namespace, {})
-            for name, pod in self.pods.get(namespace, {}).items():
-                members.set((namespace, name), pod, labels)
+    def _add_group(self, group: PodGroup) -> None:
+        self._members[group] = members = _GroupMembers(group)
+        self._groups_by_namespace[group.namespace].add(group)
+        for namespace in [group.namespace] if group.namespace else list(self._pods):
+            labels = self._namespace_labels.get(namespace, {})
+            for name, pod in self._pods.get(namespace, {}).items():
+                members.set_pod((namespace, name), pod, labels)
 
 
-def _read(selector: str) -> Selector:
-    """Return a selector. One that cannot be understood matches nothing."""
+class _GroupMembers:
+    """The elements of one pod group, reference-counted: two pods can briefly share an IP."""
+
+    def __init__(self, group: PodGroup) -> None:
+        self.subscribers: set[Subscriber] = set()
+        self._group = group
+        self._pod_selector = _parse_selector(group.pod_selector)
+        self._namespace_selector = (
+            _parse_selector(group.namespace_selector) if group.namespace_selector else None
+        )
+        self._elements_by_pod: dict[ObjectKey, tuple[str, ...]] = {}
+        self._counts: Counter[str] = Counter()
+
+    def snapshot(self) -> dict[str, bool]:
+        """Return all elements, as additions for a new subscriber."""
+        return dict.fromkeys(self._counts, True)
+
+    def set_pod(
+        self, key: ObjectKey, pod: PodInfo | None, namespace_labels: Mapping[str, str]
+    ) -> None:
+        """Update a pod, or delete it with None, and notify the subscribers of changed elements."""
+        new = () if pod is None else tuple(self._elements_of(pod, namespace_labels))
+        old = self._elements_by_pod.pop(key, ())
+        if new:
+            self._elements_by_pod[key] = new
+        if new == old:
+            return
+        was_member = {element: element in self._counts for element in (*old, *new)}
+        self._counts.subtract(old)
+        self._counts.update(new)
+        for element in old:
+            if not self._counts[element]:
+                del self._counts[element]
+        changed = {
+            element: not was
+            for element, was in was_member.items()
+            if was is not (element in self._counts)
+        }
+        for subscriber in self.subscribers if changed else ():
+            subscriber.queue_elements(self._group.id, changed)
+
+    def _elements_of(self, pod: PodInfo, namespace_labels: Mapping[str, str]) -> Iterator[str]:
+        if not self._pod_selector.matches(pod.labels):
+            return
+        namespaces = self._namespace_selector
+        if namespaces is not None and not namespaces.matches(namespace_labels):
+            return
+        if not self._group.port:
+            yield from pod.ips
+            return
+        for name, protocol, number in pod.named_ports:
+            if (name, protocol) == (self._group.port, self._group.protocol):
+                for ip in pod.ips:
+                    yield f"{ip} . {PROTOCOLS[protocol]} . {number}"
+
+
+def _parse_selector(selector: str) -> Selector:
+    """Parse a label selector in JSON. An invalid selector matches nothing."""
     try:
-        return _SELECTOR.decode(selector).selector()
+        return _SELECTOR_DECODER.decode(selector).selector()
     except (Invalid, msgspec.DecodeError):
         return Selector((Requirement("", Operator.IN),))

@@ -1,6 +1,6 @@
-"""Tells agents which addresses the policies of their pods mean, as long as they listen.
+"""Streams to each agent the pod IPs that the NetworkPolicies of its pods refer to.
 
-It follows all pods from the first agent on.
+Pods, namespaces and policies are watched only once the first agent has connected.
 """
 
 from __future__ import annotations
@@ -21,6 +21,7 @@ from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
     Subscriber,
 )
 from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES
 from decube.parts.orchestrator.policies.rules import groups_of
 
 if TYPE_CHECKING:
@@ -34,195 +35,196 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.store.types import Revision
 
-_FINISHED: Final = ("Succeeded", "Failed")
-_ALIVE_S: Final = 15.0
-_AT_ONCE: Final = 200
-"""How many objects are read before other requests get their turn."""
+_HEARTBEAT_S: Final = 15.0
+_BATCH_SIZE: Final = 200
+"""The number of objects to process before yielding to other requests."""
 
 
-class _Port(msgspec.Struct, rename="camel"):
+class _ContainerPort(msgspec.Struct, rename="camel"):
     container_port: int
     name: str = ""
     protocol: str = "TCP"
 
 
 class _Container(msgspec.Struct, rename="camel"):
-    ports: tuple[_Port, ...] = ()
+    ports: tuple[_ContainerPort, ...] = ()
     restart_policy: str = ""
 
 
-class _Spec(msgspec.Struct, rename="camel"):
+class _PodSpec(msgspec.Struct, rename="camel"):
     host_network: bool = False
     containers: tuple[_Container, ...] = ()
     init_containers: tuple[_Container, ...] = ()
 
 
-class _Address(msgspec.Struct):
+class _PodIP(msgspec.Struct):
     ip: str = ""
 
 
-class _Status(msgspec.Struct):
+class _PodStatus(msgspec.Struct):
     phase: str = ""
-    addresses: tuple[_Address, ...] = msgspec.field(default=(), name="podIPs")
+    pod_ips: tuple[_PodIP, ...] = msgspec.field(default=(), name="podIPs")
 
 
-class _Stored(msgspec.Struct):
-    spec: _Spec = msgspec.field(default_factory=_Spec)
-    status: _Status = msgspec.field(default_factory=_Status)
+class _StoredPod(msgspec.Struct):
+    spec: _PodSpec = msgspec.field(default_factory=_PodSpec)
+    status: _PodStatus = msgspec.field(default_factory=_PodStatus)
 
 
-_POD: Final = msgspec.json.Decoder(_Stored)
+_POD_DECODER: Final = msgspec.json.Decoder(_StoredPod)
 
 
 class PolicyAddressPublisher:
-    """The groups that agents need. `run` keeps them up to date."""
+    """Computes the members of NetworkPolicy peers from the watch caches, for all agents."""
 
-    def __init__(self, feeds: WatchCaches) -> None:
-        self._feeds = feeds
-        self._groups = PodGroupIndex()
+    def __init__(self, caches: WatchCaches) -> None:
+        self._caches = caches
+        self._index = PodGroupIndex()
         self._policies: dict[str, dict[str, tuple[Selector, frozenset[PodGroup]]]] = {}
-        self._readers: set[Subscriber] = set()
-        self._is_needed = asyncio.Event()
-        self._is_ready = asyncio.Event()
+        self._subscribers: set[Subscriber] = set()
+        self._has_subscriber = asyncio.Event()
+        self._has_synced = asyncio.Event()
 
     async def run(self) -> None:
-        """Follow the cluster until cancelled."""
-        await self._is_needed.wait()
+        """Keep the pod groups up to date until cancelled."""
+        await self._has_subscriber.wait()
         while True:
-            self._restart()
+            self._reset()
             try:
-                await self._follow_all()
+                await self._list_and_watch()
             except* Compacted:
-                pass  # changes are missing
+                pass  # events were missed: start over
 
-    def _restart(self) -> None:
-        """Begin with nothing. Agents get everything again."""
-        self._is_ready.clear()
-        for reader in self._readers:
-            reader.is_over = True
-            reader.has_news.set()
-        self._readers.clear()
-        self._groups, self._policies = PodGroupIndex(), {}
+    def _reset(self) -> None:
+        """Drop all state and close the streams, so that agents reconnect for a snapshot."""
+        self._has_synced.clear()
+        for subscriber in self._subscribers:
+            subscriber.is_closed = True
+            subscriber.has_update.set()
+        self._subscribers.clear()
+        self._index, self._policies = PodGroupIndex(), {}
 
     async def lines(self, node: str) -> AsyncGenerator[bytes]:
-        """Yield `Changes` for the agent of a node. An empty line shows that the server is alive."""
-        self._is_needed.set()
+        """Yield a `PodGroupUpdate` per line for the agent of a node. Empty lines are heartbeats."""
+        self._has_subscriber.set()
         yield b"\n"
-        await self._is_ready.wait()
-        reader = Subscriber(node)
-        self._readers.add(reader)
+        await self._has_synced.wait()
+        subscriber = Subscriber(node)
+        self._subscribers.add(subscriber)
         try:
-            self._plan(reader)
-            first = reader.take()
-            first.is_first = True
-            yield msgspec.json.encode(first) + b"\n"
-            del first
-            while not reader.is_over:
+            self._update_subscription(subscriber)
+            snapshot = subscriber.take_update()
+            snapshot.is_first = True
+            yield msgspec.json.encode(snapshot) + b"\n"
+            del snapshot
+            while not subscriber.is_closed:
                 line = b"\n"
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(_ALIVE_S):
-                        await reader.has_news.wait()
-                    line = msgspec.json.encode(reader.take()) + b"\n"
+                    async with asyncio.timeout(_HEARTBEAT_S):
+                        await subscriber.has_update.wait()
+                    line = msgspec.json.encode(subscriber.take_update()) + b"\n"
                 yield line
         finally:
-            if reader in self._readers:
-                self._readers.remove(reader)
-                self._groups.need(reader, frozenset())
+            if subscriber in self._subscribers:
+                self._subscribers.remove(subscriber)
+                self._index.subscribe(subscriber, frozenset())
 
-    async def _follow_all(self) -> None:
-        """Read all objects, and then their changes. Raises `Compacted`, in a group."""
-        seen = {}
+    async def _list_and_watch(self) -> None:
+        """List all objects, then watch them. Raises `Compacted` in an exception group."""
+        revisions = {}
         for kind in (NAMESPACES, NETWORK_POLICIES, PODS):
-            cache = self._feeds.of(kind).cache
+            cache = self._caches.of(kind).cache
             await cache.wait_until_loaded()
-            seen[kind] = cache.revision
-            await self._see(kind, [entry.row.key for entry in cache.entries()])
+            revisions[kind] = cache.revision
+            await self._process(kind, [entry.row.key for entry in cache.entries()])
         async with asyncio.TaskGroup() as tasks:
-            for kind, revision in seen.items():
+            for kind, revision in revisions.items():
                 name = f"policies-{kind.resource}"
-                tasks.create_task(self._follow(kind, revision), name=name)
-            self._is_ready.set()
+                tasks.create_task(self._watch(kind, revision), name=name)
+            self._has_synced.set()
 
-    async def _follow(self, kind: ResourceKind, seen: Revision) -> None:
-        async for events in self._feeds.of(kind).cache.watch(seen):
+    async def _watch(self, kind: ResourceKind, revision: Revision) -> None:
+        async for events in self._caches.of(kind).cache.watch(revision):
             entries = (event.after or event.before for event in events)
-            await self._see(kind, [entry.row.key for entry in entries if entry is not None])
+            await self._process(kind, [entry.row.key for entry in entries if entry is not None])
 
-    async def _see(self, kind: ResourceKind, keys: Iterable[bytes]) -> None:
-        """Take over objects as they are now, which can be newer than the change."""
-        cache = self._feeds.of(kind).cache
-        async for portion in in_portions(dict.fromkeys(keys), _AT_ONCE):
-            for key in portion:
-                self._see_one(kind, kind.parse_key(key), cache.get(key))
+    async def _process(self, kind: ResourceKind, store_keys: Iterable[bytes]) -> None:
+        """Process the cached state of objects, which can be newer than their watch event."""
+        cache = self._caches.of(kind).cache
+        async for batch in in_portions(dict.fromkeys(store_keys), _BATCH_SIZE):
+            for key in batch:
+                self._process_object(kind, kind.parse_key(key), cache.get(key))
 
-    def _see_one(
-        self, kind: ResourceKind, place: ObjectKey, entry: Entry[ObjectView] | None
+    def _process_object(
+        self, kind: ResourceKind, key: ObjectKey, entry: Entry[ObjectView] | None
     ) -> None:
         if kind is PODS:
-            self._see_pod(place, entry)
+            self._process_pod(key, entry)
         elif kind is NETWORK_POLICIES:
-            self._see_policy(place, entry)
+            self._process_policy(key, entry)
         else:
-            self._groups.set_namespace(place[1], None if entry is None else entry.view.labels)
+            self._index.set_namespace(key[1], None if entry is None else entry.view.labels)
 
-    def _see_pod(self, place: ObjectKey, entry: Entry[ObjectView] | None) -> None:
-        after = None if entry is None else _pod(entry)
-        before = self._groups.set_pod(place, after)
-        if before and after and (before.node, before.labels) == (after.node, after.labels):
+    def _process_pod(self, key: ObjectKey, entry: Entry[ObjectView] | None) -> None:
+        new = None if entry is None else _decode_pod(entry)
+        old = self._index.set_pod(key, new)
+        if old and new and (old.node, old.labels) == (new.node, new.labels):
             return
-        nodes = {pod.node for pod in (before, after) if pod is not None}
-        for reader in self._readers:
-            if reader.node in nodes:
-                self._plan(reader)
+        nodes = {pod.node for pod in (old, new) if pod is not None}
+        for subscriber in self._subscribers:
+            if subscriber.node in nodes:
+                self._update_subscription(subscriber)
 
-    def _see_policy(self, place: ObjectKey, entry: Entry[ObjectView] | None) -> None:
-        namespace, name = place
-        known = self._policies.setdefault(namespace, {})
-        before = known.pop(name, None)
+    def _process_policy(self, key: ObjectKey, entry: Entry[ObjectView] | None) -> None:
+        namespace, name = key
+        policies = self._policies.setdefault(namespace, {})
+        old = policies.pop(name, None)
         if entry is not None:
-            known[name] = _policy(entry)
-        elif not known:
+            policies[name] = _decode_policy(entry)
+        elif not policies:
             del self._policies[namespace]
-        if known.get(name) != before:
-            for reader in self._readers:
-                if namespace in reader.namespaces:
-                    self._plan(reader)
+        if policies.get(name) != old:
+            for subscriber in self._subscribers:
+                if namespace in subscriber.namespaces:
+                    self._update_subscription(subscriber)
 
-    def _plan(self, reader: Subscriber) -> None:
-        """Let a reader have the groups of all policies that select a pod of its node."""
+    def _update_subscription(self, subscriber: Subscriber) -> None:
+        """Subscribe an agent to the groups of all policies that select a pod on its node."""
         needed: set[PodGroup] = set()
         namespaces = set()
-        for entry in self._feeds.of(PODS).cache.select("node", reader.node):
+        for entry in self._caches.of(PODS).cache.select("node", subscriber.node):
             namespace = entry.view.metadata.namespace
             namespaces.add(namespace)
             for selector, groups in self._policies.get(namespace, {}).values():
                 if selector.matches(entry.view.labels):
                     needed |= groups
-        reader.namespaces = frozenset(namespaces)
-        self._groups.need(reader, frozenset(needed))
+        subscriber.namespaces = frozenset(namespaces)
+        self._index.subscribe(subscriber, frozenset(needed))
 
 
-def _pod(entry: Entry[ObjectView]) -> PodInfo | None:
-    """Return what matters of a stored pod. None: another program has stored something else."""
+def _decode_pod(entry: Entry[ObjectView]) -> PodInfo | None:
+    """Decode the fields of a stored pod that policies need. Return None if it is malformed."""
     try:
-        found = _POD.decode(entry.row.value)
+        pod = _POD_DECODER.decode(entry.row.value)
     except msgspec.DecodeError:
         return None
-    spec, addresses = found.spec, [one.ip for one in found.status.addresses if ":" not in one.ip]
-    if spec.host_network or found.status.phase in _FINISHED:
-        addresses = []
-    sidecars = (one for one in spec.init_containers if one.restart_policy == "Always")
-    ports = (port for one in (*spec.containers, *sidecars) for port in one.ports if port.name)
+    spec, status = pod.spec, pod.status
+    ips = [pod_ip.ip for pod_ip in status.pod_ips if ":" not in pod_ip.ip]
+    if spec.host_network or status.phase in TERMINAL_PHASES:
+        ips = []
+    sidecars = (init for init in spec.init_containers if init.restart_policy == "Always")
+    containers = (*spec.containers, *sidecars)
+    ports = (port for container in containers for port in container.ports if port.name)
     return PodInfo(
         entry.view.labels,
         entry.view.spec.node_name,
-        tuple(filter(None, addresses)),
+        tuple(filter(None, ips)),
         tuple((port.name, port.protocol, port.container_port) for port in ports),
     )
 
 
-def _policy(entry: Entry[ObjectView]) -> tuple[Selector, frozenset[PodGroup]]:
-    """Return the pods of a stored policy, and the groups that it refers to."""
+def _decode_policy(entry: Entry[ObjectView]) -> tuple[Selector, frozenset[PodGroup]]:
+    """Return the `podSelector` of a stored NetworkPolicy, and the groups that it refers to."""
     policy = msgspec.json.decode(entry.row.value)
     try:
         selector = read_selector(policy["spec"].get("podSelector") or {})

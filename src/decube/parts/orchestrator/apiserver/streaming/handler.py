@@ -28,10 +28,12 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Target
+    from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
+        PolicyAddressPublisher,
+    )
     from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.policies.following import PolicyAddresses
     from decube.parts.orchestrator.registry.service import Registry
 
 AGENTS_PATH: Final = "/decube/v1/agents/"
@@ -56,7 +58,9 @@ _PULL_FAILURES: Final = {
 class PodStreamHandler:
     """Connects clients to the agents of their pods."""
 
-    def __init__(self, registry: Registry, addresses: PolicyAddresses, links: AgentLinks) -> None:
+    def __init__(
+        self, registry: Registry, addresses: PolicyAddressPublisher, links: AgentLinks
+    ) -> None:
         self._registry = registry
         self._addresses = addresses
         self._links = links

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from decube.parts.orchestrator.service_proxy.nft import Flow, parse_flows
+from decube.parts.orchestrator.service_proxy.conntrack import Flow, parse_flows
 
 LISTING = """\
 udp      17 26 src=10.244.2.3 dst=10.96.0.10 sport=40000 dport=53 src=10.244.1.2 dst=10.244.2.3 \

@@ -1,0 +1,55 @@
+"""Deletes stale UDP conntrack entries, which would keep sending packets to removed endpoints."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.kit.errors import Unavailable
+from decube.kit.programs import run_program
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Mapping
+
+_ENTRY: Final = re.compile(
+    r" dst=(\S+) sport=\d+ dport=(\d+) .*?\bsrc=(\S+) dst=\S+ sport=(\d+) dport=\d+"
+)
+
+
+class Flow(NamedTuple):
+    """The frontend address of a conntrack entry, and the endpoint to which it is DNATed."""
+
+    address: str
+    endpoint: str
+
+
+async def clean_stale_entries(endpoints: Mapping[str, Collection[str]]) -> None:
+    """Delete the UDP entries of these frontends that point to none of their current endpoints.
+
+    Like kube-proxy's `conntrack.CleanStaleEntries`. Raises `Unavailable`.
+    """
+    for flow in parse_flows(await run_program("conntrack", "-L", "-p", "udp")):
+        if flow.address in endpoints and flow.endpoint not in endpoints[flow.address]:
+            await _delete(flow)
+
+
+def parse_flows(listing: str) -> set[Flow]:
+    """Parse the output of `conntrack -L -p udp`."""
+    flows = set()
+    for line in listing.splitlines():
+        if match := _ENTRY.search(line):
+            ip, port, endpoint_ip, endpoint_port = match.groups()
+            flows.add(Flow(f"{ip} . 17 . {port}", f"{endpoint_ip} . {endpoint_port}"))
+    return flows
+
+
+async def _delete(flow: Flow) -> None:
+    ip, _, port = flow.address.split(" . ")
+    endpoint_ip, endpoint_port = flow.endpoint.split(" . ")
+    original = ("--orig-dst", ip, "--orig-port-dst", port)
+    reply = ("--reply-src", endpoint_ip, "--reply-port-src", endpoint_port)
+    try:
+        await run_program("conntrack", "-D", "-p", "udp", *original, *reply)
+    except Unavailable as error:
+        if "0 flow entries" not in str(error):
+            raise
