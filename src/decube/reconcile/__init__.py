@@ -1,1 +1,1 @@
-"""The loop that runs all controllers."""
+"""The reconcile loop that all controllers share: work queue, retries, supervision and metrics."""

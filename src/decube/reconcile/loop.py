@@ -1,15 +1,15 @@
-"""Runs one controller: calls its function for each key until the world is as it should be.
+"""The worker loop of a controller, like controller-runtime's `Controller`.
 
-A reconcile function gets a key, never an event. It reads the current state, plans the difference to
-the wanted state, applies it with conditional writes, and may be called again at any time. This
-makes it safe to repeat after an error, a restart, or a missed event.
+A reconcile function gets a key, never an event. It reads the actual state, compares it with the
+desired state, and closes the gap with conditional writes. So it is safe to call again after an
+error, a restart or a missed event.
 
-    counts = Controller("object-counts", count, clock=clock)
+    counts = ReconcileLoop("object-counts", count, clock=clock)
     counts.add("pods")
     tasks.create_task(counts.run())
 
-An error never ends the loop: the key is tried again, later each time. One key is reconciled by one
-worker at a time, different keys by up to `workers`.
+An error never ends the loop: the key is requeued with exponential backoff. Up to `workers` keys are
+reconciled concurrently, but each key by only one worker at a time.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ _log = structlog.get_logger("decube.reconcile")
 
 
 class ReconcileLoop(Generic[K]):
-    """A reconcile function with its queue.
+    """Calls a reconcile function for the keys in a work queue.
 
-    The function returns the seconds until the key is reconciled again without being added, or None.
-    `Closed` ends `run`: the store is closed, so nothing can be reconciled any more.
+    The function returns a requeue delay in seconds, or None. If it raises `Closed`, the store is
+    closed and `run` returns. `status` receives the metrics and the failing keys.
     """
 
     def __init__(  # noqa: PLR0913 - options with defaults
@@ -61,20 +61,21 @@ class ReconcileLoop(Generic[K]):
         self._workers = workers
         self._retries = retries
         self._clock = clock
-        self._queue: WorkQueue[K] = WorkQueue(clock)
-        # Only keys whose last try failed.
+        self.queue: WorkQueue[K] = WorkQueue(clock)
+        # Only keys whose last reconciliation failed.
         self._backoffs: dict[K, Backoff] = {}
 
     def add(self, key: K, *, after_s: float = 0.0) -> None:
-        """Have a key reconciled soon, or after a delay in which more changes can arrive."""
-        self._queue.add(key, after_s=after_s)
+        """Enqueue a key, optionally after a delay."""
+        self.queue.add(key, after_s=after_s)
 
     async def run(self) -> None:
         """Reconcile until cancelled, or until the store is closed."""
+        self._status.queue_depth = self.queue.depth
         async with asyncio.TaskGroup() as tasks:
             workers = [
-                tasks.create_task(self._work(), name=f"{self._name}-{number}")
-                for number in range(self._workers)
+                tasks.create_task(self._work(), name=f"{self._name}-{index}")
+                for index in range(self._workers)
             ]
             await asyncio.wait(workers, return_when=asyncio.FIRST_COMPLETED)
             for worker in workers:
@@ -82,38 +83,40 @@ class ReconcileLoop(Generic[K]):
 
     async def _work(self) -> None:
         while True:
-            key = await self._queue.take()
+            key = await self.queue.take()
+            started_s = self._clock.monotonic_s()
             try:
-                again_s = await self._reconcile(key)
+                requeue_after_s = await self._reconcile(key)
             except Closed:
                 return
             except asyncio.CancelledError as error:
                 if is_being_cancelled():
                     raise
-                again_s = self._failed(key, error)  # something that the function awaited ended
-            except Exception as error:  # noqa: BLE001 - the root of all controllers
-                again_s = self._failed(key, error)
+                requeue_after_s = self._handle_error(key, error)  # an awaited task was cancelled
+            except Exception as error:  # noqa: BLE001 - one key must not stop the controller
+                requeue_after_s = self._handle_error(key, error)
             else:
                 self._backoffs.pop(key, None)
                 self._status.record_success(key)
             finally:
-                self._queue.done(key)
-            if again_s is not None:
-                self._queue.add(key, after_s=again_s)
-            # A function that only reads a cache never waits: other tasks must run in between.
+                self.queue.done(key)
+            self._status.record_duration(self._clock.monotonic_s() - started_s)
+            if requeue_after_s is not None:
+                self.queue.add(key, after_s=requeue_after_s)
+            # A reconciliation that only reads a cache never yields to the event loop.
             await asyncio.sleep(0)
 
-    def _failed(self, key: K, error: BaseException) -> float:
-        """Log a failure and return the delay before the next try."""
+    def _handle_error(self, key: K, error: BaseException) -> float:
+        """Record and log an error, and return the backoff before the retry."""
         self._status.record_error(key, error)
         backoff = self._backoffs.setdefault(key, Backoff(self._retries, clock=self._clock))
         retry_s = backoff.next_delay_s()
-        facts = {"controller": self._name, "key": str(key), "retry_s": round(retry_s, 1)}
+        log_fields = {"controller": self._name, "key": str(key), "retry_s": round(retry_s, 1)}
         if isinstance(error, Unavailable):
-            # An outage concerns all controllers, and the store's own log entries report it.
-            _log.debug("cannot reconcile now", error=error.message, **facts)
+            # An outage affects all controllers, and the store already logs it.
+            _log.debug("cannot reconcile now", error=error.message, **log_fields)
         elif isinstance(error, DecubeError):
-            _log.warning("cannot reconcile", error=error.message, **facts)
+            _log.warning("cannot reconcile", error=error.message, **log_fields)
         else:
-            _log.error("reconciling failed", exc_info=error, **facts)
+            _log.error("reconciling failed", exc_info=error, **log_fields)
         return retry_s

@@ -1,8 +1,7 @@
-"""Keys that wait to be reconciled.
+"""A deduplicating, delaying work queue, like client-go's `workqueue.DelayingInterface`.
 
-Each key is in the queue at most once, however often it is added, so the queue is never longer than
-the number of objects. A key that is added while it is being reconciled is handed out again
-afterwards: `take` never returns a key that another worker still has.
+A key is in the queue at most once, so the queue is never longer than the number of objects. A key
+that is added while a worker processes it is handed out again after `done`.
 """
 
 from __future__ import annotations
@@ -18,60 +17,65 @@ if TYPE_CHECKING:
 
 K = TypeVar("K")
 
-_OUTDATED_MAX: Final = 1_000
-"""Outdated entries that the heap may have in addition to as many as it has keys."""
+_STALE_ENTRIES_MAX: Final = 1_000
+"""The heap is compacted when its stale entries outnumber its keys by this much."""
 
 
 class WorkQueue(Generic[K]):
-    """Hands out each key when it is due. Used on one event loop."""
+    """Hands out keys in the order of their due times. Not thread-safe."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._due_s: dict[K, float] = {}
-        # Entries whose time is not that of `_due_s` are outdated and skipped.
+        # An entry whose time differs from `_due_s` is stale, and is skipped.
         self._heap: list[tuple[float, int, K]] = []
-        self._added = 0
-        self._in_work: set[K] = set()
-        # Set once, when the first entry changes, and then replaced.
+        self._sequence = 0
+        self._processing: set[K] = set()
+        # Set and replaced whenever the head of the heap changes.
         self._changed = asyncio.Event()
         # Only one worker waits for the next key. Otherwise each key would wake all of them.
-        self._turn = asyncio.Lock()
+        self._taker_lock = asyncio.Lock()
 
     def __len__(self) -> int:
         return len(self._due_s)
 
+    def depth(self) -> int:
+        """Return the number of keys that are due, without those that wait for a requeue delay."""
+        now_s = self._clock.monotonic_s()
+        return sum(due_s <= now_s for due_s in self._due_s.values())
+
     def add(self, key: K, *, after_s: float = 0.0) -> None:
-        """Make a key due after a delay. An earlier due time stays."""
+        """Add a key after a delay, like `AddAfter`. The earlier of two due times wins."""
         due_s = self._clock.monotonic_s() + after_s
         if key in self._due_s and self._due_s[key] <= due_s:
             return
         self._due_s[key] = due_s
-        if key not in self._in_work:
+        if key not in self._processing:
             self._push(key)
 
     async def take(self) -> K:
-        """Wait for the next due key. The caller must return it with `done`."""
-        async with self._turn:
+        """Wait for the next due key. The caller must call `done` afterwards."""
+        async with self._taker_lock:
             while (wait_s := self._wait_s()) is None or wait_s > 0:
                 await self._wait_for_change(wait_s)
             _, _, key = heapq.heappop(self._heap)
             del self._due_s[key]
-            self._in_work.add(key)
+            self._processing.add(key)
             return key
 
     def done(self, key: K) -> None:
-        """Return a key after its reconciliation."""
-        require(key in self._in_work, "only a key that was taken can be returned")
-        self._in_work.remove(key)
+        """Mark a key as processed, so that it can be handed out again."""
+        require(key in self._processing, "`done` needs a key from `take`")
+        self._processing.remove(key)
         if key in self._due_s:
             self._push(key)
 
     def _push(self, key: K) -> None:
-        if len(self._heap) > 2 * len(self._due_s) + _OUTDATED_MAX:
+        if len(self._heap) > 2 * len(self._due_s) + _STALE_ENTRIES_MAX:
             self._heap = [entry for entry in self._heap if self._is_current(entry)]
             heapq.heapify(self._heap)
-        self._added += 1
-        entry = (self._due_s[key], self._added, key)
+        self._sequence += 1
+        entry = (self._due_s[key], self._sequence, key)
         heapq.heappush(self._heap, entry)
         if self._heap[0] is entry:
             self._changed.set()
@@ -79,7 +83,7 @@ class WorkQueue(Generic[K]):
 
     def _is_current(self, entry: tuple[float, int, K]) -> bool:
         due_s, _, key = entry
-        return key not in self._in_work and self._due_s.get(key) == due_s
+        return key not in self._processing and self._due_s.get(key) == due_s
 
     def _wait_s(self) -> float | None:
         """Return the time until the next key is due; None for an empty queue."""
@@ -90,7 +94,7 @@ class WorkQueue(Generic[K]):
         return None
 
     async def _wait_for_change(self, wait_s: float | None) -> None:
-        """Wait until another key is the first one, or for `wait_s`."""
+        """Wait until the head of the heap changes, at most for `wait_s`."""
         changed = self._changed.wait()
         if wait_s is None:
             await changed

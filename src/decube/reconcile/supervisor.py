@@ -1,17 +1,22 @@
-"""Runs controllers so that each fails alone, and reports their failures.
+"""Restarts crashed controllers, and reports the health and the metrics of all controllers.
 
-A controller that raises is built and started again after a backoff; the others continue. Each
-controller records in its `ControllerStatus` which keys it cannot reconcile. Health and metrics
-are read from there.
+A controller that raises is restarted after a backoff, while the others keep running. Each one
+records its reconciliations and failing keys in its `ControllerStatus`.
 """
 
 from __future__ import annotations
 
 import asyncio
+import bisect
 import math
+from itertools import accumulate
 from typing import TYPE_CHECKING, Final
 
-from prometheus_client.metrics_core import CounterMetricFamily, GaugeMetricFamily
+from prometheus_client.metrics_core import (
+    CounterMetricFamily,
+    GaugeMetricFamily,
+    HistogramMetricFamily,
+)
 from prometheus_client.registry import Collector
 
 from decube.kit.errors import DecubeError, Invalid, NotLeader
@@ -25,17 +30,19 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
     Start = Callable[["ControllerStatus"], Awaitable[None]]
-    """Builds a controller and runs it."""
+    """Runs a controller, which reports to the given status."""
 
 _STABLE_S: Final = 10.0
 """How long a restarted controller must run until it counts as recovered."""
+_DURATION_BUCKETS_S: Final = (0.001, 0.005, 0.025, 0.1, 0.5, 2.5, 10.0, math.inf)
 
 
 class ControllerStatus:
-    """The failures of one controller.
+    """The metrics and failures of one controller.
 
-    `failing` has the keys whose last attempt failed unexpectedly. An outage, a full store or a
-    rejection by admission is counted in `errors`, but is not a failure of the controller.
+    `failing` maps the keys whose last reconciliation failed unexpectedly to the type of the error.
+    An outage, a full store or an admission denial only counts in `errors`. `queue_depth` is None
+    for a task without a `ReconcileLoop`.
     """
 
     def __init__(self) -> None:
@@ -44,9 +51,17 @@ class ControllerStatus:
         self.failing: dict[Hashable, str] = {}
         self.crash = ""
         self.started_s = math.inf
+        self.queue_depth: Callable[[], int] | None = None
+        self.duration_counts = [0] * len(_DURATION_BUCKETS_S)
+        self.duration_sum_s = 0.0
+
+    def record_duration(self, duration_s: float) -> None:
+        """Record the duration of a reconciliation, whether it succeeded or not."""
+        self.duration_counts[bisect.bisect_left(_DURATION_BUCKETS_S, duration_s)] += 1
+        self.duration_sum_s += duration_s
 
     def record_error(self, key: Hashable, error: BaseException) -> None:
-        """Record that an attempt for a key failed."""
+        """Record that reconciling a key failed."""
         self.errors += 1
         if isinstance(error, DecubeError) and not isinstance(error, Invalid):
             self.failing.pop(key, None)
@@ -59,7 +74,7 @@ class ControllerStatus:
 
 
 class Supervisor(Collector):
-    """The controllers of one server, by name. It is a collector of Prometheus metrics."""
+    """Runs the controllers of one server, and is the Prometheus collector of their metrics."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -74,10 +89,12 @@ class Supervisor(Collector):
     async def _supervise(self, name: str, start: Start) -> None:
         status = self._statuses.setdefault(name, ControllerStatus())
         try:
-            await run_supervised(_Attempts(name, start, status, self._clock), self._clock)
+            await run_supervised(_ControllerTask(name, start, status, self._clock), self._clock)
         finally:
             status.crash = ""
             status.failing.clear()
+            if status.queue_depth is not None:
+                status.queue_depth = lambda: 0
 
     def problems(self) -> list[str]:
         """Return one message for each controller that crashed or has failing keys."""
@@ -88,7 +105,9 @@ class Supervisor(Collector):
             elif status.failing:
                 key, error = next(iter(status.failing.items()))
                 more = f" and {len(status.failing) - 1} more" if len(status.failing) > 1 else ""
-                problems.append(f"the controller {name} fails for {_shown(key)} ({error}){more}")
+                problems.append(
+                    f"the controller {name} fails for {_format_key(key)} ({error}){more}"
+                )
         return problems
 
     def _is_crashing(self, status: ControllerStatus) -> bool:
@@ -113,9 +132,36 @@ class Supervisor(Collector):
             restarts.add_metric([name], status.restarts)
             failing.add_metric([name], len(status.failing))
         yield from (errors, restarts, failing)
+        yield from self._collect_loop_metrics()
+
+    def _collect_loop_metrics(self) -> Iterator[Metric]:
+        labels = ["controller"]
+        depth = GaugeMetricFamily(
+            "decube_controller_queue_depth",
+            "Keys that are due and wait for a worker",
+            labels=labels,
+        )
+        reconciles = CounterMetricFamily(
+            "decube_controller_reconciles", "Reconciliations, failed ones included", labels=labels
+        )
+        duration = HistogramMetricFamily(
+            "decube_controller_reconcile_duration_seconds",
+            "Duration of a reconciliation",
+            labels=labels,
+        )
+        bounds = [
+            "+Inf" if bound_s == math.inf else f"{bound_s}" for bound_s in _DURATION_BUCKETS_S
+        ]
+        for name, status in self._statuses.items():
+            if status.queue_depth is not None:
+                buckets = list(zip(bounds, accumulate(status.duration_counts), strict=True))
+                depth.add_metric([name], status.queue_depth())
+                reconciles.add_metric([name], sum(status.duration_counts))
+                duration.add_metric([name], buckets, status.duration_sum_s)
+        yield from (depth, reconciles, duration)
 
 
-class _Attempts:
+class _ControllerTask:
     """The task of one controller, which records each crash in its status."""
 
     def __init__(
@@ -137,21 +183,21 @@ class _Attempts:
         try:
             await self._start(status)
         except NotLeader:
-            return  # the term is over, and its end cancels the other controllers
+            return  # the loss of leadership also cancels the other controllers
         except Exception as error:
             status.restarts += 1
-            status.crash, status.started_s = _first_cause(error), math.inf
+            status.crash, status.started_s = _error_type(error), math.inf
             raise
 
 
-def _first_cause(error: BaseException) -> str:
-    """Return the type of an error. Its text could contain data, and health is public."""
+def _error_type(error: BaseException) -> str:
+    """Return the type of an error. Its message could contain data, and health is public."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return type(error).__name__
 
 
-def _shown(key: Hashable) -> str:
+def _format_key(key: Hashable) -> str:
     if isinstance(key, tuple):
         return "/".join(str(part) for part in key if part)
     return key.decode(errors="replace") if isinstance(key, bytes) else str(key)

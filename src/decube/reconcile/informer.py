@@ -1,0 +1,39 @@
+"""Delivers the contents and changes of a cache to a handler, like an informer's event handler."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
+
+from decube.kit.errors import Compacted
+from decube.kit.portions import in_portions
+from decube.objects.cache_entries import Entry
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+
+    from decube.objects.cache import Cache
+
+LIST_BATCH_SIZE: Final = 25
+"""Other tasks run after this many listed objects: all controllers start at the same time."""
+
+V = TypeVar("V")
+EntryChange: TypeAlias = tuple[Entry[V] | None, Entry[V] | None]
+"""The old and the new entry. Old is None for a created or listed object, new for a deleted one."""
+
+
+async def list_and_watch(
+    cache: Cache[V], handle: Callable[[Iterable[EntryChange[V]]], None]
+) -> None:
+    """Pass all entries and then all changes to `handle`, in batches, until cancelled.
+
+    If the watch falls behind the cache's history, all entries are listed again.
+    """
+    while True:
+        await cache.wait_until_loaded()
+        revision = cache.revision
+        async for entries in in_portions(cache.entries(), LIST_BATCH_SIZE):
+            handle((None, entry) for entry in entries)
+        with suppress(Compacted):
+            async for events in cache.watch(revision):
+                handle((event.before, event.after) for event in events)
