@@ -8,21 +8,20 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from tests.support.api_servers import OwnApi
+from tests.support.controllers import all_controllers
 from tests.support.sample_objects import kind_named
 from tests.support.stores import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
-from decube.parts.orchestrator.controllers.manager import controllers, planners
+from decube.parts.orchestrator.controllers.manager import controller_tasks
 from decube.parts.orchestrator.health import OrchestratorHealth
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.scheduler.start import run_scheduler
-from decube.parts.orchestrator.usage.reports import UsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.store.types import Put, Txn
 
@@ -47,13 +46,11 @@ class ControlPlane:
 
     async def control(self) -> None:
         """Run the leader's work until cancelled."""
-        known = (self.resources, self.feeds, self.clock)
-        autoscaling = partial(Autoscaling, *known[:2], UsageCache(self.clock), self.clock)
+        dependencies = (self.resources, self.feeds, self.clock)
         await self.supervisor.run(
             {
-                **controllers(*known, planners(self.feeds, "")),
-                "scheduler": partial(run_scheduler, *known),
-                "autoscaler": lambda status: autoscaling(status).run(),
+                **controller_tasks(all_controllers(self.feeds), *dependencies),
+                "scheduler": partial(run_scheduler, *dependencies),
             }
         )
 

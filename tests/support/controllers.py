@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from tests.support.stores import embedded
 from tests.support.waiting import WAIT_S_MAX
@@ -13,16 +13,26 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.timestamps import rfc3339
 from decube.objects.cache_entries import Entries, Entry
-from decube.parts.orchestrator.controllers.manager import controllers, planners
-from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+from decube.parts.orchestrator.controllers.manager import (
+    ControllerConfig,
+    controller_tasks,
+    new_controllers,
+)
+from decube.parts.orchestrator.controllers.runtime.controller import AnyController, Controller
+from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+from decube.parts.orchestrator.identity.files import derive_ca
+from decube.parts.orchestrator.identity.signers import UserCertificateSigner
+from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, kind_of
+from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.cache.watch_cache import INDEXES
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.selection import ObjectView, view_of
+from decube.parts.orchestrator.usage.reports import UsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.store.types import KeyValue, Revision
 
@@ -30,10 +40,29 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
     from datetime import datetime
 
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
 NAMESPACES = kind_of("v1", "Namespace")
+_SECRET = "x" * 32
+
+
+def all_controllers(caches: WatchCaches) -> list[AnyController]:
+    """Return all controllers of a server that has no address and no usage reports."""
+    config = ControllerConfig(
+        ca_certificate="",
+        token_key=TokenKey(_SECRET),
+        user_certificates=UserCertificateSigner(derive_ca(_SECRET).signer),
+        api_servers=tuple,
+        usage=UsageCache(SystemClock()),
+    )
+    return new_controllers(caches, config)
+
+
+def planning_controllers(caches: WatchCaches) -> list[Controller[Any]]:
+    """Return the controllers that have a `plan` method."""
+    return [
+        controller for controller in all_controllers(caches) if isinstance(controller, Controller)
+    ]
 
 
 class Cluster:
@@ -100,14 +129,14 @@ class Cluster:
         """Wait until all pods run and no controller wants to change anything."""
 
         def is_settled() -> bool:
-            world = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
-            return all(self.status(pod) is None for pod in world.all(PODS)) and not any(
-                planner.plan(item, world).steps
-                for planner in planners(self.feeds, "")
-                for item in world.all(planner.kind)
+            snapshot = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
+            return all(self.status(pod) is None for pod in self.all(PODS)) and not any(
+                controller.plan(item, snapshot).steps
+                for controller in planning_controllers(self.feeds)
+                for item in snapshot.all(controller.kind)
             )
 
-        await self.until(is_settled, "all controllers are content")
+        await self.until(is_settled, "no controller has steps left")
 
     async def restart(self) -> None:
         """Stop the controllers at any moment, and start new ones that know nothing."""
@@ -125,8 +154,8 @@ class Cluster:
                     await self._serve(event.after)
 
     async def _serve(self, entry: Entry[ObjectView]) -> None:
-        world = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
-        pod = world.read(PODS, entry)
+        snapshot = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
+        pod = cast(Object, snapshot.decode(CachedObject(PODS, entry)))
         name = pod["metadata"]["name"]
         with suppress(StatusError):
             if pod["metadata"].get("deletionTimestamp"):
@@ -161,7 +190,7 @@ async def cluster(
             own = WatchCaches(store)
             async with asyncio.TaskGroup() as group:
                 group.create_task(own.run(), name="feeds-of-controllers")
-                started = controllers(resources, own, SystemClock(), planners(own, ""))
+                started = controller_tasks(all_controllers(own), resources, own, SystemClock())
                 group.create_task(found.supervisor.run(started), name="control")
 
         async with asyncio.TaskGroup() as group:
@@ -172,8 +201,8 @@ async def cluster(
                 group.create_task(feeds.owner_graph.run(), name="relations"),
                 group.create_task(found.run_pods(), name="agent"),
             ]
-            for planner in planners(feeds, ""):
-                for kind in (planner.kind, *planner.uses):
+            for controller in planning_controllers(feeds):
+                for kind in controller.cached_kinds():
                     await feeds.of(kind).cache.wait_until_loaded()
             yield found
             assert not found.supervisor.problems()
@@ -192,8 +221,8 @@ class _Objects(Entries[ObjectView]):
         return iter(self)
 
 
-def world_of(now: datetime, *items: Object, refusal: str = "") -> Snapshot:
-    """Return a world with these objects, for planning functions."""
+def snapshot_of(now: datetime, *items: Object, last_rejection: str = "") -> Snapshot:
+    """Return a snapshot with these objects, for planning functions."""
     found: dict[ResourceKind, _Objects] = {}
     for number, item in enumerate(items, 1):
         kind, metadata = kind_of(item["apiVersion"], item["kind"]), item["metadata"]
@@ -203,4 +232,4 @@ def world_of(now: datetime, *items: Object, refusal: str = "") -> Snapshot:
         view = view_of(row)
         indexed = tuple((name, value) for name, of in INDEXES.items() for value in of(view))
         found.setdefault(kind, _Objects()).add(Entry(row, view, indexed))
-    return Snapshot(lambda kind: found.get(kind, _Objects()), now, refusal)
+    return Snapshot(lambda kind: found.get(kind, _Objects()), now, last_rejection)

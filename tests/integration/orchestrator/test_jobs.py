@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.controllers import Cluster, cluster
 
-from decube.parts.orchestrator.controllers.job.controller import finish_of
+from decube.parts.orchestrator.controllers.job.outcome import finished_condition
 from decube.parts.orchestrator.model.kinds import JOBS, PODS
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def reasons(running: Cluster) -> list[str]:
 
 
 def is_over(running: Cluster) -> bool:
-    return bool(finish_of(running.all(JOBS)[0]))
+    return bool(finished_condition(running.all(JOBS)[0]))
 
 
 async def test_all_completions_are_reached_with_exactly_as_many_pods(running: Cluster) -> None:

@@ -18,15 +18,12 @@ from decube.parts.orchestrator.apiserver.router import Router
 from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
 from decube.parts.orchestrator.apiserver.streaming.tunnels import AgentTunnels
 from decube.parts.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
-from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
-from decube.parts.orchestrator.controllers.certificate_signing import CertificateRequests
-from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiService
 from decube.parts.orchestrator.controllers.manager import (
-    controllers,
-    deleting_controllers,
-    planners,
+    ControllerConfig,
+    controller_tasks,
+    new_controllers,
 )
-from decube.parts.orchestrator.controllers.node_lifecycle.health import GRACE_S
+from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
 from decube.parts.orchestrator.health import OrchestratorHealth, Readiness
 from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
@@ -43,15 +40,15 @@ from decube.serving.part import Part, Task
 from decube.serving.rest.routes import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Sequence
+    from collections.abc import Sequence
 
     from litestar.types import ASGIApp
 
     from decube.access.always_on import AlwaysOn
     from decube.kit.encryption import Encryption
+    from decube.parts.orchestrator.controllers.runtime.controller import AnyController
     from decube.parts.orchestrator.identity.files import ClusterIdentity
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory
-    from decube.reconcile.supervisor import ControllerStatus
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.rest.streams import Drain
     from decube.store.protocol import Store
@@ -70,7 +67,7 @@ class OrchestratorPart(Part):
         encryption: Encryption,
         server: NodeInfoSource,
         registry: NodeInventory | None = None,
-        node_grace_s: float = GRACE_S,
+        node_grace_s: float = NODE_MONITOR_GRACE_S,
     ) -> None:
         """With a `registry`, the REST port also serves Mube's routes.
 
@@ -159,8 +156,23 @@ class OrchestratorPart(Part):
         """
         async with self._controlling:
             await self._feeds.definitions.cache.wait_until_loaded()
-            known = (self._resources_of(store), self._feeds, self._clock)
-            await self._supervisor.run(deleting_controllers(*known))
+            needed = [
+                controller for controller in self._controllers() if controller.runs_on_full_store
+            ]
+            await self._supervisor.run(
+                controller_tasks(needed, self._resources_of(store), self._feeds, self._clock)
+            )
+
+    def _controllers(self) -> list[AnyController]:
+        config = ControllerConfig(
+            ca_certificate=self._identity.ca_pem,
+            token_key=self._token_key,
+            user_certificates=UserCertificateSigner(derive_ca(self._identity.secret).signer),
+            api_servers=self.servers.all,
+            usage=self._usage,
+            node_grace_s=self._node_grace_s,
+        )
+        return new_controllers(self._feeds, config)
 
     def _resources_of(self, store: Store) -> Registry:
         sealed = EncryptingStore(store, self._encryption)
@@ -173,20 +185,10 @@ class OrchestratorPart(Part):
         # Objects of unknown kinds would have no owners.
         await self._feeds.definitions.cache.wait_until_loaded()
         feeds, clock = self._feeds, self._clock
-        planned = (
-            *planners(feeds, self._identity.ca_pem, self._token_key),
-            ApiService(self.servers.all),
-            CertificateRequests(UserCertificateSigner(derive_ca(self._identity.secret).signer)),
-        )
-
-        def autoscale(status: ControllerStatus) -> Awaitable[None]:
-            return Autoscaling(resources, feeds, self._usage, clock, status).run()
-
         await self._supervisor.run(
             {
-                **controllers(resources, feeds, clock, planned, self._node_grace_s),
+                **controller_tasks(self._controllers(), resources, feeds, clock),
                 "scheduler": partial(run_scheduler, resources, feeds, clock),
-                "autoscaler": autoscale,
                 "bootstrap": lambda _: bootstrap_cluster(resources, store, clock),
             }
         )

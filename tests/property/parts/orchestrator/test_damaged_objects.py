@@ -15,13 +15,12 @@ import pytest
 from structlog.testing import capture_logs
 from tests.support.api_servers import Request
 from tests.support.control_plane import ControlPlane, new_control_plane
-from tests.support.controllers import world_of
+from tests.support.controllers import planning_controllers, snapshot_of
 from tests.support.effort import EFFORT
 from tests.support.reviewed_resources import opened
 from tests.support.sample_objects import contents, kind_named, sample
 from tests.support.stores import embedded
 
-from decube.parts.orchestrator.controllers.manager import planners
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import built_in_kinds
 from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
@@ -186,15 +185,15 @@ async def test_damaged_objects_fail_alone(seed: int) -> None:
 
 def _failures(plane: ControlPlane, items: list[Object], kind: ResourceKind) -> Iterator[str]:
     """Plan for the objects named `second`, and return where that fails."""
-    world = world_of(plane.clock.now(), *items)
-    for planner in planners(plane.feeds, ""):
-        for item in world.all(planner.kind) if kind in (planner.kind, *planner.uses) else ():
+    snapshot = snapshot_of(plane.clock.now(), *items)
+    for controller in planning_controllers(plane.feeds):
+        for item in snapshot.all(controller.kind) if kind in controller.cached_kinds() else ():
             try:
                 if item["metadata"]["name"].startswith("second"):
-                    planner.plan(item, world)
+                    controller.plan(item, snapshot)
             except Exception as error:  # noqa: BLE001 - all of them are reported together
                 frame = traceback.extract_tb(error.__traceback__)[-1]
-                yield f"{type(planner).__name__}, by a {kind.kind}: {error!r} in {frame.name}"
+                yield f"{type(controller).__name__}, by a {kind.kind}: {error!r} in {frame.name}"
 
 
 async def test_no_damage_fails_the_plan_of_an_unrelated_object() -> None:
@@ -208,7 +207,9 @@ async def test_no_damage_fails_the_plan_of_an_unrelated_object() -> None:
             lambda: "Available" in str(plane.all("PersistentVolume", "first-free")), "a free volume"
         )
         used = {
-            kind for planner in planners(plane.feeds, "") for kind in (planner.kind, *planner.uses)
+            kind
+            for controller in planning_controllers(plane.feeds)
+            for kind in controller.cached_kinds()
         }
         intact = [item for kind in used for item in plane.all(kind.kind, "second")]
         originals = [item for kind in used for item in plane.all(kind.kind, "first")]

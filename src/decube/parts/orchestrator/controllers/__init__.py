@@ -1,1 +1,1 @@
-"""Controllers: each makes the world as one kind of object describes it."""
+"""The controllers, like kube-controller-manager. `manager.py` lists them, `runtime/` runs them."""

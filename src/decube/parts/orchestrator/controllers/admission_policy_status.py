@@ -1,151 +1,114 @@
-"""Reports in the status of ValidatingAdmissionPolicies which expressions have wrong types.
+"""Type-checks the CEL expressions of ValidatingAdmissionPolicies for `status.typeChecking`.
 
-Each new version of a policy is checked once, with the types of the resources that its rules name.
-The warnings change nothing else: a policy with wrong types is used nevertheless.
+Each generation of a policy is checked once, against the kinds that its rules name. The warnings are
+informational: a policy with type errors is still enforced.
 """
 
 from __future__ import annotations
 
-import asyncio
 from itertools import islice
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import Compacted
-from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    ControllerContext,
+    ObjectController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, update
+from decube.parts.orchestrator.model.api import (
+    ExpressionWarning,
+    ParamKind,
+    ValidatingAdmissionPolicy,
+    ValidatingAdmissionPolicySpec,
+    ValidatingAdmissionPolicyStatus,
+)
+from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES, ResourceKind
+from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 from decube.parts.orchestrator.registry.cel.protocol import TypeCheckRequest
 from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
-from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.reconcile.loop import ReconcileLoop
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
-    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-    from decube.parts.orchestrator.registry.service import Registry
-    from decube.reconcile.supervisor import ControllerStatus
 
-_NAME: Final = "validatingadmissionpolicy-status"
-_TYPES_MAX: Final = 10
+_KINDS_TO_CHECK_MAX: Final = 10
 
 
-class PolicyTypes:
-    """The running controller."""
+class AdmissionPolicyStatusController(ObjectController[ValidatingAdmissionPolicy]):
+    """Writes `expressionWarnings` and `observedGeneration` to the status of a policy."""
 
-    def __init__(
-        self,
-        resources: Registry,
-        feeds: WatchCaches,
-        process: CelEvaluator,
-        clock: Clock,
-        status: ControllerStatus | None = None,
-    ) -> None:
-        self._resources = resources
-        self._feeds = feeds
-        self._process = process
-        self._controller: ReconcileLoop[str] = ReconcileLoop(
-            _NAME, self._reconcile, clock=clock, status=status
-        )
+    name = "validatingadmissionpolicy-status-controller"
+    field_manager = "validatingadmissionpolicy-status"
+    kind = VALIDATING_ADMISSION_POLICIES
+    workers = 1
 
-    async def run(self) -> None:
-        """Run until cancelled."""
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._controller.run(), name=_NAME)
-            tasks.create_task(self._follow(), name=f"{_NAME}-changes")
+    def __init__(self) -> None:
+        self._evaluator = CelEvaluator()
 
-    async def _follow(self) -> None:
-        cache = self._feeds.of(VALIDATING_ADMISSION_POLICIES).cache
-        while True:
-            await cache.wait_until_loaded()
-            seen = cache.revision
-            for entry in list(cache.entries()):
-                self._controller.add(VALIDATING_ADMISSION_POLICIES.parse_key(entry.row.key)[1])
-            try:
-                async for events in cache.watch(seen):
-                    for event in events:
-                        if event.after is not None:
-                            self._controller.add(
-                                VALIDATING_ADMISSION_POLICIES.parse_key(event.after.row.key)[1]
-                            )
-            except Compacted:
-                continue
+    @override
+    async def reconcile(
+        self, policy: ValidatingAdmissionPolicy, snapshot: Snapshot, context: ControllerContext
+    ) -> Plan:
+        generation = policy["metadata"]["generation"]
+        if policy.get("status", {}).get("observedGeneration", 0) >= generation:
+            return Plan()
+        warnings = await _type_check(policy["spec"], context.caches.catalogue, self._evaluator)
+        status: ValidatingAdmissionPolicyStatus = {
+            "observedGeneration": generation,
+            "typeChecking": {"expressionWarnings": warnings} if warnings else {},
+        }
 
-    async def _reconcile(self, name: str) -> None:
-        if (
-            VALIDATING_ADMISSION_POLICIES.key("", name)
-            in self._feeds.of(VALIDATING_ADMISSION_POLICIES).cache.unreadable
-        ):
-            return
-        try:
-            policy = await self._resources.get(VALIDATING_ADMISSION_POLICIES, "", name)
-            generation = policy["metadata"]["generation"]
-            if policy.get("status", {}).get("observedGeneration", 0) >= generation:
-                return
-            warnings = await warnings_about(policy, self._feeds.catalogue, self._process)
-            status = {
-                "observedGeneration": generation,
-                "typeChecking": {"expressionWarnings": warnings} if warnings else {},
-            }
-            options = WriteOptions(manager=_NAME, subresource="status")
-            await self._resources.update(
-                VALIDATING_ADMISSION_POLICIES,
-                ("", name),
-                lambda item: {**item, "status": {**item.get("status", {}), **status}},
-                options,
-            )
-        except StatusError as error:
-            if error.reason != "NotFound":
-                raise
+        def mutate(current: ValidatingAdmissionPolicy) -> ValidatingAdmissionPolicy:
+            return {**current, "status": {**current.get("status", {}), **status}}
+
+        return Plan([update(policy, mutate, "status")])
 
 
-async def warnings_about(
-    policy: Object, catalogue: Catalogue, process: CelEvaluator
-) -> list[dict[str, str]]:
-    """Return the warnings about the expressions of a policy."""
-    spec = policy["spec"]
+async def _type_check(
+    spec: ValidatingAdmissionPolicySpec, catalogue: Catalogue, evaluator: CelEvaluator
+) -> list[ExpressionWarning]:
+    """Return a warning for each expression with a type error, like `TypeChecker.Check`."""
     expressions = {
-        f"spec.validations[{number}].{name}": rule[name]
-        for number, rule in enumerate(spec.get("validations") or ())
-        for name in ("expression", "messageExpression")
-        if rule.get(name)
-    }
-    params = _kind_of_params(spec.get("paramKind") or {}, catalogue)
-    outlines = {} if params is None else {"params": outline_of(params)}
-    found: dict[str, list[str]] = {}
-    for kind in _kinds(spec, catalogue):
-        check = TypeCheckRequest(
-            tuple(expressions.values()), {**outlines, "object": outline_of(kind)}
+        f"spec.validations[{index}].{field}": expression
+        for index, validation in enumerate(spec.get("validations") or ())
+        for field, expression in (
+            ("expression", validation.get("expression")),
+            ("messageExpression", validation.get("messageExpression")),
         )
-        for field, result in zip(expressions, await process.check_types(check), strict=True):
+        if expression
+    }
+    param_kind = _find_param_kind(spec.get("paramKind") or {}, catalogue)
+    variables = {} if param_kind is None else {"params": outline_of(param_kind)}
+    kinds = islice(dict.fromkeys(_matched_kinds(spec, catalogue)), _KINDS_TO_CHECK_MAX)
+    errors: dict[str, list[str]] = {}
+    for kind in sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.kind)):
+        check = TypeCheckRequest(
+            tuple(expressions.values()), {**variables, "object": outline_of(kind)}
+        )
+        for path, result in zip(expressions, await evaluator.check_types(check), strict=True):
             if result.error:
-                about = f"{kind.group}/{kind.version}, Kind={kind.kind}"
-                found.setdefault(field, []).append(f"{about}: {result.error}\n")
-    return [{"fieldRef": field, "warning": "\n".join(texts)} for field, texts in found.items()]
+                gvk = f"{kind.group}/{kind.version}, Kind={kind.kind}"
+                errors.setdefault(path, []).append(f"{gvk}: {result.error}\n")
+    return [{"fieldRef": path, "warning": "\n".join(lines)} for path, lines in errors.items()]
 
 
-def _kinds(spec: Object, catalogue: Catalogue) -> list[ResourceKind]:
-    """Return the first kinds that rules name, without those with `*`."""
-    kinds = islice(dict.fromkeys(_named(spec, catalogue)), _TYPES_MAX)
-    return sorted(kinds, key=lambda one: (one.group, one.version, one.kind))
-
-
-def _named(spec: Object, catalogue: Catalogue) -> Iterator[ResourceKind]:
+def _matched_kinds(
+    spec: ValidatingAdmissionPolicySpec, catalogue: Catalogue
+) -> Iterator[ResourceKind]:
+    """Yield the served kinds that `resourceRules` name. Rules with wildcards are skipped."""
     for rule in spec["matchConstraints"].get("resourceRules") or ():
         if "*" in (*rule["apiGroups"], *rule["apiVersions"]):
             continue
         for group in sorted(rule["apiGroups"]):
             for version in sorted(rule["apiVersions"]):
                 for resource in sorted(rule["resources"]):
-                    kind = catalogue.find(group, version, resource)
-                    if kind is not None:
+                    if (kind := catalogue.find(group, version, resource)) is not None:
                         yield kind
 
 
-def _kind_of_params(wanted: dict[str, Any], catalogue: Catalogue) -> ResourceKind | None:
-    names = wanted.get("apiVersion"), wanted.get("kind")
-    return next((one for one in catalogue if (one.api_version, one.kind) == names), None)
+def _find_param_kind(param_kind: ParamKind, catalogue: Catalogue) -> ResourceKind | None:
+    names = param_kind.get("apiVersion"), param_kind.get("kind")
+    return next((kind for kind in catalogue if (kind.api_version, kind.kind) == names), None)

@@ -1,53 +1,59 @@
-"""Shows in an aggregated ClusterRole the rules that it collects, for `kubectl describe`.
+"""Fills the `rules` of ClusterRoles that have an `aggregationRule`.
 
-Permissions do not wait for this: the authorizer finds the rules itself.
+This is only for display, as in `kubectl describe`: the authorizer resolves aggregation itself.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, change_of
+import msgspec
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, update
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.model.api import ClusterRole
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES
-from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE, aggregated_rules
+from decube.parts.orchestrator.registry.aggregated_roles import aggregated_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterator
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
-
-_FIELD: Final = f'"{AGGREGATION_RULE}"'.encode()
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
-class RoleAggregation:
-    """Copies rules into the roles that select them."""
+class _AggregationRule(msgspec.Struct, rename="camel"):
+    aggregation_rule: msgspec.Raw = msgspec.Raw(b"")
 
+
+_AGGREGATION_RULE: Final = msgspec.json.Decoder(_AggregationRule)
+
+
+def _aggregated_roles(_: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+    for role in snapshot.scan(CLUSTER_ROLES):
+        if role.decode_memoized(_AGGREGATION_RULE).aggregation_rule:
+            yield role.key
+
+
+class ClusterRoleAggregationController(Controller[ClusterRole]):
+    """Copies the rules of the selected ClusterRoles into an aggregated one."""
+
+    name = "clusterrole-aggregation-controller"
     kind = CLUSTER_ROLES
-    uses: tuple[ResourceKind, ...] = ()
-    specs_only: tuple[ResourceKind, ...] = ()
+    watches = (Watch(CLUSTER_ROLES, _aggregated_roles),)
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return all aggregated roles."""
-        return [
-            kind.parse_key(one.row.key) for one in world.entries(kind) if _FIELD in one.row.value
-        ]
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the change of the rules."""
-        if AGGREGATION_RULE not in item:
+    @override
+    def plan(self, role: ClusterRole, snapshot: Snapshot) -> Plan:
+        if "aggregationRule" not in role:
             return Plan()
-        rules = aggregated_rules(item, list(world.all(self.kind)))
-        if rules == (item.get("rules") or []):
+        rules = aggregated_rules(role, list(snapshot.all(CLUSTER_ROLES)))
+        if rules == (role.get("rules") or []):
             return Plan()
 
-        def change(role: Object) -> Object:
-            is_same = role.get(AGGREGATION_RULE) == item[AGGREGATION_RULE]
-            return {**role, "rules": rules} if is_same else role
+        def mutate(current: ClusterRole) -> ClusterRole:
+            is_unchanged = current.get("aggregationRule") == role["aggregationRule"]
+            return {**current, "rules": rules} if is_unchanged else current
 
-        return Plan([change_of(item, change)])
+        return Plan([update(role, mutate)])

@@ -1,145 +1,165 @@
-"""Creates the Jobs of a CronJob at their times, and deletes old ones.
+"""The CronJob controller: creates a Job for each scheduled time, and prunes finished Jobs.
 
-The name of a Job contains its time, so that there is only one for each. A time that was missed is
-made up for, but only the latest one, and not after `startingDeadlineSeconds`.
+The name of a Job contains its scheduled time, so no time runs twice. Of several missed times only
+the latest is started, and only within `startingDeadlineSeconds`.
 """
 
 from __future__ import annotations
 
 import copy
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 from zoneinfo import ZoneInfo
 
+from typing_extensions import override
+
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.controllers.job.controller import finish_of
-from decube.parts.orchestrator.controllers.job_ends import COMPLETE, FAILED
+from decube.parts.orchestrator.controllers.job.outcome import (
+    JOB_COMPLETE,
+    JOB_FAILED,
+    finished_condition,
+)
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     Create,
     Plan,
-    removal_of,
-    status_change,
+    PlanEvent,
+    Step,
+    delete,
+    update_status,
+    warning,
+    with_events,
 )
-from decube.parts.orchestrator.controllers.workloads.adoption import OwnerPlanner
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.model.api import CronJob, CronJobStatus, Job
 from decube.parts.orchestrator.model.kinds import CRON_JOBS, JOBS
-from decube.parts.orchestrator.model.metadata import controller_reference, name_of
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    controller_reference,
+    is_terminating,
+    key_of,
+    name_of,
+    namespace_of,
+    object_reference,
+)
 from decube.parts.orchestrator.registry.strategies.batch.schedules import Schedule
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
 
-SCHEDULED: Final = "batch.kubernetes.io/cronjob-scheduled-timestamp"
-_LIMITS: Final = {COMPLETE: "successfulJobsHistoryLimit", FAILED: "failedJobsHistoryLimit"}
+SCHEDULED_TIMESTAMP: Final = "batch.kubernetes.io/cronjob-scheduled-timestamp"
+_CREATED: Final = PlanEvent("SuccessfulCreate", "Created job {name}")
+_DELETED: Final = PlanEvent("SuccessfulDelete", "Deleted job {name}")
+_CREATE_FAILED: Final = warning("FailedCreate", "Error creating job: {error}")
+_DELETE_FAILED: Final = warning("FailedDelete", "Error deleting job: {error}")
 
 
-class CronJobs(OwnerPlanner):
-    """Creates and deletes Jobs."""
+class CronJobController(Controller[CronJob]):
+    """Starts the Job that is due and updates the status, like `syncCronJob`."""
 
+    name = "cronjob-controller"
     kind = CRON_JOBS
-    uses = (JOBS,)
+    owns = (JOBS,)
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the Job that is due, the old ones to delete, and the new status."""
-        jobs = world.owned(JOBS, item)
-        status = _status(item, jobs)
-        if status != item.get("status", {}):
-            # The times in Jobs are noted before these can be deleted.
-            return Plan([status_change(item, status)], 0.0)
-        if item["metadata"].get("deletionTimestamp"):
+    @override
+    def plan(self, cron_job: CronJob, snapshot: Snapshot) -> Plan:
+        spec, now = cron_job["spec"], snapshot.now
+        jobs = snapshot.owned(JOBS, cron_job)
+        status = _new_status(cron_job, jobs)
+        if status != cron_job.get("status", {}):
+            # The status must record the times of Jobs before those Jobs can be pruned.
+            return Plan([update_status(cron_job, status)], 0.0)
+        if is_terminating(cron_job):
             return Plan()
-        steps = _old(item, jobs)
-        if item["spec"].get("suspend"):
-            return Plan(steps)
-        schedule = Schedule(item["spec"]["schedule"], item["spec"].get("timeZone", ""))
-        since = datetime.fromisoformat(
-            status.get("lastScheduleTime") or item["metadata"]["creationTimestamp"]
-        )
-        due = schedule.latest(_earliest(item, since, world.now), world.now)
-        if due is not None:
-            steps += _started(item, jobs, due, world)
-        following = schedule.next(since, world.now)
-        requeue_after_s = None if following is None else (following - world.now).total_seconds()
-        return Plan(steps, requeue_after_s)
-
-
-def _earliest(item: Object, since: datetime, now: datetime) -> datetime:
-    deadline_s = item["spec"].get("startingDeadlineSeconds")
-    return since if deadline_s is None else max(since, now - timedelta(seconds=deadline_s))
-
-
-def _is_scheduled(job: Object) -> bool:
-    """Return whether a Job was created for a time, and not by a user."""
-    return SCHEDULED in job["metadata"].get("annotations", {})
-
-
-def _status(item: Object, jobs: list[Object]) -> dict[str, Any]:
-    before, status = item.get("status", {}), {}
-    if active := [_reference(job) for job in jobs if _is_scheduled(job) and not finish_of(job)]:
-        status["active"] = active
-    times = [job["metadata"]["annotations"][SCHEDULED] for job in jobs if _is_scheduled(job)]
-    last = [rfc3339(datetime.fromisoformat(time).astimezone(UTC)) for time in times]
-    ends = [job["status"]["completionTime"] for job in jobs if _has_succeeded(job)]
-    for name, moments in (("lastScheduleTime", last), ("lastSuccessfulTime", ends)):
-        if latest := max([*moments, before.get(name, "")]):
-            status[name] = latest
-    return status
-
-
-def _has_succeeded(job: Object) -> bool:
-    return finish_of(job).get("type") == COMPLETE and "completionTime" in job["status"]
-
-
-def _reference(job: Object) -> dict[str, str]:
-    metadata = job["metadata"]
-    return {
-        "kind": job["kind"],
-        "namespace": metadata["namespace"],
-        "name": metadata["name"],
-        "uid": metadata["uid"],
-        "apiVersion": job["apiVersion"],
-    }
-
-
-def _old(item: Object, jobs: list[Object]) -> list[Step]:
-    """Return the deletion of the Jobs that the history does not need."""
-    steps: list[Step] = []
-    for kind, name in _LIMITS.items():
-        ended = [job for job in jobs if finish_of(job).get("type") == kind]
-        ended.sort(key=lambda job: (job["status"].get("startTime", "~"), name_of(job)))
-        surplus = ended[: max(0, len(ended) - item["spec"].get(name, len(ended)))]
-        steps += [
-            removal_of(job) for job in surplus if not job["metadata"].get("deletionTimestamp")
+        steps = [
+            *_prune(jobs, JOB_COMPLETE, spec.get("successfulJobsHistoryLimit")),
+            *_prune(jobs, JOB_FAILED, spec.get("failedJobsHistoryLimit")),
         ]
-    return steps
+        if spec.get("suspend"):
+            return Plan(steps)
+        schedule = Schedule(spec["schedule"], spec.get("timeZone", ""))
+        last_time = datetime.fromisoformat(
+            status.get("lastScheduleTime") or cron_job["metadata"]["creationTimestamp"]
+        )
+        window_start = last_time
+        if (deadline_s := spec.get("startingDeadlineSeconds")) is not None:
+            window_start = max(last_time, now - timedelta(seconds=deadline_s))
+        if (scheduled_time := schedule.latest(window_start, now)) is not None:
+            steps += _start_job(cron_job, jobs, scheduled_time, snapshot)
+        next_time = schedule.next(last_time, now)
+        return Plan(steps, None if next_time is None else (next_time - now).total_seconds())
 
 
-def _started(item: Object, jobs: list[Object], due: datetime, world: Snapshot) -> list[Step]:
-    """Return the start of the Job for a time, as far as others may run with it."""
-    running = [job for job in jobs if _is_scheduled(job) and not finish_of(job)]
-    policy = item["spec"].get("concurrencyPolicy")
-    if running and policy == "Forbid":
+def _scheduled_jobs(jobs: list[Job]) -> list[Job]:
+    """Return the Jobs that the controller created, without those of `kubectl create job --from`."""
+    return [job for job in jobs if SCHEDULED_TIMESTAMP in annotations_of(job)]
+
+
+def _active_jobs(jobs: list[Job]) -> list[Job]:
+    return [job for job in _scheduled_jobs(jobs) if not finished_condition(job)]
+
+
+def _new_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
+    old = cron_job.get("status", {})
+    schedule_times = [
+        rfc3339(datetime.fromisoformat(annotations_of(job)[SCHEDULED_TIMESTAMP]).astimezone(UTC))
+        for job in _scheduled_jobs(jobs)
+    ]
+    success_times = [
+        job["status"].get("completionTime", "")
+        for job in jobs
+        if finished_condition(job).get("type") == JOB_COMPLETE
+    ]
+    status: CronJobStatus = {
+        "active": [
+            {**object_reference(job), "apiVersion": job["apiVersion"]} for job in _active_jobs(jobs)
+        ],
+        "lastScheduleTime": max([*schedule_times, old.get("lastScheduleTime", "")]),
+        "lastSuccessfulTime": max([*success_times, old.get("lastSuccessfulTime", "")]),
+    }
+    return omit_empty(status)
+
+
+def _prune(jobs: list[Job], condition_type: str, history_limit: int | None) -> list[Step]:
+    """Delete the oldest complete or failed Jobs beyond a history limit, like `removeOldestJobs`."""
+    if history_limit is None:
         return []
-    name = f"{name_of(item)}-{int(due.timestamp()) // 60}"
-    if world.get(JOBS, item["metadata"]["namespace"], name) is not None:
+    finished = [job for job in jobs if finished_condition(job).get("type") == condition_type]
+    finished.sort(key=lambda job: (job["status"].get("startTime", "~"), name_of(job)))
+    excess = finished[: max(0, len(finished) - history_limit)]
+    return [_delete_job(job) for job in excess if not is_terminating(job)]
+
+
+def _delete_job(job: Job) -> Step:
+    return with_events(delete(job), on_success=_DELETED, on_failure=_DELETE_FAILED)
+
+
+def _start_job(
+    cron_job: CronJob, jobs: list[Job], scheduled_time: datetime, snapshot: Snapshot
+) -> list[Step]:
+    """Create the Job for a scheduled time, as far as `concurrencyPolicy` allows."""
+    active, policy = _active_jobs(jobs), cron_job["spec"].get("concurrencyPolicy")
+    if active and policy == "Forbid":
         return []
-    replaced = running if policy == "Replace" else []
-    return [*(removal_of(job) for job in replaced), Create(JOBS, _job(item, name, due))]
+    job = _job_from_template(cron_job, scheduled_time)
+    if snapshot.get(JOBS, *key_of(job)) is not None:
+        return []
+    create = Create(JOBS, job, on_success=_CREATED, on_failure=_CREATE_FAILED)
+    return [*map(_delete_job, active if policy == "Replace" else ()), create]
 
 
-def _job(item: Object, name: str, due: datetime) -> Object:
-    template = copy.deepcopy(item["spec"]["jobTemplate"])
+def _job_from_template(cron_job: CronJob, scheduled_time: datetime) -> Job:
+    template = copy.deepcopy(cron_job["spec"]["jobTemplate"])
     metadata = template.get("metadata", {})
-    local = due.astimezone(ZoneInfo(item["spec"].get("timeZone") or "UTC"))
-    text = local.isoformat(timespec="seconds").replace("+00:00", "Z")
+    local_time = scheduled_time.astimezone(ZoneInfo(cron_job["spec"].get("timeZone") or "UTC"))
+    timestamp = local_time.isoformat(timespec="seconds").replace("+00:00", "Z")
     return {
         "metadata": {
-            "name": name,
-            "namespace": item["metadata"]["namespace"],
+            "name": f"{name_of(cron_job)}-{int(scheduled_time.timestamp()) // 60}",
+            "namespace": namespace_of(cron_job),
             "labels": metadata.get("labels", {}),
-            "annotations": {**metadata.get("annotations", {}), SCHEDULED: text},
-            "ownerReferences": [controller_reference(item)],
+            "annotations": {**metadata.get("annotations", {}), SCHEDULED_TIMESTAMP: timestamp},
+            "ownerReferences": [controller_reference(cron_job)],
         },
         "spec": template["spec"],
     }

@@ -1,158 +1,171 @@
-"""Accepts the names of CustomResourceDefinitions, and deletes their objects before them."""
+"""Establishes CustomResourceDefinitions, and deletes their custom resources when they are deleted.
+
+It combines the naming, establishing and finalizer controllers of apiextensions-apiserver.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Final, cast
 
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.garbage_collector.dependents import delete_graph_entry
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     Plan,
-    Remove,
-    change_of,
-    status_change,
-    without_finalizer,
+    Step,
+    remove_finalizer,
+    update_status,
 )
-from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.model.api import (
+    CustomResourceDefinition,
+    CustomResourceDefinitionCondition,
+    CustomResourceDefinitionNames,
+    CustomResourceDefinitionStatus,
+)
+from decube.parts.orchestrator.model.conditions import find_condition, with_condition
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
-from decube.parts.orchestrator.model.metadata import name_of, uid_of
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    has_finalizer,
+    is_terminating,
+    name_of,
+)
 from decube.parts.orchestrator.registry.strategies.custom_resource_definitions import (
     CLEANUP_FINALIZER,
 )
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable, Mapping
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.plan import Guard
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
-_AT_ONCE: Final = 1000
-_AGAIN_S: Final = 0.2
-_NAMES: Final = (("plural", "Plural"), ("singular", "Singular"), ("shortNames", "ShortNames"))
-_KINDS: Final = (("kind", "Kind"), ("listKind", "ListKind"))
+_DELETIONS_PER_PLAN_MAX: Final = 1000
+_DELETION_POLL_S: Final = 0.2
+_NAME_FIELD_GROUPS: Final = (("plural", "singular", "shortNames"), ("kind", "listKind"))
+"""The fields of `spec.names`, grouped so that names conflict only within a group."""
 
 
-class CustomResourceDefinitions:
-    """Decides which definitions are served."""
+def _definitions_in_same_group(changed: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+    """Map a definition to all of its API group, because one of its names may be free now."""
+    group = changed.name.partition(".")[2]
+    definitions = snapshot.scan(CUSTOM_RESOURCE_DEFINITIONS)
+    return (cached.key for cached in definitions if cached.name.partition(".")[2] == group)
 
+
+class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
+    """Sets `acceptedNames` and the conditions `NamesAccepted`, `Established` and `Terminating`."""
+
+    name = "customresourcedefinition-controller"
     kind = CUSTOM_RESOURCE_DEFINITIONS
-    uses: tuple[ResourceKind, ...] = ()
-    specs_only: tuple[ResourceKind, ...] = ()
+    watches = (Watch(CUSTOM_RESOURCE_DEFINITIONS, _definitions_in_same_group),)
+    runs_on_full_store = True
 
-    def __init__(self, relations: OwnerGraph) -> None:
-        self._relations = relations
+    def __init__(self, graph: OwnerGraph) -> None:
+        self._graph = graph
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return all definitions of the group: a name can be free now."""
-        group = name_of(world.read(kind, entry)).partition(".")[2]
-        for other in world.entries(kind):
-            _, name = kind.parse_key(other.row.key)
-            if name.partition(".")[2] == group:
-                yield "", name
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the new status, or the deletion of the objects."""
-        if item["metadata"].get("deletionTimestamp"):
-            return self._end(item, world)
-        status = _with_names(item, world)
-        return Plan([status_change(item, status)] if status != item["status"] else [])
-
-    def _end(self, item: Object, world: Snapshot) -> Plan:
-        if CLEANUP_FINALIZER not in item["metadata"].get("finalizers", ()):
+    @override
+    def plan(self, definition: CustomResourceDefinition, snapshot: Snapshot) -> Plan:
+        if not is_terminating(definition):
+            return Plan(_status_steps(definition, _status_with_names(definition, snapshot)))
+        if not has_finalizer(definition, CLEANUP_FINALIZER):
             return Plan()
-        content = list(self._content(item))
-        if not content:
-            change = without_finalizer(CLEANUP_FINALIZER, uid_of(item))
-            return Plan([change_of(item, change, guard=self._is_empty(item))], _AGAIN_S)
-        text = "CustomResource deletion is in progress"
-        new = _condition("Terminating", "True", "InstanceDeletionInProgress", text, world)
-        listed = conditions.with_condition(item["status"].get("conditions") or [], new)
-        status = {**item["status"], "conditions": listed}
-        steps = [status_change(item, status)] if status != item["status"] else []
-        removals = [self._removal(entry) for entry in content if not entry.view.is_terminating]
-        return Plan([*steps, *removals[:_AT_ONCE]], _AGAIN_S)
+        spec = definition["spec"]
+        list_instances = partial(self._graph.of_kind, spec["group"], spec["names"]["plural"])
 
-    def _content(self, item: Object) -> Iterator[Entry[GraphNode]]:
-        """Return the objects of a definition."""
-        spec = item["spec"]
-        return self._relations.of_kind(spec["group"], spec["names"]["plural"])
+        async def is_still_empty(registry: Registry) -> bool:
+            await self._graph.wait_until(Revision(await registry.revision()))
+            return not any(list_instances())
 
-    def _is_empty(self, item: Object) -> Guard:
-        """Return the guard that nothing was created just before the deletion."""
-
-        async def check(resources: Registry) -> bool:
-            await self._relations.wait_until(Revision(await resources.revision()))
-            return not any(self._content(item))
-
-        return check
-
-    def _removal(self, entry: Entry[GraphNode]) -> Remove:
-        kind = self._relations.kind_of_key(entry.row.key)
-        return Remove(kind, *kind.parse_key(entry.row.key), entry.view.uid, is_cleanup=True)
+        instances = list(list_instances())
+        if not instances:
+            release = remove_finalizer(definition, CLEANUP_FINALIZER, is_still_empty)
+            return Plan([release], _DELETION_POLL_S)
+        status = definition["status"].copy()
+        message = "CustomResource deletion is in progress"
+        _set_condition(
+            status, ("Terminating", "True"), "InstanceDeletionInProgress", message, snapshot
+        )
+        live = (entry for entry in instances if not entry.view.is_terminating)
+        deletions = [
+            delete_graph_entry(entry, self._graph)
+            for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
+        ]
+        return Plan([*_status_steps(definition, status), *deletions], _DELETION_POLL_S)
 
 
-def _with_names(item: Object, world: Snapshot) -> Object:
-    """Return the status with all names that no other definition of the group has."""
-    spec, status = item["spec"], item["status"]
-    wanted, accepted = spec["names"], {**status["acceptedNames"]}
-    others = [
-        other["status"]["acceptedNames"]
-        for other in world.all(CUSTOM_RESOURCE_DEFINITIONS)
-        if other["spec"]["group"] == spec["group"] and name_of(other) != name_of(item)
+def _status_steps(
+    definition: CustomResourceDefinition, status: CustomResourceDefinitionStatus
+) -> list[Step]:
+    return [] if status == definition["status"] else [update_status(definition, status)]
+
+
+def _status_with_names(
+    definition: CustomResourceDefinition, snapshot: Snapshot
+) -> CustomResourceDefinitionStatus:
+    """Accept the names that are free in the API group, like `calculateNamesAndConditions`."""
+    requested: Mapping[str, object] = definition["spec"]["names"]
+    accepted = dict(definition["status"]["acceptedNames"])
+    siblings = [
+        sibling["status"]["acceptedNames"]
+        for sibling in snapshot.all(CUSTOM_RESOURCE_DEFINITIONS)
+        if sibling["spec"]["group"] == definition["spec"]["group"]
+        and name_of(sibling) != name_of(definition)
     ]
-    refusal = ("", "")
-    for fields in (_NAMES, _KINDS):
-        taken = {name for other in others for field, _ in fields for name in _listed(other, field)}
-        for field, title in fields:
-            used = [name for name in _listed(wanted, field) if name in taken]
-            if used:
-                texts = ", ".join(f'"{name}" is already in use' for name in used)
-                refusal = (f"{title}Conflict", f"[{texts}]" if len(used) > 1 else texts)
-            elif field in wanted:
-                accepted[field] = wanted[field]
+    reason = message = ""
+    for fields in _NAME_FIELD_GROUPS:
+        taken = {name for names in siblings for field in fields for name in _names_in(names, field)}
+        for field in fields:
+            if conflicts := [name for name in _names_in(requested, field) if name in taken]:
+                reason = f"{field[0].upper()}{field[1:]}Conflict"
+                message = ", ".join(f'"{name}" is already in use' for name in conflicts)
+                message = f"[{message}]" if len(conflicts) > 1 else message
+            elif field in requested:
+                accepted[field] = requested[field]
             else:
                 accepted.pop(field, None)
     accepted.pop("categories", None)
-    if wanted.get("categories"):
-        accepted["categories"] = wanted["categories"]
-    reason, message = refusal
-    found = status.get("conditions") or []
+    if requested.get("categories"):
+        accepted["categories"] = requested["categories"]
+
+    status = definition["status"].copy()
+    status["acceptedNames"] = cast(CustomResourceDefinitionNames, accepted)
     if reason:
-        found = _set(found, _condition("NamesAccepted", "False", reason, message, world))
-        if not conditions.find_condition(found, "Established"):
-            text = "not all names are accepted"
-            found = _set(found, _condition("Established", "False", "NotAccepted", text, world))
+        _set_condition(status, ("NamesAccepted", "False"), reason, message, snapshot)
+        if not find_condition(status["conditions"], "Established"):
+            message = "not all names are accepted"
+            _set_condition(status, ("Established", "False"), "NotAccepted", message, snapshot)
     else:
-        text = "no conflicts found"
-        found = _set(found, _condition("NamesAccepted", "True", "NoConflicts", text, world))
-        text = "the initial names have been accepted"
-        found = _set(found, _condition("Established", "True", "InitialNamesAccepted", text, world))
-    return {**status, "acceptedNames": accepted, "conditions": found}
+        message = "no conflicts found"
+        _set_condition(status, ("NamesAccepted", "True"), "NoConflicts", message, snapshot)
+        message = "the initial names have been accepted"
+        _set_condition(status, ("Established", "True"), "InitialNamesAccepted", message, snapshot)
+    return status
 
 
-def _listed(names: Object, field: str) -> list[str]:
+def _names_in(names: Mapping[str, object], field: str) -> list[object]:
     value = names.get(field) or []
     return value if isinstance(value, list) else [value]
 
 
-def _set(found: list[dict[str, Any]], new: dict[str, Any]) -> list[dict[str, Any]]:
-    return conditions.with_condition(found, new)
-
-
-def _condition(
-    kind: str, status: str, reason: str, message: str, world: Snapshot
-) -> dict[str, Any]:
-    return {
-        "type": kind,
-        "status": status,
-        "lastTransitionTime": world.timestamp,
+def _set_condition(
+    status: CustomResourceDefinitionStatus,
+    type_and_status: tuple[str, str],
+    reason: str,
+    message: str,
+    snapshot: Snapshot,
+) -> None:
+    condition: CustomResourceDefinitionCondition = {
+        "type": type_and_status[0],
+        "status": type_and_status[1],
+        "lastTransitionTime": snapshot.timestamp,
         "reason": reason,
         "message": message,
     }
+    status["conditions"] = with_condition(status.get("conditions"), condition)

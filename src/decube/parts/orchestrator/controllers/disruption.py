@@ -1,17 +1,40 @@
-"""How many pods of a PodDisruptionBudget can be evicted now.
+"""The disruption controller: computes `disruptionsAllowed` of each PodDisruptionBudget.
 
-Evictions take from this number, and list their pods until these are being deleted.
+The eviction API decrements this number, and lists the pod in `disruptedPods` until it terminates.
 """
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
+
+from typing_extensions import override
 
 from decube.model.label_selector import read_selector
-from decube.parts.orchestrator.controllers.portions import portion
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, change_of
-from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    Plan,
+    earliest,
+    update_status_if_unchanged,
+)
+from decube.parts.orchestrator.controllers.runtime.watches import (
+    Watch,
+    all_keys_in_namespace,
+    spec_changed,
+)
+from decube.parts.orchestrator.controllers.workloads.counts import scale_int_or_percent
+from decube.parts.orchestrator.model.api import (
+    Condition,
+    Deployment,
+    Pod,
+    PodDisruptionBudget,
+    PodDisruptionBudgetSpec,
+    PodDisruptionBudgetStatus,
+    ReplicaSet,
+    ReplicationController,
+    StatefulSet,
+)
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import (
     DEPLOYMENTS,
     POD_DISRUPTION_BUDGETS,
@@ -19,177 +42,170 @@ from decube.parts.orchestrator.model.kinds import (
     REPLICA_SETS,
     REPLICATION_CONTROLLERS,
     STATEFUL_SETS,
+    ResourceKind,
 )
-from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    controller_of,
+    is_terminating,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.pods import is_ready, is_record
 from decube.parts.orchestrator.registry.scale import scale_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterator
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
     from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
-_SCALED: Final = {one.kind: one for one in (REPLICA_SETS, STATEFUL_SETS, REPLICATION_CONTROLLERS)}
-_CUSTOM_S: Final = 5.0
-"""The interval of looks at custom controllers, whose changes are not followed."""
-_EVICTION: Final = timedelta(minutes=2)
-"""The time after which an eviction that did not delete its pod does not count any more."""
+_SCALABLE_KINDS: Final[
+    dict[str, ResourceKind[ReplicaSet | StatefulSet | ReplicationController]]
+] = {
+    "ReplicaSet": REPLICA_SETS,
+    "StatefulSet": STATEFUL_SETS,
+    "ReplicationController": REPLICATION_CONTROLLERS,
+}
+_CUSTOM_SCALE_POLL_S: Final = 5.0
+"""Custom resources that own pods are not watched."""
+_DELETION_TIMEOUT: Final = timedelta(minutes=2)
+"""An entry of `disruptedPods` expires after this time if its pod is still not terminating."""
 
 
-class DisruptionBudgets:
-    """Keeps the status of budgets."""
+def _budgets_selecting(pod: CachedObject[Pod], snapshot: Snapshot) -> Iterator[ObjectKey]:
+    for budget in snapshot.scan(POD_DISRUPTION_BUDGETS, pod.namespace):
+        selector = snapshot.decode(budget)["spec"].get("selector")
+        if selector is not None and read_selector(selector).matches(pod.labels):
+            yield budget.key
 
+
+class DisruptionController(Controller[PodDisruptionBudget]):
+    """Updates the status of a PodDisruptionBudget from the pods that it selects, like `trySync`."""
+
+    name = "disruption-controller"
+    event_source = "controllermanager"
     kind = POD_DISRUPTION_BUDGETS
-    uses = (PODS, DEPLOYMENTS, *_SCALED.values())
-    specs_only = (DEPLOYMENTS, *_SCALED.values())
+    watches = (
+        Watch(PODS, _budgets_selecting),
+        *(
+            Watch(workload, all_keys_in_namespace(POD_DISRUPTION_BUDGETS), spec_changed)
+            for workload in (DEPLOYMENTS, *_SCALABLE_KINDS.values())
+        ),
+    )
 
     def __init__(self, catalogue: Catalogue | None = None) -> None:
-        """With a `catalogue`, pods can also belong to custom objects that have a scale."""
+        """With a `catalogue`, custom resources with a `scale` subresource count as pod owners."""
         self._catalogue = catalogue
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the budgets of a pod, and all of a namespace for what scales pods."""
-        namespace, name = kind.parse_key(entry.row.key)
-        if kind is POD_DISRUPTION_BUDGETS:
-            yield namespace, name
-            return
-        for one in world.entries_in(POD_DISRUPTION_BUDGETS, namespace):
-            budget = world.read(POD_DISRUPTION_BUDGETS, one) if kind is PODS else None
-            if budget is None or _selects(budget, entry.view.labels):
-                yield POD_DISRUPTION_BUDGETS.parse_key(one.row.key)
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the new status."""
-        selector = item["spec"].get("selector")
+    @override
+    def plan(self, budget: PodDisruptionBudget, snapshot: Snapshot) -> Plan:
         pods = []
-        if selector is not None:
-            namespace = item["metadata"]["namespace"]
-            found = world.selected(PODS, namespace, read_selector(selector))
-            pods = [pod for pod in found if not is_record(pod)]
-        custom = self._custom_scales(pods, world)
-        scale = _scale(pods, world) + sum(one or 0 for one in custom)
-        expected, needed = _numbers(item["spec"], len(pods), 0 if None in custom else scale)
-        evicted, requeue_after_s = _evicted(item, pods, world)
-        if custom:
-            requeue_after_s = min(requeue_after_s or _CUSTOM_S, _CUSTOM_S)
+        if (selector := budget["spec"].get("selector")) is not None:
+            selected = snapshot.selected(PODS, namespace_of(budget), read_selector(selector))
+            pods = [pod for pod in selected if not is_record(pod)]
+        custom_scales = list(self._custom_scales(pods, snapshot))
+        scale = _built_in_scale(pods, snapshot) + sum(filter(None, custom_scales))
+        if None in custom_scales:
+            scale = 0  # unknown, so no disruption is allowed
+        expected, desired_healthy = _expected_and_desired_healthy(budget["spec"], len(pods), scale)
+        disrupted, expiry_s = _disrupted_pods(budget, pods, snapshot.now)
         healthy = sum(
-            is_ready(pod) and not is_terminating(pod) and name_of(pod) not in evicted
+            is_ready(pod) and not is_terminating(pod) and name_of(pod) not in disrupted
             for pod in pods
         )
-        allowed = max(0, healthy - needed) if expected else 0
-        status = {
-            "observedGeneration": item["metadata"]["generation"],
-            **({"disruptedPods": evicted} if evicted else {}),
+        allowed = max(0, healthy - desired_healthy) if expected else 0
+        status: PodDisruptionBudgetStatus = {
+            "observedGeneration": budget["metadata"]["generation"],
             "disruptionsAllowed": allowed,
             "currentHealthy": healthy,
-            "desiredHealthy": needed,
+            "desiredHealthy": desired_healthy,
             "expectedPods": expected,
-            "conditions": [_condition(item, world, is_allowed=allowed > 0)],
+            "conditions": [_disruption_allowed_condition(budget, allowed, snapshot)],
         }
-        if status == item.get("status"):
-            return Plan([], requeue_after_s)
-        revision = item["metadata"]["resourceVersion"]
+        if disrupted:
+            status["disruptedPods"] = disrupted
+        plan = Plan([], earliest([expiry_s, _CUSTOM_SCALE_POLL_S if custom_scales else None]))
+        if status != budget.get("status"):
+            # A concurrent eviction may have decremented `disruptionsAllowed`.
+            plan.steps.append(update_status_if_unchanged(budget, status))
+        return plan
 
-        def change(current: Object) -> Object:
-            """Change only this version: an eviction may have taken from the number."""
-            is_same = current["metadata"]["resourceVersion"] == revision
-            return {**current, "status": status} if is_same else current
-
-        return Plan([change_of(item, change, "status")], requeue_after_s)
-
-    def _custom_scales(self, pods: list[Object], world: Snapshot) -> list[int | None]:
-        """Return how many pods each custom controller wants; None while it is not known."""
+    def _custom_scales(self, pods: list[Pod], snapshot: Snapshot) -> Iterator[int | None]:
+        """Yield the desired replicas of each custom pod owner, or None if it is not cached."""
         owners = {
-            (
-                one["apiVersion"].partition("/")[0],
-                one["kind"],
-                pod["metadata"]["namespace"],
-                one["name"],
-            )
+            (owner["apiVersion"].partition("/")[0], owner["kind"], namespace_of(pod), owner["name"])
             for pod in pods
-            for one in pod["metadata"].get("ownerReferences", ())
-            if one.get("controller")
+            if (owner := controller_of(pod)) is not None
         }
-        scales: list[int | None] = []
-        for group, title, namespace, name in owners:
-            kind = self._catalogue and self._catalogue.find_by_kind(group, title)
+        for group, kind_name, namespace, name in owners:
+            kind = self._catalogue and self._catalogue.find_by_kind(group, kind_name)
             if kind and kind.custom is not None and kind.custom.scale is not None:
-                found = world.get(kind, namespace, name)
-                scales.append(
-                    None if found is None else scale_of(found, kind.custom)["spec"]["replicas"]
-                )
-        return scales
+                obj = snapshot.get(kind, namespace, name)
+                yield None if obj is None else scale_of(obj, kind.custom)["spec"]["replicas"]
 
 
-def _selects(budget: Object, labels: dict[str, str]) -> bool:
-    selector = budget["spec"].get("selector")
-    return selector is not None and read_selector(selector).matches(labels)
+def _expected_and_desired_healthy(
+    spec: PodDisruptionBudgetSpec, pod_count: int, scale: int
+) -> tuple[int, int]:
+    """Return `expectedPods` and `desiredHealthy`, like `getExpectedPodCount`."""
+    min_available, max_unavailable = spec.get("minAvailable"), spec.get("maxUnavailable")
+    if max_unavailable is not None:
+        return scale, max(0, scale - scale_int_or_percent(max_unavailable, scale, round_up=True))
+    if isinstance(min_available, str):
+        return scale, scale_int_or_percent(min_available, scale, round_up=True)
+    return pod_count, min_available or 0
 
 
-def _numbers(spec: dict[str, Any], present: int, scale: int) -> tuple[int, int]:
-    """Return how many pods there should be, and how many must work."""
-    least, most_missing = spec.get("minAvailable"), spec.get("maxUnavailable")
-    if most_missing is not None:
-        return scale, max(0, scale - portion(most_missing, scale, round_up=True))
-    if isinstance(least, str):
-        return scale, portion(least, scale, round_up=True)
-    return present, least or 0
-
-
-def _scale(pods: list[Object], world: Snapshot) -> int:
-    """Return how many pods the controllers of these pods want."""
-    scales: dict[str, int] = {}
+def _built_in_scale(pods: list[Pod], snapshot: Snapshot) -> int:
+    """Return the sum of `spec.replicas` over the pods' workloads, like `getExpectedScale`."""
+    replicas_by_uid: dict[str, int] = {}
     for pod in pods:
-        owners = pod["metadata"].get("ownerReferences", ())
-        owner = next((one for one in owners if one.get("controller")), None)
-        if owner is None or owner["uid"] in scales or owner["kind"] not in _SCALED:
+        owner, namespace = controller_of(pod), namespace_of(pod)
+        if owner is None or owner["uid"] in replicas_by_uid or owner["kind"] not in _SCALABLE_KINDS:
             continue
-        namespace = pod["metadata"]["namespace"]
-        found = world.get(_SCALED[owner["kind"]], namespace, owner["name"])
-        if found is None:
+        workload: Deployment | ReplicaSet | StatefulSet | ReplicationController | None
+        workload = snapshot.get(_SCALABLE_KINDS[owner["kind"]], namespace, owner["name"])
+        if workload is None:
             continue
-        for above in found["metadata"].get("ownerReferences", ()):
-            if above["kind"] == "Deployment":
-                found = world.get(DEPLOYMENTS, namespace, above["name"]) or found
-        scales[owner["uid"]] = 0
-        scales[found["metadata"]["uid"]] = found["spec"].get("replicas", 1)
-    return sum(scales.values())
+        for parent in workload["metadata"].get("ownerReferences", ()):
+            if parent["kind"] == "Deployment":
+                workload = snapshot.get(DEPLOYMENTS, namespace, parent["name"]) or workload
+        replicas_by_uid[owner["uid"]] = 0  # marks a ReplicaSet as seen; its Deployment counts
+        replicas_by_uid[uid_of(workload)] = workload["spec"].get("replicas", 1)
+    return sum(replicas_by_uid.values())
 
 
-def _evicted(
-    item: Object, pods: list[Object], world: Snapshot
+def _disrupted_pods(
+    budget: PodDisruptionBudget, pods: list[Pod], now: datetime
 ) -> tuple[dict[str, str], float | None]:
-    """Return the evicted pods that are not being deleted yet, and when to look again."""
-    listed = item.get("status", {}).get("disruptedPods", {})
-    found: dict[str, str] = {}
-    waits = []
+    """Return the entries of `disruptedPods` to keep, and the seconds until the next one expires."""
+    recorded = budget.get("status", {}).get("disruptedPods", {})
+    kept: dict[str, str] = {}
+    expiries_s = []
     for pod in pods:
-        since = listed.get(name_of(pod))
-        if since is None or is_terminating(pod):
+        eviction_time = recorded.get(name_of(pod))
+        if eviction_time is None or is_terminating(pod):
             continue
-        left_s = (datetime.fromisoformat(since) + _EVICTION - world.now).total_seconds()
-        if left_s >= 0:
-            found[name_of(pod)] = since
-            waits.append(left_s + 1)
-    return found, min(waits, default=None)
+        remaining = datetime.fromisoformat(eviction_time) + _DELETION_TIMEOUT - now
+        if remaining >= timedelta(0):
+            kept[name_of(pod)] = eviction_time
+            expiries_s.append(remaining.total_seconds() + 1)
+    return kept, earliest(expiries_s)
 
 
-def _condition(item: Object, world: Snapshot, *, is_allowed: bool) -> dict[str, Any]:
-    kind, status = "DisruptionAllowed", "True" if is_allowed else "False"
-    before = conditions.find_condition(item.get("status", {}).get("conditions"), kind)
-    since = before["lastTransitionTime"] if before.get("status") == status else world.timestamp
+def _disruption_allowed_condition(
+    budget: PodDisruptionBudget, allowed: int, snapshot: Snapshot
+) -> Condition:
+    status = "True" if allowed else "False"
+    old = find_condition(budget.get("status", {}).get("conditions"), "DisruptionAllowed")
+    is_unchanged = old.get("status") == status
     return {
-        "type": kind,
+        "type": "DisruptionAllowed",
         "status": status,
-        "observedGeneration": item["metadata"]["generation"],
-        "lastTransitionTime": since,
-        "reason": "SufficientPods" if is_allowed else "InsufficientPods",
+        "observedGeneration": budget["metadata"]["generation"],
+        "lastTransitionTime": old["lastTransitionTime"] if is_unchanged else snapshot.timestamp,
+        "reason": "SufficientPods" if allowed else "InsufficientPods",
         "message": "",
     }

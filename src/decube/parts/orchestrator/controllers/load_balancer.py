@@ -1,112 +1,128 @@
-"""Gives Services of the type LoadBalancer the addresses of nodes, which lead to them.
+"""Publishes node addresses as the ingress IPs of LoadBalancer Services, like k3s' ServiceLB.
 
-Another program can serve them too: it writes the addresses, and they stay as they are.
+A Service is left alone if it has a `loadBalancerClass`, or if another field manager has written its
+`status.loadBalancer`.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
+
+import msgspec
+from typing_extensions import override
 
 from decube.model.selector import Selector
-from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, Plan, change_of
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, Plan, update
+from decube.parts.orchestrator.controllers.runtime.watches import (
+    Watch,
+    service_of_slice,
+    spec_changed,
+)
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.model.api import LoadBalancerStatus, Node, Service, ServiceStatus
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, NODES, SERVICES
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.metadata import (
+    Object,
+    ObjectKey,
+    labels_of,
+    name_of,
+    namespace_of,
+)
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
-from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
+from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE, taints_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterator
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
-_TYPE: Final = b'"LoadBalancer"'
-_EXCLUDED: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
+_EXCLUDE_NODE_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
 
 
-class LoadBalancers:
-    """Writes the addresses into the statuses of Services."""
+class _SpecType(msgspec.Struct):
+    type: str = ""
 
+
+class _ServiceType(msgspec.Struct):
+    spec: _SpecType = msgspec.field(default_factory=_SpecType)
+
+
+_SERVICE_TYPE: Final = msgspec.json.Decoder(_ServiceType)
+
+
+def _load_balancer_services(_: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+    for service in snapshot.scan(SERVICES):
+        if service.decode_memoized(_SERVICE_TYPE).spec.type == "LoadBalancer":
+            yield service.key
+
+
+class LoadBalancerController(Controller[Service]):
+    """Writes the addresses of the eligible nodes to `status.loadBalancer.ingress`."""
+
+    name = "service-lb-controller"
+    event_source = "service-controller"
     kind = SERVICES
-    uses = (NODES, ENDPOINT_SLICES)
-    specs_only = (NODES,)
+    watches = (
+        Watch(NODES, _load_balancer_services, spec_changed),
+        Watch(ENDPOINT_SLICES, service_of_slice),
+    )
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return a Service, that of a slice, or for a node all of this type."""
-        namespace, name = kind.parse_key(entry.row.key)
-        if kind is NODES:
-            for one in world.entries(SERVICES):
-                if _TYPE in one.row.value:
-                    yield SERVICES.parse_key(one.row.key)
-        else:
-            yield (
-                namespace,
-                entry.view.labels.get(SERVICE_NAME, "") if kind is ENDPOINT_SLICES else name,
-            )
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the change of the addresses."""
-        spec = item["spec"]
-        if spec["type"] != "LoadBalancer" or spec.get("loadBalancerClass") or _is_foreign(item):
+    @override
+    def plan(self, service: Service, snapshot: Snapshot) -> Plan:
+        if not _is_managed(service) or service["spec"].get("loadBalancerClass"):
             return Plan()
-        wanted = [{"ip": address} for address in _addresses(item, world)]
-        found = item["status"]["loadBalancer"].get("ingress") or ()
-        if [one.get("ip") for one in found] == [one["ip"] for one in wanted]:
+        addresses = _ingress_addresses(service, snapshot)
+        stored = service["status"]["loadBalancer"].get("ingress") or ()
+        if [ingress.get("ip", "") for ingress in stored] == addresses:
             return Plan()
+        load_balancer: LoadBalancerStatus = {"ingress": [{"ip": address} for address in addresses]}
 
-        def change(service: Object) -> Object:
-            if service["spec"]["type"] != "LoadBalancer" or _is_foreign(service):
-                return service
-            balancer = {"ingress": wanted} if wanted else {}
-            return {**service, "status": {**service["status"], "loadBalancer": balancer}}
+        def mutate(current: Service) -> Service:
+            if not _is_managed(current):
+                return current
+            status: ServiceStatus = {**current["status"], "loadBalancer": omit_empty(load_balancer)}
+            return {**current, "status": status}
 
-        return Plan([change_of(item, change, "status")])
+        return Plan([update(service, mutate, "status")])
 
 
-def _is_foreign(service: Object) -> bool:
-    """Return whether another program has written the addresses."""
-    return any(
-        part["manager"] != MANAGER
-        and "f:loadBalancer" in part.get("fieldsV1", {}).get("f:status", {})
-        for part in service["metadata"].get("managedFields", ())
+def _is_managed(service: Service) -> bool:
+    """Return whether a Service is a LoadBalancer whose status no other field manager owns."""
+    return service["spec"]["type"] == "LoadBalancer" and not any(
+        entry["manager"] != FIELD_MANAGER
+        and "f:loadBalancer" in cast(Object, entry.get("fieldsV1", {})).get("f:status", {})
+        for entry in service["metadata"].get("managedFields", ())
     )
 
 
-def _addresses(service: Object, world: Snapshot) -> list[str]:
-    """Return the addresses of the nodes that pass connections on, in order."""
-    nodes = [node for node in world.all(NODES) if _takes_part(node)]
+def _ingress_addresses(service: Service, snapshot: Snapshot) -> list[str]:
+    """Return the sorted addresses of the nodes that accept a Service's external traffic."""
+    nodes = list(filter(_is_eligible, snapshot.all(NODES)))
     if service["spec"].get("externalTrafficPolicy") == "Local":
-        own = _nodes_with_endpoints(service, world)
-        nodes = [node for node in nodes if name_of(node) in own]
-    found = [_address(node) for node in nodes]
-    return sorted({one for one in found if one})
+        serving = _nodes_with_ready_endpoints(service, snapshot)
+        nodes = [node for node in nodes if name_of(node) in serving]
+    return sorted(set(filter(None, map(_external_address, nodes))))
 
 
-def _takes_part(node: Object) -> bool:
-    taints = {taint["key"] for taint in node["spec"].get("taints", ())}
-    return _EXCLUDED not in node["metadata"].get("labels", {}) and taints.isdisjoint(
-        (TAINT_NOT_READY, TAINT_UNREACHABLE)
+def _is_eligible(node: Node) -> bool:
+    return _EXCLUDE_NODE_LABEL not in labels_of(node) and not any(
+        taint["key"] in (TAINT_NOT_READY, TAINT_UNREACHABLE) for taint in taints_of(node)
     )
 
 
-def _address(node: Object) -> str:
-    """Return the address at which clients reach a node, "" if there is none."""
+def _external_address(node: Node) -> str:
+    """Return a node's first `ExternalIP`, or else its first `InternalIP`, or ""."""
     addresses = node.get("status", {}).get("addresses") or ()
-    found: dict[str, str] = {one["type"]: one["address"] for one in reversed(addresses)}
-    return found.get("ExternalIP") or found.get("InternalIP", "")
+    first_by_type = {address["type"]: address["address"] for address in reversed(addresses)}
+    return first_by_type.get("ExternalIP") or first_by_type.get("InternalIP", "")
 
 
-def _nodes_with_endpoints(service: Object, world: Snapshot) -> set[str]:
-    """Return the nodes that have a ready pod of a Service."""
+def _nodes_with_ready_endpoints(service: Service, snapshot: Snapshot) -> set[str]:
     selector = Selector.equal_to({SERVICE_NAME: name_of(service)})
     return {
         endpoint.get("nodeName", "")
-        for part in world.selected(ENDPOINT_SLICES, service["metadata"]["namespace"], selector)
-        for endpoint in part.get("endpoints") or ()
+        for endpoint_slice in snapshot.selected(ENDPOINT_SLICES, namespace_of(service), selector)
+        for endpoint in endpoint_slice.get("endpoints") or ()
         if endpoint["conditions"].get("ready") is not False
     }

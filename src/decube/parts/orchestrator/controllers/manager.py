@@ -1,144 +1,153 @@
-"""The list of all controllers."""
+"""The list of all controllers, like kube-controller-manager's `NewControllerDescriptors`."""
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.controllers.admission_policy_status import PolicyTypes
-from decube.parts.orchestrator.controllers.cluster_role_aggregation import RoleAggregation
-from decube.parts.orchestrator.controllers.cron_job import CronJobs
-from decube.parts.orchestrator.controllers.custom_resource_definition import (
-    CustomResourceDefinitions,
+from decube.parts.orchestrator.controllers.admission_policy_status import (
+    AdmissionPolicyStatusController,
 )
-from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSets
-from decube.parts.orchestrator.controllers.deployment.controller import Deployments
-from decube.parts.orchestrator.controllers.disruption import DisruptionBudgets
-from decube.parts.orchestrator.controllers.endpoints.controller import ServiceEndpoints
-from decube.parts.orchestrator.controllers.endpoints.mirroring import EndpointMirrors
-from decube.parts.orchestrator.controllers.finished_job_pods import FinishedJobPods
-from decube.parts.orchestrator.controllers.garbage_collector.controller import GarbageCollection
-from decube.parts.orchestrator.controllers.job.controller import Jobs
-from decube.parts.orchestrator.controllers.load_balancer import LoadBalancers
-from decube.parts.orchestrator.controllers.namespace import Namespaces
-from decube.parts.orchestrator.controllers.namespace_contents import NamespaceContents
-from decube.parts.orchestrator.controllers.node_ipam import PodRanges
-from decube.parts.orchestrator.controllers.node_lifecycle.controller import Nodes
-from decube.parts.orchestrator.controllers.node_lifecycle.health import GRACE_S
-from decube.parts.orchestrator.controllers.node_lifecycle.monitor import NodeMonitor
-from decube.parts.orchestrator.controllers.replica_set import ReplicaSets
-from decube.parts.orchestrator.controllers.replication_controllers import ReplicationControllers
-from decube.parts.orchestrator.controllers.resource_quota import Quotas
-from decube.parts.orchestrator.controllers.runtime.runner import Running, controller_name
-from decube.parts.orchestrator.controllers.service_account import TokenSecrets
-from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSets
-from decube.parts.orchestrator.controllers.volumes.attach_detach import VolumeAttachments
-from decube.parts.orchestrator.controllers.volumes.binding import ClaimBinding, VolumePhases
-from decube.parts.orchestrator.controllers.volumes.ephemeral import EphemeralVolumes
+from decube.parts.orchestrator.controllers.autoscaler.controller import (
+    HorizontalPodAutoscalerController,
+)
+from decube.parts.orchestrator.controllers.certificate_signing import CertificateSigningController
+from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
+    ClusterRoleAggregationController,
+)
+from decube.parts.orchestrator.controllers.cron_job import CronJobController
+from decube.parts.orchestrator.controllers.custom_resource_definition import (
+    CustomResourceDefinitionController,
+)
+from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSetController
+from decube.parts.orchestrator.controllers.deployment.controller import DeploymentController
+from decube.parts.orchestrator.controllers.disruption import DisruptionController
+from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController
+from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import (
+    ApiServerAddress,
+    KubernetesServiceController,
+)
+from decube.parts.orchestrator.controllers.endpoints.mirroring import (
+    EndpointSliceMirroringController,
+)
+from decube.parts.orchestrator.controllers.garbage_collector.controller import (
+    GarbageCollectorController,
+)
+from decube.parts.orchestrator.controllers.job.controller import (
+    JobController,
+    JobPodFinalizerController,
+)
+from decube.parts.orchestrator.controllers.load_balancer import LoadBalancerController
+from decube.parts.orchestrator.controllers.namespace import NamespaceController
+from decube.parts.orchestrator.controllers.node_ipam import NodeIpamController
+from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
+from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
+from decube.parts.orchestrator.controllers.node_lifecycle.monitor import NodeMonitorController
+from decube.parts.orchestrator.controllers.replica_set import (
+    ReplicaSetController,
+    ReplicationControllerController,
+)
+from decube.parts.orchestrator.controllers.resource_quota import ResourceQuotaController
+from decube.parts.orchestrator.controllers.runtime.runner import run_controller
+from decube.parts.orchestrator.controllers.service_account import (
+    RootCaPublisherController,
+    ServiceAccountController,
+    ServiceAccountTokenController,
+)
+from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
+from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
+from decube.parts.orchestrator.controllers.volumes.binding import (
+    ClaimBindingController,
+    VolumeStatusController,
+)
+from decube.parts.orchestrator.controllers.volumes.ephemeral import EphemeralVolumeController
 from decube.parts.orchestrator.controllers.volumes.local import (
-    LocalStorageClass,
-    LocalVolumes,
-    ReleasedLocalVolumes,
+    LocalProvisionerController,
+    LocalStorageClassController,
+    LocalVolumeCleanupController,
 )
 from decube.parts.orchestrator.controllers.volumes.protection import (
-    ClaimProtection,
-    VolumeProtection,
+    ClaimProtectionController,
+    VolumeProtectionController,
 )
-from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Iterable
+    from collections.abc import Callable, Iterable, Sequence
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.controllers.runtime.runner import Planner
+    from decube.parts.orchestrator.controllers.runtime.controller import AnyController
+    from decube.parts.orchestrator.identity.signers import UserCertificateSigner
     from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.reconcile.supervisor import ControllerStatus, Start
+    from decube.parts.orchestrator.usage.reports import UsageCache
+    from decube.reconcile.supervisor import Start
 
 
-def planners(
-    feeds: WatchCaches, authority: str, token_key: TokenKey | None = None
-) -> tuple[Planner, ...]:
-    """Return one of each controller. Without a key, Secrets get no tokens."""
-    return (
-        *(() if token_key is None else (TokenSecrets(token_key, authority),)),
-        ClaimBinding(),
-        ClaimProtection(feeds),
-        CronJobs(),
-        CustomResourceDefinitions(feeds.owner_graph),
-        DaemonSets(),
-        Deployments(),
-        DisruptionBudgets(feeds.catalogue),
-        EndpointMirrors(),
-        EphemeralVolumes(),
-        FinishedJobPods(),
-        Jobs(),
-        LoadBalancers(),
-        LocalStorageClass(),
-        LocalVolumes(),
-        NamespaceContents(authority),
-        Namespaces(feeds.owner_graph),
-        Nodes(),
-        PodRanges(),
-        Quotas(feeds),
-        ReleasedLocalVolumes(),
-        ReplicaSets(),
-        ReplicationControllers(),
-        RoleAggregation(),
-        ServiceEndpoints(),
-        StatefulSets(),
-        VolumeAttachments(),
-        VolumePhases(),
-        VolumeProtection(),
-    )
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ControllerConfig:
+    """The keys, settings and data sources that some controllers need besides the registry."""
+
+    ca_certificate: str
+    """The PEM certificate of the CA that signed the API server's certificate."""
+    token_key: TokenKey
+    user_certificates: UserCertificateSigner
+    api_servers: Callable[[], Sequence[ApiServerAddress]]
+    usage: UsageCache
+    node_grace_s: float = NODE_MONITOR_GRACE_S
 
 
-def controllers(
-    resources: Registry,
-    feeds: WatchCaches,
-    clock: Clock,
-    planned: Iterable[Planner],
-    node_grace_s: float = GRACE_S,
+def new_controllers(caches: WatchCaches, config: ControllerConfig) -> list[AnyController]:
+    """Return a new instance of every controller."""
+    return [
+        AdmissionPolicyStatusController(),
+        AttachDetachController(),
+        CertificateSigningController(config.user_certificates),
+        ClaimBindingController(),
+        ClaimProtectionController(caches),
+        ClusterRoleAggregationController(),
+        CronJobController(),
+        CustomResourceDefinitionController(caches.owner_graph),
+        DaemonSetController(),
+        DeploymentController(),
+        DisruptionController(caches.catalogue),
+        EndpointSliceController(),
+        EndpointSliceMirroringController(),
+        EphemeralVolumeController(),
+        GarbageCollectorController(caches.owner_graph),
+        HorizontalPodAutoscalerController(config.usage),
+        JobController(),
+        JobPodFinalizerController(),
+        KubernetesServiceController(config.api_servers),
+        LoadBalancerController(),
+        LocalProvisionerController(),
+        LocalStorageClassController(),
+        LocalVolumeCleanupController(),
+        NamespaceController(caches.owner_graph),
+        NodeIpamController(),
+        NodeLifecycleController(),
+        NodeMonitorController(config.node_grace_s),
+        ReplicaSetController(),
+        ReplicationControllerController(),
+        ResourceQuotaController(caches),
+        RootCaPublisherController(config.ca_certificate),
+        ServiceAccountController(),
+        ServiceAccountTokenController(config.token_key, config.ca_certificate),
+        StatefulSetController(),
+        VolumeProtectionController(),
+        VolumeStatusController(),
+    ]
+
+
+def controller_tasks(
+    controllers: Iterable[AnyController], registry: Registry, caches: WatchCaches, clock: Clock
 ) -> dict[str, Start]:
-    """Return the controllers of these planners and those without a planner, by name."""
+    """Return a task for each controller by name, for `Supervisor.run`.
 
-    def monitor_nodes(_: ControllerStatus) -> Awaitable[None]:
-        return NodeMonitor(resources, feeds, clock, node_grace_s).run()
-
-    def check_policy_types(status: ControllerStatus) -> Awaitable[None]:
-        return PolicyTypes(resources, feeds, CelEvaluator(), clock, status).run()
-
-    return {
-        **_with_garbage_collector(resources, feeds, clock, planned),
-        "node-monitor": monitor_nodes,
-        "policy-types": check_policy_types,
-    }
-
-
-def deleting_controllers(resources: Registry, feeds: WatchCaches, clock: Clock) -> dict[str, Start]:
-    """Return the controllers that complete deletions. Several servers can run them at once."""
-    planned = (
-        ClaimProtection(feeds),
-        CustomResourceDefinitions(feeds.owner_graph),
-        FinishedJobPods(),
-        Namespaces(feeds.owner_graph),
-        VolumeProtection(),
-    )
-    return _with_garbage_collector(resources, feeds, clock, planned)
-
-
-def _with_garbage_collector(
-    resources: Registry, feeds: WatchCaches, clock: Clock, planned: Iterable[Planner]
-) -> dict[str, Start]:
-    def collect_garbage(status: ControllerStatus) -> Awaitable[None]:
-        return GarbageCollection(resources, feeds.owner_graph, clock, status).run()
-
-    def run_planner(planner: Planner, status: ControllerStatus) -> Awaitable[None]:
-        return Running(planner, resources, feeds, clock, status).run()
-
-    return {
-        "relations": lambda _: feeds.owner_graph.run(),
-        "garbage-collector": collect_garbage,
-        **{controller_name(planner): partial(run_planner, planner) for planner in planned},
-    }
+    One more task fills the cache of owner references, which only controllers need.
+    """
+    tasks: dict[str, Start] = {"owner-graph": lambda _: caches.owner_graph.run()}
+    for controller in controllers:
+        tasks[controller.name] = partial(run_controller, controller, registry, caches, clock)
+    return tasks

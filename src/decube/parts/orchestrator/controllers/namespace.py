@@ -1,38 +1,35 @@
-"""Deletes everything in a deleted namespace, pods first, and then the namespace itself.
+"""The namespace controller: empties a terminating namespace, and then finalizes it.
 
-A namespace that is being deleted takes no new objects, so what was found once is all.
+Admission rejects new objects in a terminating namespace, so the content can only shrink.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from typing import TYPE_CHECKING, Any, Final
+from itertools import islice
+from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.runtime.controller import OwnChanges
-from decube.parts.orchestrator.controllers.runtime.plan import (
-    Plan,
-    Remove,
-    change_of,
-    status_change,
-)
-from decube.parts.orchestrator.model import conditions
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.garbage_collector.dependents import delete_graph_entry
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, Step, update, update_status
+from decube.parts.orchestrator.model.api import Namespace, NamespaceCondition, NamespaceStatus
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.plan import Guard, Step
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry
 
-FINALIZER: Final = "kubernetes"
-_AT_ONCE: Final = 1000
-_AGAIN_S: Final = 0.2
-# Conditions with their reason and text while there is no problem.
-_FINE: Final = {
+_FINALIZER: Final = "kubernetes"
+_DELETIONS_PER_PLAN_MAX: Final = 1000
+_DELETION_POLL_S: Final = 0.2
+_OK_CONDITIONS: Final = {
     "NamespaceDeletionDiscoveryFailure": (
         "ResourcesDiscovered",
         "All resources successfully discovered",
@@ -51,88 +48,87 @@ _FINE: Final = {
         "All content-preserving finalizers finished",
     ),
 }
+"""The reason and message of each condition type while its status is False."""
 
 
-class Namespaces(OwnChanges):
-    """Empties namespaces."""
+class NamespaceController(Controller[Namespace]):
+    """Deletes all objects in a terminating namespace, pods first, like `deleteAllContent`."""
 
+    name = "namespace-controller"
     kind = NAMESPACES
+    runs_on_full_store = True
 
-    def __init__(self, relations: OwnerGraph) -> None:
-        self._relations = relations
+    def __init__(self, graph: OwnerGraph) -> None:
+        self._graph = graph
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the deletion of the content, or of the namespace if it is empty."""
-        finalizers = item.get("spec", {}).get("finalizers", [])
-        if not item["metadata"].get("deletionTimestamp") or FINALIZER not in finalizers:
+    @override
+    def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
+        finalizers = namespace.get("spec", {}).get("finalizers", [])
+        if not is_terminating(namespace) or _FINALIZER not in finalizers:
             return Plan()
-        content = list(self._relations.in_namespace(name_of(item)))
+        graph, name = self._graph, name_of(namespace)
+
+        async def is_still_empty(_: Registry) -> bool:
+            await graph.wait_until(Revision(int(namespace["metadata"]["resourceVersion"])))
+            return not any(graph.in_namespace(name))
+
+        content = list(graph.in_namespace(name))
         if not content:
-            return Plan([change_of(item, _finished, "finalize", self._is_empty(item))], _AGAIN_S)
-        pods = [entry for entry in content if self._relations.kind_of_key(entry.row.key) is PODS]
+            return Plan(
+                [update(namespace, _finalize, "finalize", is_still_empty)], _DELETION_POLL_S
+            )
+        pods = [entry for entry in content if graph.kind_of_key(entry.row.key) is PODS]
+        live = (entry for entry in pods or content if not entry.view.is_terminating)
         steps: list[Step] = [
-            self._removal(entry) for entry in pods or content if not entry.view.is_terminating
+            delete_graph_entry(entry, graph) for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
         if not steps:
-            status = {
-                **item.get("status", {}),
-                "conditions": self._conditions(item, content, world),
-            }
-            if status != item.get("status"):
-                steps = [status_change(item, status)]
-        return Plan(steps[:_AT_ONCE], _AGAIN_S)
+            old = namespace.get("status", {})
+            conditions = _conditions(old, self._blockers(content), snapshot.timestamp)
+            if conditions != old.get("conditions"):
+                steps.append(update_status(namespace, {**old, "conditions": conditions}))
+        return Plan(steps, _DELETION_POLL_S)
 
-    def _is_empty(self, item: Object) -> Guard:
-        """Return the guard that nothing was created just before the deletion."""
-
-        async def check(_: Registry) -> bool:
-            await self._relations.wait_until(Revision(int(item["metadata"]["resourceVersion"])))
-            return not any(self._relations.in_namespace(name_of(item)))
-
-        return check
-
-    def _removal(self, entry: Entry[GraphNode]) -> Remove:
-        kind = self._relations.kind_of_key(entry.row.key)
-        return Remove(kind, *kind.parse_key(entry.row.key), entry.view.uid, is_cleanup=True)
-
-    def _conditions(
-        self, item: Object, content: list[Entry[GraphNode]], world: Snapshot
-    ) -> list[dict[str, Any]]:
-        """Return the conditions that say what a namespace waits for."""
-        kinds = Counter(self._relations.kind_of_key(entry.row.key) for entry in content)
-        finalizers = Counter(name for entry in content for name in entry.view.finalizers)
-        remaining = sorted(
-            f"{kind.resource}.{kind.group} has {number} resource instances"
-            for kind, number in kinds.items()
+    def _blockers(self, content: list[Entry[GraphNode]]) -> dict[str, tuple[str, str]]:
+        """Return the reason and message of the conditions that report the remaining objects."""
+        kinds = Counter(self._graph.kind_of_key(entry.row.key) for entry in content)
+        resources = sorted(
+            f"{kind.resource}.{kind.group} has {count} resource instances"
+            for kind, count in kinds.items()
         )
-        text = f"Some resources are remaining: {', '.join(remaining)}"
-        found = {"NamespaceContentRemaining": ("SomeResourcesRemain", text)}
-        if finalizers:
-            held = ", ".join(
-                f"{name} in {number} resource instances"
-                for name, number in sorted(finalizers.items())
+        message = f"Some resources are remaining: {', '.join(resources)}"
+        blockers = {"NamespaceContentRemaining": ("SomeResourcesRemain", message)}
+        if finalizers := Counter(name for entry in content for name in entry.view.finalizers):
+            summary = ", ".join(
+                f"{name} in {count} resource instances"
+                for name, count in sorted(finalizers.items())
             )
-            text = f"Some content in the namespace has finalizers remaining: {held}"
-            found["NamespaceFinalizersRemaining"] = ("SomeFinalizersRemain", text)
-        before = item.get("status", {}).get("conditions", [])
-        return [_condition(kind, found, before, world) for kind in _FINE]
+            message = f"Some content in the namespace has finalizers remaining: {summary}"
+            blockers["NamespaceFinalizersRemaining"] = ("SomeFinalizersRemain", message)
+        return blockers
 
 
-def _condition(
-    kind: str, found: dict[str, tuple[str, str]], before: list[dict[str, Any]], world: Snapshot
-) -> dict[str, Any]:
-    reason, message = found.get(kind, _FINE[kind])
-    status, old = "True" if kind in found else "False", conditions.find_condition(before, kind)
-    since = old["lastTransitionTime"] if old.get("status") == status else world.timestamp
-    return {
-        "type": kind,
-        "status": status,
-        "lastTransitionTime": since,
-        "reason": reason,
-        "message": message,
-    }
+def _conditions(
+    old_status: NamespaceStatus, blockers: dict[str, tuple[str, str]], now: str
+) -> list[NamespaceCondition]:
+    conditions: list[NamespaceCondition] = []
+    for condition_type, (reason, message) in (_OK_CONDITIONS | blockers).items():
+        status = "True" if condition_type in blockers else "False"
+        old = find_condition(old_status.get("conditions"), condition_type)
+        conditions.append(
+            {
+                "type": condition_type,
+                "status": status,
+                "lastTransitionTime": old["lastTransitionTime"]
+                if old.get("status") == status
+                else now,
+                "reason": reason,
+                "message": message,
+            }
+        )
+    return conditions
 
 
-def _finished(item: Object) -> Object:
-    kept = [one for one in item["spec"].get("finalizers", ()) if one != FINALIZER]
-    return {**item, "spec": {**item["spec"], "finalizers": kept}}
+def _finalize(namespace: Namespace) -> Namespace:
+    finalizers = [name for name in namespace["spec"].get("finalizers", ()) if name != _FINALIZER]
+    return {**namespace, "spec": {**namespace["spec"], "finalizers": finalizers}}

@@ -1,13 +1,16 @@
-"""Gives each node a range of addresses for its pods."""
+"""The node IPAM controller: allocates a `podCIDR` for each node from the cluster's pod network."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 import msgspec
+from typing_extensions import override
 
-from decube.parts.orchestrator.controllers.runtime.controller import OwnChanges
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, change_of
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, update
+from decube.parts.orchestrator.controllers.runtime.watches import Watch, same_key, spec_changed
+from decube.parts.orchestrator.model.api import Node
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.networks import POD_NETWORK
@@ -16,80 +19,76 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
 
-_LENGTH: Final = 24
-_AGAIN_S: Final = 1.0
-_FULL_S: Final = 60.0
-"""The time after which a node without a range is planned again, if all ranges are taken."""
-
-
-class _Spec(msgspec.Struct):
-    range: str = msgspec.field(default="", name="podCIDR")
+_NODE_PREFIX_LENGTH: Final = 24
+_RETRY_S: Final = 1.0
+_RESCAN_S: Final = 60.0
+"""The minimum interval between scans of all nodes for free CIDRs."""
 
 
-class _Ranged(msgspec.Struct):
-    """What is read of all nodes together. To read each completely would delay other requests."""
-
-    spec: _Spec = msgspec.field(default_factory=_Spec)
+class _SpecCidr(msgspec.Struct):
+    pod_cidr: str = msgspec.field(default="", name="podCIDR")
 
 
-_DECODER: Final = msgspec.json.Decoder(_Ranged)
+class _NodeCidr(msgspec.Struct):
+    spec: _SpecCidr = msgspec.field(default_factory=_SpecCidr)
 
 
-class PodRanges(OwnChanges):
-    """Keeps the ranges. Those that nodes bring with them stay.
+_NODE_CIDR: Final = msgspec.json.Decoder(_NodeCidr)
 
-    It remembers which ranges are free: to look at all nodes for each new one would take minutes
-    for thousands of them.
+
+class NodeIpamController(Controller[Node]):
+    """Assigns a free /24 to each node without a `podCIDR`, like upstream's `rangeAllocator`.
+
+    The free CIDRs are kept in memory: scanning all nodes for each new one would be quadratic.
     """
 
+    name = "node-ipam-controller"
     kind = NODES
-    specs_only = (NODES,)
+    watches = (Watch(NODES, same_key, spec_changed),)
 
     def __init__(self) -> None:
-        self._free: dict[str, None] = {}
-        self._chosen: dict[str, str] = {}
-        self._looked: datetime | None = None
+        self._free_cidrs: dict[str, None] = {}
+        self._reserved_cidrs: dict[str, str] = {}
+        self._last_scan: datetime | None = None
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the range for a node without one."""
-        name = name_of(item)
-        if present := item["spec"].get("podCIDR"):
-            self._free.pop(present, None)
-            self._chosen.pop(name, None)
+    @override
+    def plan(self, node: Node, snapshot: Snapshot) -> Plan:
+        name = name_of(node)
+        if assigned := node["spec"].get("podCIDR"):
+            self._free_cidrs.pop(assigned, None)
+            self._reserved_cidrs.pop(name, None)
             return Plan()
-        if world.refusal:
-            # Another node has brought this range with it.
-            self._chosen.pop(name, None)
-        if name not in self._chosen:
-            self._look(world)
-            if not self._free:
-                return Plan(requeue_after_s=_FULL_S)
-            self._chosen[name], _ = self._free.popitem()
-        chosen = self._chosen[name]
+        if snapshot.last_rejection:
+            # Another node has registered with the reserved CIDR.
+            self._reserved_cidrs.pop(name, None)
+        if name not in self._reserved_cidrs:
+            if not self._free_cidrs:
+                self._scan_for_free_cidrs(snapshot)
+            if not self._free_cidrs:
+                return Plan(requeue_after_s=_RESCAN_S)
+            self._reserved_cidrs[name], _ = self._free_cidrs.popitem()
+        cidr = self._reserved_cidrs[name]
 
-        def change(node: Object) -> Object:
-            if node["spec"].get("podCIDR"):
-                return node
-            return {**node, "spec": {**node["spec"], "podCIDR": chosen, "podCIDRs": [chosen]}}
+        def mutate(current: Node) -> Node:
+            if current["spec"].get("podCIDR"):
+                return current
+            return {**current, "spec": {**current["spec"], "podCIDR": cidr, "podCIDRs": [cidr]}}
 
-        return Plan([change_of(item, change)], _AGAIN_S)
+        return Plan([update(node, mutate)], _RETRY_S)
 
-    def _look(self, world: Snapshot) -> None:
-        """Find the free ranges when none is known, but not for each of many nodes."""
-        is_recent = self._looked and (world.now - self._looked).total_seconds() < _FULL_S
-        if self._free or is_recent:
+    def _scan_for_free_cidrs(self, snapshot: Snapshot) -> None:
+        if self._last_scan and (snapshot.now - self._last_scan).total_seconds() < _RESCAN_S:
             return
-        self._looked = world.now
-        nodes = {
-            NODES.parse_key(entry.row.key)[1]: _DECODER.decode(entry.row.value).spec.range
-            for entry in world.entries(NODES)
+        self._last_scan = snapshot.now
+        assigned = {
+            node.name: node.decode_partial(_NODE_CIDR).spec.pod_cidr
+            for node in snapshot.scan(NODES)
         }
-        world.decoded += len(nodes)
-        self._chosen = {name: one for name, one in self._chosen.items() if name in nodes}
-        taken = {*nodes.values(), *self._chosen.values()}
-        free = [
-            str(one) for one in POD_NETWORK.subnets(new_prefix=_LENGTH) if str(one) not in taken
-        ]
-        self._free = dict.fromkeys(reversed(free))
+        snapshot.decode_count += len(assigned)
+        self._reserved_cidrs = {
+            name: cidr for name, cidr in self._reserved_cidrs.items() if name in assigned
+        }
+        taken = {*assigned.values(), *self._reserved_cidrs.values()}
+        cidrs = [*map(str, POD_NETWORK.subnets(new_prefix=_NODE_PREFIX_LENGTH))]
+        self._free_cidrs = {cidr: None for cidr in reversed(cidrs) if cidr not in taken}

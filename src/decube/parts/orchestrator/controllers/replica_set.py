@@ -1,118 +1,232 @@
-"""Keeps the number of pods that a ReplicaSet wants."""
+"""The ReplicaSet and ReplicationController controllers: keep `spec.replicas` pods running."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, TypedDict, cast
+
+import msgspec
+from typing_extensions import override
 
 from decube.model.selector import Selector
-from decube.parts.orchestrator.controllers.runtime.plan import (
-    Create,
-    Plan,
-    removal_of,
-    status_change,
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, Step, earliest, update_status
+from decube.parts.orchestrator.controllers.workloads.adoption import claim_objects, watch_orphans
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.controllers.workloads.pods import (
+    BURST_REPLICAS,
+    available_in_s,
+    create_pods,
+    delete_pod,
+    pod_from_template,
+    sort_for_scale_down,
 )
-from decube.parts.orchestrator.controllers.workloads.adoption import OwnerPlanner, claim
-from decube.parts.orchestrator.controllers.workloads.pods import available_in_s, by_worth, pod_of
-from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS
-from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
+from decube.parts.orchestrator.model.api import (
+    Pod,
+    ReplicaSet,
+    ReplicaSetCondition,
+    ReplicaSetStatus,
+    ReplicationController,
+)
+from decube.parts.orchestrator.model.conditions import find_condition, without_condition
+from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, REPLICATION_CONTROLLERS
+from decube.parts.orchestrator.model.metadata import is_terminating, labels_of, uid_of
 from decube.parts.orchestrator.model.pods import is_active, is_ready, is_terminal
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Outlines, Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
-FAILURE: Final = "ReplicaFailure"
-_BURST: Final = 500
-_STARTING_MAX: Final = 16
+REPLICA_FAILURE: Final = "ReplicaFailure"
+_CACHED_REPLICA_SETS_MAX: Final = 16
 
 
-class ReplicaSets(OwnerPlanner):
-    """Creates and deletes pods, and reports how many there are."""
+class ReplicaSetController(Controller[ReplicaSet]):
+    """Creates and deletes the pods of a ReplicaSet, and reports their counts in its status."""
 
+    name = "replicaset-controller"
     kind = REPLICA_SETS
-    uses = (PODS,)
-    counts_ending = True
+    owns = (PODS,)
+    watches = (watch_orphans(PODS, REPLICA_SETS),)
 
     def __init__(self) -> None:
-        # Only of those whose pods start: a large one is planned for many times until all run.
-        self._outlines: dict[str, Outlines] = {}
+        self._summaries = _PodSummaryCache()
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the missing pods, those that are too many, and the new status."""
-        spec = item["spec"]
-        outlines = world.outlines(item, self._outlines.pop(uid_of(item), {}))
-        known = [outline for _, (_, outline) in sorted(outlines.items())]
-        owned, steps = claim(item, PODS, world, known)
-        pods = [pod for pod in owned if is_active(pod)]
-        missing = spec["replicas"] - len(pods)
-        if not item["metadata"].get("deletionTimestamp"):
-            steps += _scaling(item, pods, missing)
-        ready, waits = [pod for pod in pods if is_ready(pod)], []
-        if min_ready_s := spec.get("minReadySeconds", 0):
-            waits = [available_in_s(pod, min_ready_s, world.now) for pod in ready]
-        if len(ready) < len(pods):
-            self._outlines[uid_of(item)] = outlines
-            if len(self._outlines) > _STARTING_MAX:
-                del self._outlines[next(iter(self._outlines))]
-        available = sum(wait == 0 for wait in waits) if min_ready_s else len(ready)
-        status = {
-            **_counts(item, pods),
-            **_counted(readyReplicas=len(ready), availableReplicas=available),
-            "observedGeneration": item["metadata"]["generation"],
-        }
-        if self.counts_ending:
-            ending = sum(is_terminating(pod) and not is_terminal(pod) for pod in owned)
-            status["terminatingReplicas"] = ending
-        if found := _failure(item, missing, world):
-            status["conditions"] = found
-        if status != item.get("status"):
-            steps.append(status_change(item, status))
-        return Plan(steps, min((wait for wait in waits if wait), default=None))
+    @override
+    def plan(self, replica_set: ReplicaSet, snapshot: Snapshot) -> Plan:
+        return _sync_replica_set(replica_set, self._summaries, snapshot)
 
 
-def _scaling(item: Object, pods: list[Object], missing: int) -> list[Step]:
+class _SpecSelector(msgspec.Struct):
+    selector: dict[str, str] = {}
+
+
+class _MapSelector(msgspec.Struct):
+    spec: _SpecSelector
+
+
+_MAP_SELECTOR: Final = msgspec.json.Decoder(_MapSelector)
+
+
+def _map_selector_of(replication_controller: CachedObject) -> Selector:
+    return Selector.equal_to(replication_controller.decode_partial(_MAP_SELECTOR).spec.selector)
+
+
+class ReplicationControllerController(Controller[ReplicationController]):
+    """Reconciles a ReplicationController as a ReplicaSet whose selector has only `matchLabels`."""
+
+    name = "replicationcontroller-controller"
+    event_source = "replication-controller"
+    kind = REPLICATION_CONTROLLERS
+    owns = (PODS,)
+    watches = (watch_orphans(PODS, REPLICATION_CONTROLLERS, _map_selector_of),)
+
+    def __init__(self) -> None:
+        self._summaries = _PodSummaryCache()
+
+    @override
+    def plan(self, controller: ReplicationController, snapshot: Snapshot) -> Plan:
+        spec = {**controller["spec"], "selector": {"matchLabels": controller["spec"]["selector"]}}
+        replica_set = cast(ReplicaSet, {**controller, "spec": spec})
+        return _sync_replica_set(replica_set, self._summaries, snapshot)
+
+
+def _sync_replica_set(
+    replica_set: ReplicaSet, summaries: _PodSummaryCache, snapshot: Snapshot
+) -> Plan:
+    """Scale to `spec.replicas` and update the status, like `syncReplicaSet`."""
+    spec = replica_set["spec"]
+    owned = summaries.owned_pods(replica_set, snapshot)
+    pods, steps = claim_objects(replica_set, PODS, snapshot, owned=owned)
+    active = [pod for pod in pods if is_active(pod)]
+    missing = spec["replicas"] - len(active)
+    if not is_terminating(replica_set):
+        steps += _manage_replicas(replica_set, active, missing)
+
+    ready = [pod for pod in active if is_ready(pod)]
+    if len(ready) == len(active):
+        summaries.forget(replica_set)
+    delays_s: list[float | None] = [0.0] * len(ready)
+    if min_ready_s := spec.get("minReadySeconds", 0):
+        delays_s = [available_in_s(pod, min_ready_s, snapshot.now) for pod in ready]
+    template_labels = Selector.equal_to(spec["template"].get("metadata", {}).get("labels", {}))
+    optional: ReplicaSetStatus = {
+        "fullyLabeledReplicas": sum(template_labels.matches(labels_of(pod)) for pod in active),
+        "readyReplicas": len(ready),
+        "availableReplicas": delays_s.count(0.0),
+        "conditions": _conditions(replica_set, missing, snapshot),
+    }
+    status: ReplicaSetStatus = {
+        "replicas": len(active),
+        "observedGeneration": replica_set["metadata"]["generation"],
+        **omit_empty(optional),
+    }
+    if replica_set["kind"] == REPLICA_SETS.kind:  # a ReplicationController lacks this field
+        status["terminatingReplicas"] = sum(
+            is_terminating(pod) and not is_terminal(pod) for pod in pods
+        )
+    if status != replica_set.get("status"):
+        steps.append(update_status(replica_set, status))
+    return Plan(steps, earliest(filter(None, delays_s)))
+
+
+def _manage_replicas(replica_set: ReplicaSet, active: list[Pod], missing: int) -> list[Step]:
+    count = min(abs(missing), BURST_REPLICAS)
     if missing > 0:
-        template = item["spec"]["template"]
-        return [Create(PODS, pod_of(item, template), copies=min(missing, _BURST))]
+        return [create_pods(pod_from_template(replica_set, replica_set["spec"]["template"]), count)]
     if missing < 0:
-        return [removal_of(pod) for pod in by_worth(pods)[: min(-missing, _BURST)]]
+        return [delete_pod(pod) for pod in sort_for_scale_down(active)[:count]]
     return []
 
 
-def _counts(item: Object, pods: list[Object]) -> dict[str, Any]:
-    template = item["spec"]["template"].get("metadata", {})
-    labels = Selector.equal_to(template.get("labels", {}))
-    return {
-        "replicas": len(pods),
-        **_counted(
-            fullyLabeledReplicas=sum(
-                labels.matches(pod["metadata"].get("labels", {})) for pod in pods
-            ),
-        ),
-    }
-
-
-def _counted(**counts: int) -> dict[str, int]:
-    """Return the numbers that are not 0, as statuses have them."""
-    return {name: number for name, number in counts.items() if number}
-
-
-def _failure(item: Object, missing: int, world: Snapshot) -> list[dict[str, Any]]:
-    """Return the conditions: whether pods could not be created or deleted."""
-    found = item.get("status", {}).get("conditions", [])
-    if not world.refusal or not missing:
-        return conditions.without_condition(found, FAILURE)
+def _conditions(
+    replica_set: ReplicaSet, missing: int, snapshot: Snapshot
+) -> list[ReplicaSetCondition]:
+    """Return the conditions, with `ReplicaFailure` while the API rejects creates or deletes."""
+    conditions = replica_set.get("status", {}).get("conditions", [])
+    if not snapshot.last_rejection or not missing:
+        return without_condition(conditions, REPLICA_FAILURE)
     reason = "FailedCreate" if missing > 0 else "FailedDelete"
-    # The message has a generated name, and to update it would start the next plan at once.
-    if conditions.find_condition(found, FAILURE).get("reason") == reason:
-        return list(found)
-    failure = {
-        "type": FAILURE,
+    # The message contains a generated name. Updating it would trigger the next attempt at once.
+    if find_condition(conditions, REPLICA_FAILURE).get("reason") == reason:
+        return conditions
+    failure: ReplicaSetCondition = {
+        "type": REPLICA_FAILURE,
         "status": "True",
-        "lastTransitionTime": world.timestamp,
+        "lastTransitionTime": snapshot.timestamp,
         "reason": reason,
-        "message": world.refusal,
+        "message": snapshot.last_rejection,
     }
-    return [*conditions.without_condition(found, FAILURE), failure]
+    return [*without_condition(conditions, REPLICA_FAILURE), failure]
+
+
+class _MetadataSummary(TypedDict, total=False):
+    name: object
+    namespace: object
+    uid: object
+    labels: object
+    annotations: object
+    creationTimestamp: object
+    deletionTimestamp: object
+
+
+class _SpecSummary(TypedDict, total=False):
+    nodeName: object
+
+
+class _ConditionSummary(TypedDict, total=False):
+    type: object
+    status: object
+    lastTransitionTime: object
+
+
+class _ContainerStatusSummary(TypedDict, total=False):
+    restartCount: object
+
+
+class _StatusSummary(TypedDict, total=False):
+    phase: object
+    conditions: list[_ConditionSummary] | None
+    containerStatuses: list[_ContainerStatusSummary] | None
+
+
+class _PodSummary(TypedDict, total=False):
+    """The fields of a pod that counting and scale-down need. msgspec skips all others."""
+
+    metadata: _MetadataSummary
+    spec: _SpecSummary
+    status: _StatusSummary
+
+
+_POD_SUMMARY: Final = msgspec.json.Decoder(_PodSummary)
+
+
+class _PodSummaryCache:
+    """Caches partially decoded pods for the ReplicaSets whose pods are still starting.
+
+    A ReplicaSet with 1,000 pods is reconciled many times until all are ready. Only changed pods are
+    decoded again.
+    """
+
+    def __init__(self) -> None:
+        self._pods_by_owner: dict[str, dict[bytes, tuple[int, Pod]]] = {}
+
+    def owned_pods(self, replica_set: ReplicaSet, snapshot: Snapshot) -> list[Pod]:
+        """Return the partially decoded pods that a ReplicaSet controls, sorted by name."""
+        uid = uid_of(replica_set)
+        previous = self._pods_by_owner.pop(uid, {})
+        current: dict[bytes, tuple[int, Pod]] = {}
+        for cached in snapshot.scan_owned(PODS, uid):
+            row = cached.entry.row
+            revision, pod = previous.get(row.key, (0, None))
+            if pod is None or revision != row.mod_revision:
+                summary = cached.decode_partial(_POD_SUMMARY)
+                pod = cast(Pod, {"kind": "Pod", "apiVersion": "v1", **summary})
+            current[row.key] = (row.mod_revision, pod)
+        snapshot.decode_count += len(current)
+        if len(self._pods_by_owner) > _CACHED_REPLICA_SETS_MAX:
+            del self._pods_by_owner[next(iter(self._pods_by_owner))]
+        self._pods_by_owner[uid] = current
+        return [current[key][1] for key in sorted(current)]
+
+    def forget(self, replica_set: ReplicaSet) -> None:
+        """Drop the cached pods of a ReplicaSet."""
+        del self._pods_by_owner[uid_of(replica_set)]

@@ -1,7 +1,4 @@
-"""Fills Secrets of the type `kubernetes.io/service-account-token`, which have no end.
-
-A Secret goes with its account. One that is newer than the account in the caches waits for it.
-"""
+"""The controllers of API credentials for pods: service accounts, the root CA and tokens."""
 
 from __future__ import annotations
 
@@ -9,84 +6,165 @@ import base64
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, Remove, change_of
+import msgspec
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, delete, update
+from decube.parts.orchestrator.controllers.runtime.watches import MapFunc, Watch
 from decube.parts.orchestrator.identity.account_tokens import legacy_token
-from decube.parts.orchestrator.model.kinds import SECRETS, SERVICE_ACCOUNTS
-from decube.parts.orchestrator.model.metadata import key_of, uid_of
+from decube.parts.orchestrator.model.api import (
+    ConfigMap,
+    Namespace,
+    ObjectMeta,
+    Secret,
+    ServiceAccount,
+)
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, SECRETS, SERVICE_ACCOUNTS
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    annotations_of,
+    is_terminating,
+    key_of,
+    name_of,
+    namespace_of,
+    uid_of,
+    with_annotations,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterator
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
     from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
-TYPE: Final = "kubernetes.io/service-account-token"
-_NAME: Final = "kubernetes.io/service-account.name"
-_UID: Final = "kubernetes.io/service-account.uid"
-_NEW: Final = timedelta(seconds=10)
-_AGAIN_S: Final = 1.0
+_DEFAULT_SERVICE_ACCOUNT: Final = "default"
+_ROOT_CA_CONFIG_MAP: Final = "kube-root-ca.crt"
+_ROOT_CA_ANNOTATIONS: Final = {
+    "kubernetes.io/description": "Contains a CA bundle that can be used to verify the "
+    "kube-apiserver when using internal endpoints such as the internal service IP or "
+    "kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes "
+    "clusters."
+}
+_TOKEN_SECRET_TYPE: Final = "kubernetes.io/service-account-token"  # noqa: S105 - not a secret
+_ACCOUNT_NAME_ANNOTATION: Final = "kubernetes.io/service-account.name"
+_ACCOUNT_UID_ANNOTATION: Final = "kubernetes.io/service-account.uid"
+_ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
+"""How long a new token Secret waits for its ServiceAccount to appear in the cache."""
+_ACCOUNT_POLL_S: Final = 1.0
 
 
-class TokenSecrets:
-    """Creates and deletes the tokens in Secrets. `authority` is the certificate of the API's CA."""
+def _namespace_if_named(name: str) -> MapFunc:
+    return lambda changed, _: [("", changed.namespace)] if changed.name == name else []
 
-    kind = SECRETS
-    uses: tuple[ResourceKind, ...] = (SERVICE_ACCOUNTS,)
-    specs_only: tuple[ResourceKind, ...] = ()
 
-    def __init__(self, key: TokenKey, authority: str) -> None:
-        self._key = key
-        self._authority = authority
+class ServiceAccountController(Controller[Namespace]):
+    """Creates the ServiceAccount `default` in every namespace."""
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the Secret, or those of an account."""
-        if kind is self.kind:
-            if _is_token(entry):
-                yield kind.parse_key(entry.row.key)
-            return
-        namespace, _ = kind.parse_key(entry.row.key)
-        for secret in world.entries_in(self.kind, namespace):
-            if _is_token(secret):
-                yield self.kind.parse_key(secret.row.key)
+    name = "serviceaccount-controller"
+    kind = NAMESPACES
+    watches = (Watch(SERVICE_ACCOUNTS, _namespace_if_named(_DEFAULT_SERVICE_ACCOUNT)),)
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return what is missing in a Secret, or its deletion."""
-        metadata = item["metadata"]
-        annotations = metadata.get("annotations", {})
-        if item.get("type") != TYPE or metadata.get("deletionTimestamp"):
+    @override
+    def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
+        account: ServiceAccount = {
+            "metadata": {"namespace": name_of(namespace), "name": _DEFAULT_SERVICE_ACCOUNT}
+        }
+        if (
+            is_terminating(namespace)
+            or snapshot.get(SERVICE_ACCOUNTS, *key_of(account)) is not None
+        ):
             return Plan()
-        namespace, name = key_of(item)
-        account = world.get(SERVICE_ACCOUNTS, namespace, annotations.get(_NAME, ""))
-        if account is None or annotations.get(_UID, uid_of(account)) != uid_of(account):
-            if world.now - datetime.fromisoformat(metadata["creationTimestamp"]) < _NEW:
-                return Plan(requeue_after_s=_AGAIN_S)
-            return Plan([Remove(SECRETS, namespace, name, uid_of(item))])
-        wanted = {"ca.crt": self._authority, "namespace": namespace}
-        data = {key: base64.b64encode(text.encode()).decode() for key, text in wanted.items()}
-        found = item.get("data", {})
-        if not found.get("token"):
-            token = legacy_token(self._key, account, name)
-            data["token"] = base64.b64encode(token.encode()).decode()
-        if data.items() <= found.items() and _UID in annotations:
-            return Plan()
+        return Plan([Create(SERVICE_ACCOUNTS, account)])
 
-        def fill(secret: Object) -> Object:
-            about = {**secret["metadata"].get("annotations", {}), _UID: uid_of(account)}
-            complete = {**secret.get("data", {}), **data}
-            return {
-                **secret,
-                "metadata": {**secret["metadata"], "annotations": about},
-                "data": complete,
+
+class RootCaPublisherController(Controller[Namespace]):
+    """Publishes the CA certificate as the ConfigMap `kube-root-ca.crt` in every namespace."""
+
+    name = "root-ca-certificate-publisher-controller"
+    kind = NAMESPACES
+    watches = (Watch(CONFIG_MAPS, _namespace_if_named(_ROOT_CA_CONFIG_MAP)),)
+
+    def __init__(self, ca_certificate: str) -> None:
+        self._data = {"ca.crt": ca_certificate}
+
+    @override
+    def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
+        if is_terminating(namespace):
+            return Plan()
+        config_map = snapshot.get(CONFIG_MAPS, name_of(namespace), _ROOT_CA_CONFIG_MAP)
+        if config_map is None:
+            metadata: ObjectMeta = {
+                "namespace": name_of(namespace),
+                "name": _ROOT_CA_CONFIG_MAP,
+                "annotations": _ROOT_CA_ANNOTATIONS,
             }
+            config_map = {"metadata": metadata, "data": self._data}
+            return Plan([Create(CONFIG_MAPS, config_map)])
+        if config_map.get("data") == self._data:
+            return Plan()
+        return Plan([update(config_map, self._with_certificate)])
 
-        return Plan([change_of(item, fill)])
+    def _with_certificate(self, config_map: ConfigMap) -> ConfigMap:
+        return {**config_map, "data": self._data}
 
 
-def _is_token(entry: Entry[ObjectView]) -> bool:
-    return TYPE.encode() in entry.row.value
+class _SecretType(msgspec.Struct):
+    type: str = ""
+
+
+_SECRET_TYPE: Final = msgspec.json.Decoder(_SecretType)
+
+
+def _token_secret(secret: CachedObject[Secret], _: Snapshot) -> Iterator[ObjectKey]:
+    if secret.decode_partial(_SECRET_TYPE).type == _TOKEN_SECRET_TYPE:
+        yield secret.key
+
+
+def _token_secrets_in_namespace(account: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+    for secret in snapshot.scan(SECRETS, account.namespace):
+        yield from _token_secret(secret, snapshot)
+
+
+class ServiceAccountTokenController(Controller[Secret]):
+    """Fills a Secret of the type `kubernetes.io/service-account-token` with a non-expiring token.
+
+    The Secret is deleted when its ServiceAccount is. Like upstream's `TokensController`.
+    """
+
+    name = "serviceaccount-token-controller"
+    kind = SECRETS
+    watches = (Watch(SECRETS, _token_secret), Watch(SERVICE_ACCOUNTS, _token_secrets_in_namespace))
+
+    def __init__(self, token_key: TokenKey, ca_certificate: str) -> None:
+        self._token_key = token_key
+        self._ca_certificate = ca_certificate
+
+    @override
+    def plan(self, secret: Secret, snapshot: Snapshot) -> Plan:
+        if secret.get("type") != _TOKEN_SECRET_TYPE or is_terminating(secret):
+            return Plan()
+        annotations, namespace = annotations_of(secret), namespace_of(secret)
+        account_name = annotations.get(_ACCOUNT_NAME_ANNOTATION, "")
+        account_uid = annotations.get(_ACCOUNT_UID_ANNOTATION)
+        account = snapshot.get(SERVICE_ACCOUNTS, namespace, account_name)
+        if account is None or account_uid not in (None, uid_of(account)):
+            age = snapshot.now - datetime.fromisoformat(secret["metadata"]["creationTimestamp"])
+            if age < _ACCOUNT_CACHE_GRACE:
+                return Plan(requeue_after_s=_ACCOUNT_POLL_S)
+            return Plan([delete(secret)])
+        stored, values = (
+            secret.get("data", {}),
+            {"ca.crt": self._ca_certificate, "namespace": namespace},
+        )
+        if not stored.get("token"):
+            values["token"] = legacy_token(self._token_key, account, name_of(secret))
+        data = {key: base64.b64encode(value.encode()).decode() for key, value in values.items()}
+        if data.items() <= stored.items() and account_uid is not None:
+            return Plan()
+
+        def mutate(current: Secret) -> Secret:
+            current = with_annotations(current, {_ACCOUNT_UID_ANNOTATION: uid_of(account)})
+            return {**current, "data": {**current.get("data", {}), **data}}
+
+        return Plan([update(secret, mutate)])

@@ -28,7 +28,7 @@ class TypedObject(TypedDict, total=False):
 AnyObject: TypeAlias = TypedObject | Object
 ObjectKey: TypeAlias = tuple[str, str]
 """The namespace and name of an object. The namespace is "" for a cluster-scoped kind."""
-ObjectT = TypeVar("ObjectT", bound=AnyObject)
+AnyObjectT = TypeVar("AnyObjectT", bound=AnyObject)
 
 
 def metadata_of(item: AnyObject) -> ObjectMeta:
@@ -101,24 +101,24 @@ def has_finalizer(obj: AnyObject, finalizer: str) -> bool:
     return finalizer in (metadata_of(obj).get("finalizers") or ())
 
 
-def with_metadata(obj: ObjectT, fields: ObjectMeta) -> ObjectT:
+def with_metadata(obj: AnyObjectT, fields: ObjectMeta) -> AnyObjectT:
     """Return a shallow copy of an object in which these fields of `metadata` are replaced."""
-    return cast(ObjectT, {**obj, "metadata": {**metadata_of(obj), **fields}})
+    return cast(AnyObjectT, {**obj, "metadata": {**metadata_of(obj), **fields}})
 
 
-def with_annotations(obj: ObjectT, annotations: Mapping[str, str]) -> ObjectT:
+def with_annotations(obj: AnyObjectT, annotations: Mapping[str, str]) -> AnyObjectT:
     """Return a shallow copy of an object with these annotations added."""
     return with_metadata(obj, {"annotations": {**annotations_of(obj), **annotations}})
 
 
-def with_finalizer(obj: ObjectT, finalizer: str) -> ObjectT:
+def with_finalizer(obj: AnyObjectT, finalizer: str) -> AnyObjectT:
     """Return an object with a finalizer added, like `controllerutil.AddFinalizer`."""
     if has_finalizer(obj, finalizer):
         return obj
     return with_metadata(obj, {"finalizers": [*metadata_of(obj).get("finalizers", ()), finalizer]})
 
 
-def without_finalizer(obj: ObjectT, finalizer: str) -> ObjectT:
+def without_finalizer(obj: AnyObjectT, finalizer: str) -> AnyObjectT:
     """Return an object with a finalizer removed, like `controllerutil.RemoveFinalizer`."""
     if not has_finalizer(obj, finalizer):
         return obj
@@ -126,7 +126,7 @@ def without_finalizer(obj: ObjectT, finalizer: str) -> ObjectT:
     return with_metadata(obj, {"finalizers": finalizers})
 
 
-def without_owners(obj: ObjectT, uids: Collection[str]) -> ObjectT:
+def without_owners(obj: AnyObjectT, uids: Collection[str]) -> AnyObjectT:
     """Return a shallow copy of an object without the owner references that have these uids."""
     owners = metadata_of(obj).get("ownerReferences", ())
     kept = [owner for owner in owners if owner["uid"] not in uids]

@@ -7,10 +7,10 @@ from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.cron_job import SCHEDULED, CronJobs
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan, Remove
+from decube.parts.orchestrator.controllers.cron_job import SCHEDULED_TIMESTAMP, CronJobController
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
 from decube.parts.orchestrator.registry.strategies.batch.schedules import Schedule
 
@@ -41,7 +41,7 @@ def job(owner: Object, minute: int, end: str = "") -> Object:
             "name": name,
             "namespace": "default",
             "uid": name,
-            "annotations": {SCHEDULED: time},
+            "annotations": {SCHEDULED_TIMESTAMP: time},
             "ownerReferences": [controller_reference(owner)],
         },
         "spec": {},
@@ -51,25 +51,25 @@ def job(owner: Object, minute: int, end: str = "") -> Object:
 
 def plan(item: Object, *jobs: Object) -> Plan:
     """Return the plan after the status is up to date."""
-    world = world_of(NOW, item, *jobs)
-    found = CronJobs().plan(item, world)
-    if found.steps and isinstance(found.steps[0], Change):
-        found = CronJobs().plan(found.steps[0].change(item), world)
+    snapshot = snapshot_of(NOW, item, *jobs)
+    found = CronJobController().plan(item, snapshot)
+    if found.steps and isinstance(found.steps[0], Update):
+        found = CronJobController().plan(found.steps[0].mutate(item), snapshot)
     return found
 
 
-def names(found: Plan, kind: type[Create | Remove]) -> list[str]:
+def names(found: Plan, kind: type[Create | Delete]) -> list[str]:
     steps = [step for step in found.steps if isinstance(step, kind)]
     return [
-        step.item["metadata"]["name"] if isinstance(step, Create) else step.name for step in steps
+        step.obj["metadata"]["name"] if isinstance(step, Create) else step.name for step in steps
     ]  # type: ignore[index]
 
 
 def test_only_the_latest_missed_time_is_made_up_for() -> None:
     found = plan(cron_job())
-    (created,) = (step.item for step in found.steps if isinstance(step, Create))
+    (created,) = (step.obj for step in found.steps if isinstance(step, Create))
     assert created["metadata"]["name"] == f"c-{MINUTE}"
-    assert created["metadata"]["annotations"] == {SCHEDULED: "2026-01-01T10:02:00Z"}
+    assert created["metadata"]["annotations"] == {SCHEDULED_TIMESTAMP: "2026-01-01T10:02:00Z"}
     assert found.requeue_after_s == 30
 
 
@@ -84,7 +84,7 @@ def test_a_time_has_one_job() -> None:
 def test_a_job_that_still_runs(policy: str, created: int, removed: int) -> None:
     item = cron_job(concurrencyPolicy=policy)
     found = plan(item, job(item, -1))
-    assert (len(names(found, Create)), len(names(found, Remove))) == (created, removed)
+    assert (len(names(found, Create)), len(names(found, Delete))) == (created, removed)
 
 
 def test_a_job_does_not_start_after_its_deadline() -> None:
@@ -95,13 +95,13 @@ def test_a_job_does_not_start_after_its_deadline() -> None:
 def test_the_history_is_limited() -> None:
     item = cron_job(successfulJobsHistoryLimit=1, failedJobsHistoryLimit=0, suspend=True)
     jobs = job(item, -3, "Complete"), job(item, -2, "Complete"), job(item, -1, "Failed")
-    assert names(plan(item, *jobs), Remove) == [f"c-{MINUTE - 3}", f"c-{MINUTE - 1}"]
+    assert names(plan(item, *jobs), Delete) == [f"c-{MINUTE - 3}", f"c-{MINUTE - 1}"]
 
 
 def test_times_are_those_of_the_time_zone() -> None:
     item = cron_job(schedule="30 15 * * *", timeZone="Asia/Kolkata")
-    (created,) = (step.item for step in plan(item).steps if isinstance(step, Create))
-    assert created["metadata"]["annotations"] == {SCHEDULED: "2026-01-01T15:30:00+05:30"}
+    (created,) = (step.obj for step in plan(item).steps if isinstance(step, Create))
+    assert created["metadata"]["annotations"] == {SCHEDULED_TIMESTAMP: "2026-01-01T15:30:00+05:30"}
 
 
 @pytest.mark.parametrize("day", ["2027-04-04", "2027-10-03"])

@@ -6,16 +6,16 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.deployment.controller import Deployments
+from decube.parts.orchestrator.controllers.deployment.controller import DeploymentController
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
-    DESIRED,
-    MAX,
-    REVISION,
-    new_set,
+    DESIRED_REPLICAS_ANNOTATION,
+    MAX_REPLICAS_ANNOTATION,
+    REVISION_ANNOTATION,
+    new_replica_set,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
 
 Object = dict[str, Any]
@@ -45,9 +45,13 @@ def deployment(replicas: int = 10, image: str = "web:2", **spec: object) -> Obje
 
 def replica_set(owner: Object, size: int, available: int, revision: int) -> Object:
     """Return the ReplicaSet of a Deployment's template."""
-    item = new_set(owner)
+    item = new_replica_set(owner)
     wanted = owner["spec"]["replicas"]
-    numbers = {DESIRED: f"{wanted}", MAX: f"{wanted + 3}", REVISION: f"{revision}"}
+    numbers = {
+        DESIRED_REPLICAS_ANNOTATION: f"{wanted}",
+        MAX_REPLICAS_ANNOTATION: f"{wanted + 3}",
+        REVISION_ANNOTATION: f"{revision}",
+    }
     item["metadata"] |= {
         "uid": item["metadata"]["name"],
         "generation": 1,
@@ -69,19 +73,19 @@ def sizes(plan: Plan, *sets: Object) -> list[int]:
     """Return the sizes of ReplicaSets after a plan."""
     found = {item["metadata"]["name"]: item for item in sets}
     for step in plan.steps:
-        if isinstance(step, Change) and step.name in found:
-            found[step.name] = step.change(found[step.name])
+        if isinstance(step, Update) and step.name in found:
+            found[step.name] = step.mutate(found[step.name])
     return [found[item["metadata"]["name"]]["spec"]["replicas"] for item in sets]
 
 
 def plan(item: Object, *sets: Object, now: datetime = NOW) -> Plan:
-    return Deployments().plan(item, world_of(now, item, *sets))
+    return DeploymentController().plan(item, snapshot_of(now, item, *sets))
 
 
 def status_after(found: Plan, item: Object) -> Object:
     """Return the status that a plan writes."""
-    changes = [one for one in found.steps if isinstance(one, Change) and one.subresource]
-    return changes[-1].change(item)["status"]
+    changes = [one for one in found.steps if isinstance(one, Update) and one.subresource]
+    return changes[-1].mutate(item)["status"]
 
 
 def reason(status: Object) -> str:
@@ -91,9 +95,13 @@ def reason(status: Object) -> str:
 def test_the_first_plan_creates_a_replica_set_with_all_pods() -> None:
     item = deployment()
     found = plan(item)
-    (created,) = (step.item for step in found.steps if isinstance(step, Create))
+    (created,) = (step.obj for step in found.steps if isinstance(step, Create))
     assert created["spec"]["replicas"] == 10
-    assert created["metadata"]["annotations"] == {DESIRED: "10", MAX: "13", REVISION: "1"}
+    assert created["metadata"]["annotations"] == {
+        DESIRED_REPLICAS_ANNOTATION: "10",
+        MAX_REPLICAS_ANNOTATION: "13",
+        REVISION_ANNOTATION: "1",
+    }
     assert reason(status_after(found, item)) == "NewReplicaSetCreated"
 
 
@@ -135,8 +143,8 @@ def test_an_old_template_gets_the_newest_revision() -> None:
     item = deployment(image="web:1")
     sets = replica_set(item, 0, 0, 1), replica_set(deployment(), 10, 10, 2)
     change = next(one for one in plan(item, *sets).steps if one.name == sets[0]["metadata"]["name"])
-    annotations = change.change(sets[0])["metadata"]["annotations"]
-    assert annotations[REVISION] == "3"
+    annotations = change.mutate(sets[0])["metadata"]["annotations"]
+    assert annotations[REVISION_ANNOTATION] == "3"
     assert annotations["deployment.kubernetes.io/revision-history"] == "1"
 
 
@@ -165,7 +173,7 @@ def test_a_complete_update_changes_nothing_and_removes_the_oldest_revision() -> 
     for _ in range(2):
         found = plan(item, *sets)
         for step in found.steps:
-            if isinstance(step, Change) and step.subresource:
-                item = step.change(item)
+            if isinstance(step, Update) and step.subresource:
+                item = step.mutate(item)
     assert [step.name for step in found.steps] == [sets[0]["metadata"]["name"]]
     assert not plan(item, *sets[1:]).steps

@@ -6,13 +6,17 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
 from decube.client.destination import ServerAddress
-from decube.parts.orchestrator.controllers.endpoints.controller import ServiceEndpoints
-from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiService
-from decube.parts.orchestrator.controllers.endpoints.mirroring import EndpointMirrors
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan, Remove
+from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController
+from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import (
+    KubernetesServiceController,
+)
+from decube.parts.orchestrator.controllers.endpoints.mirroring import (
+    EndpointSliceMirroringController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, Plan, Update
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS
 from decube.parts.orchestrator.model.metadata import controller_reference
 
@@ -75,11 +79,11 @@ NODE = {
 
 
 def plan(item: Object, *others: Object) -> Plan:
-    return ServiceEndpoints().plan(item, world_of(NOW, item, *others))
+    return EndpointSliceController().plan(item, snapshot_of(NOW, item, *others))
 
 
 def created(found: Plan, kind: object) -> list[Object]:
-    return [step.item for step in found.steps if isinstance(step, Create) and step.kind is kind]
+    return [step.obj for step in found.steps if isinstance(step, Create) and step.kind is kind]
 
 
 def carried_out(found: Plan, *before: Object) -> list[Object]:
@@ -90,10 +94,10 @@ def carried_out(found: Plan, *before: Object) -> list[Object]:
             continue
         if isinstance(step, Create):
             names = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"}
-            metadata = {**step.item["metadata"], "name": f"new-{number}", "uid": f"new-{number}"}
-            left[metadata["name"]] = {**names, **step.item, "metadata": metadata}
-        elif isinstance(step, Change):
-            left[step.name] = step.change(left[step.name])
+            metadata = {**step.obj["metadata"], "name": f"new-{number}", "uid": f"new-{number}"}
+            left[metadata["name"]] = {**names, **step.obj, "metadata": metadata}
+        elif isinstance(step, Update):
+            left[step.name] = step.mutate(left[step.name])
         else:
             del left[step.name]
     return list(left.values())
@@ -194,7 +198,7 @@ def endpoints(**metadata: object) -> Object:
 
 
 def mirrored(item: Object, *others: Object) -> Plan:
-    return EndpointMirrors().plan(item, world_of(NOW, item, *others))
+    return EndpointSliceMirroringController().plan(item, snapshot_of(NOW, item, *others))
 
 
 def test_endpoints_of_users_are_copied_to_slices() -> None:
@@ -206,7 +210,7 @@ def test_endpoints_of_users_are_copied_to_slices() -> None:
     slices = carried_out(found)
     assert mirrored(item, service(selector=None), *slices).steps == []
     (step,) = mirrored(item, service(), *slices).steps
-    assert isinstance(step, Remove)
+    assert isinstance(step, Delete)
 
 
 def test_only_endpoints_that_had_a_service_end_with_it() -> None:
@@ -219,10 +223,10 @@ def test_only_endpoints_that_had_a_service_end_with_it() -> None:
 def test_the_service_of_the_api_leads_to_all_servers() -> None:
     namespace = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}
     hosts = ["192.0.2.2", "192.0.2.1", "127.0.0.1"]
-    planner = ApiService(lambda: [ServerAddress(host, 6443) for host in hosts])
+    planner = KubernetesServiceController(lambda: [ServerAddress(host, 6443) for host in hosts])
     made = [
-        step.item
-        for step in planner.plan(namespace, world_of(NOW, namespace)).steps
+        step.obj
+        for step in planner.plan(namespace, snapshot_of(NOW, namespace)).steps
         if isinstance(step, Create)
     ]
     assert made[0]["spec"]["clusterIP"] == "10.96.0.1"

@@ -10,11 +10,15 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.controllers.garbage_collector.controller import GarbageCollection
-from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Remove
+from decube.parts.orchestrator.controllers.garbage_collector.controller import (
+    GarbageCollectorController,
+)
+from decube.parts.orchestrator.controllers.garbage_collector.dependents import plan_collection
+from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
+from decube.parts.orchestrator.controllers.runtime.plan import Delete, Step, Update
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.store.types import Put, Revision, Txn
@@ -22,7 +26,6 @@ from decube.store.types import Put, Revision, Txn
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
 
 MAPS = kind_of("v1", "ConfigMap")
 DELETED = {"deletionTimestamp": "2026-01-01T00:00:00Z", "deletionGracePeriodSeconds": 0}
@@ -63,18 +66,18 @@ async def planned(name: str, *items: dict[str, Any]) -> list[Step]:
     async with relations(*items) as found:
         entry = found.get(key(name))
         assert entry is not None
-        return plan(entry, found)
+        return plan_collection(entry, found)
 
 
 async def test_an_object_without_its_owner_is_deleted() -> None:
     (step,) = await planned("a", item("a", "gone"))
-    assert isinstance(step, Remove)
-    assert (step.name, step.policy) == ("a", "Background")
+    assert isinstance(step, Delete)
+    assert (step.name, step.propagation_policy) == ("a", "Background")
 
 
 async def test_an_owner_with_the_same_name_but_another_id_does_not_count() -> None:
     (step,) = await planned("a", item("a", "b"), item("b", uid="other"))
-    assert isinstance(step, Remove)
+    assert isinstance(step, Delete)
 
 
 async def test_an_owner_of_an_unknown_kind_keeps_its_objects() -> None:
@@ -86,8 +89,8 @@ async def test_an_owner_of_an_unknown_kind_keeps_its_objects() -> None:
 async def test_only_the_references_to_owners_that_are_gone_are_removed() -> None:
     one = item("a", "b", "gone")
     (step,) = await planned("a", one, item("b"))
-    assert isinstance(step, Change)
-    assert step.change(one)["metadata"]["ownerReferences"] == one["metadata"]["ownerReferences"][:1]
+    assert isinstance(step, Update)
+    assert step.mutate(one)["metadata"]["ownerReferences"] == one["metadata"]["ownerReferences"][:1]
 
 
 async def test_objects_that_own_each_other_do_not_wait_forever() -> None:
@@ -95,12 +98,12 @@ async def test_objects_that_own_each_other_do_not_wait_forever() -> None:
     waiting = item("a", "b", finalizers=["foregroundDeletion"], **DELETED)
     other = item("b", "a")
     (step,) = await planned("b", waiting, other)
-    assert isinstance(step, Change)
-    changed = step.change(other)
+    assert isinstance(step, Update)
+    changed = step.mutate(other)
     assert not changed["metadata"]["ownerReferences"][0]["blockOwnerDeletion"]
     (step,) = await planned("b", waiting, changed)
-    assert isinstance(step, Remove)
-    assert step.policy == "Foreground"
+    assert isinstance(step, Delete)
+    assert step.propagation_policy == "Foreground"
 
 
 async def test_an_object_that_changes_during_its_deletion_is_deleted_later() -> None:
@@ -114,4 +117,5 @@ async def test_an_object_that_changes_during_its_deletion_is_deleted_later() -> 
         running.cancel()  # it does not learn of the change
         await store.txn(Txn(success=(Put(key("a"), encode(MAPS, {**one, "data": {"b": "c"}})),)))
         resources = Registry(store, clock, SequentialIds())
-        assert await GarbageCollection(resources, known, clock)._reconcile(key("a")) is not None
+        context = ControllerContext(resources, WatchCaches(store), clock, "test")
+        assert await GarbageCollectorController(known).reconcile(key("a"), context) is not None

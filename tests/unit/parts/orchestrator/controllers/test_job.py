@@ -7,14 +7,20 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.finished_job_pods import FinishedJobPods
-from decube.parts.orchestrator.controllers.job.controller import Jobs
-from decube.parts.orchestrator.controllers.job.failure_policy import judge
-from decube.parts.orchestrator.controllers.job.tracking import FAILURES, FINALIZER
-from decube.parts.orchestrator.controllers.job_indexes import INDEX, write_indexes
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan
+from decube.parts.orchestrator.controllers.job.controller import (
+    JobController,
+    JobPodFinalizerController,
+)
+from decube.parts.orchestrator.controllers.job.failure_policy import match_pod_failure_policy
+from decube.parts.orchestrator.controllers.job.tracking import (
+    COMPLETION_INDEX,
+    INDEX_FAILURE_COUNT,
+    TRACKING_FINALIZER,
+    format_indexes,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
 from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 
@@ -54,7 +60,7 @@ def pod(owner: Object, name: str, phase: str, *, ended_s: int = 0, **notes: str)
             "uid": name,
             "labels": {"job": "a"},
             "annotations": notes,
-            "finalizers": [FINALIZER],
+            "finalizers": [TRACKING_FINALIZER],
             "creationTimestamp": "2026-01-01T00:00:00Z",
             "ownerReferences": [controller_reference(owner)],
         },
@@ -64,22 +70,22 @@ def pod(owner: Object, name: str, phase: str, *, ended_s: int = 0, **notes: str)
 
 
 def plan(item: Object, *pods: Object) -> Plan:
-    return Jobs().plan(item, world_of(NOW, item, *pods))
+    return JobController().plan(item, snapshot_of(NOW, item, *pods))
 
 
 def next_status(found: Plan, item: Object) -> Object:
-    (change,) = (one for one in found.steps if isinstance(one, Change) and one.subresource)
-    status: Object = change.change(item)["status"]
+    (change,) = (one for one in found.steps if isinstance(one, Update) and one.subresource)
+    status: Object = change.mutate(item)["status"]
     return status
 
 
 def created(found: Plan) -> list[Object]:
     creations = (step for step in found.steps if isinstance(step, Create))
-    return [step.item for step in creations for _ in range(step.copies)]
+    return [step.obj for step in creations for _ in range(step.copies)]
 
 
 def released(found: Plan) -> list[str]:
-    return [one.name for one in found.steps if isinstance(one, Change) and not one.subresource]
+    return [one.name for one in found.steps if isinstance(one, Update) and not one.subresource]
 
 
 def test_a_pod_is_listed_then_released_then_counted() -> None:
@@ -105,12 +111,15 @@ def test_the_next_try_waits_twice_as_long_after_each_failure() -> None:
 
 def test_with_a_limit_for_each_index_only_that_index_fails() -> None:
     item = job(completionMode="Indexed", backoffLimitPerIndex=1, backoffLimit=100)
-    again = pod(item, "p0", "Failed", **{INDEX: "0", FAILURES: "0"})
-    last = pod(item, "p1", "Failed", **{INDEX: "1", FAILURES: "1"})
+    again = pod(item, "p0", "Failed", **{COMPLETION_INDEX: "0", INDEX_FAILURE_COUNT: "0"})
+    last = pod(item, "p1", "Failed", **{COMPLETION_INDEX: "1", INDEX_FAILURE_COUNT: "1"})
     found = plan(item, again, last)
     assert next_status(found, item)["failedIndexes"] == "1"
     notes = [one["metadata"]["annotations"] for one in created(found)]
-    assert notes == [{INDEX: "0", FAILURES: "1"}, {INDEX: "2", FAILURES: "0"}]
+    assert notes == [
+        {COMPLETION_INDEX: "0", INDEX_FAILURE_COUNT: "1"},
+        {COMPLETION_INDEX: "2", INDEX_FAILURE_COUNT: "0"},
+    ]
 
 
 def test_a_job_fails_at_its_deadline() -> None:
@@ -127,7 +136,7 @@ def test_a_job_fails_at_its_deadline() -> None:
     [("", set()), ("0", {0}), ("1,2", {1, 2}), ("1,3-5,7", {1, 3, 4, 5, 7})],
 )
 def test_indexes_have_a_short_form(text: str, indexes: set[int]) -> None:
-    assert write_indexes(indexes) == text
+    assert format_indexes(indexes) == text
     assert parse_completion_indexes(text, 100) == indexes
 
 
@@ -147,14 +156,14 @@ def test_indexes_have_a_short_form(text: str, indexes: set[int]) -> None:
     ],
 )
 def test_the_first_rule_that_matches_decides(rule: Object, counts: bool, message: str) -> None:  # noqa: FBT001
-    verdict = judge({"rules": [rule]}, pod(job(), "p", "Failed"))
-    assert (verdict.counts, verdict.job_message) == (counts, message)
+    action = match_pod_failure_policy({"rules": [rule]}, pod(job(), "p", "Failed"))
+    assert (action.is_counted, action.fail_job_message) == (counts, message)
 
 
 def changed(found: Plan, item: Object) -> Object:
     """Return the metadata of an object after the plan's first change."""
-    change = next(one for one in found.steps if isinstance(one, Change))
-    metadata: Object = change.change(deepcopy(item))["metadata"]
+    change = next(one for one in found.steps if isinstance(one, Update))
+    metadata: Object = change.mutate(deepcopy(item))["metadata"]
     return metadata
 
 
@@ -163,7 +172,7 @@ def test_a_pod_without_an_owner_can_be_deleted() -> None:
     owned = pod(job(), "p", "Running")
     alone = deepcopy(owned)
     del alone["metadata"]["ownerReferences"]
-    found = FinishedJobPods().plan(alone, world_of(NOW, alone))
+    found = JobPodFinalizerController().plan(alone, snapshot_of(NOW, alone))
     assert changed(found, alone)["finalizers"] == []
     assert changed(found, owned) == owned["metadata"]
 
@@ -179,4 +188,4 @@ def test_a_pod_is_tracked_as_long_as_it_belongs_to_the_job() -> None:
     free["metadata"] |= {"ownerReferences": [], "finalizers": []}
     adopted = changed(plan(item, free), free)
     assert adopted["ownerReferences"] == [controller_reference(item)]
-    assert adopted["finalizers"] == [FINALIZER]
+    assert adopted["finalizers"] == [TRACKING_FINALIZER]

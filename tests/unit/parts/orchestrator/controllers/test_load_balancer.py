@@ -6,16 +6,16 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.load_balancer import LoadBalancers
-from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, Change
+from decube.parts.orchestrator.controllers.load_balancer import LoadBalancerController
+from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, Update
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def service(*addresses: str, manager: str = MANAGER, **spec: object) -> Object:
+def service(*addresses: str, manager: str = FIELD_MANAGER, **spec: object) -> Object:
     balancer = {"ingress": [{"ip": one} for one in addresses]} if addresses else {}
     written = {"manager": manager, "fieldsV1": {"f:status": {"f:loadBalancer": {}}}}
     return {
@@ -44,9 +44,9 @@ def node(name: str, address: str, *taints: str, **labels: str) -> Object:
 
 def addresses(item: Object, *others: Object) -> list[str]:
     """Return the addresses after the plan."""
-    for step in LoadBalancers().plan(item, world_of(NOW, item, *others)).steps:
-        assert isinstance(step, Change)
-        item = step.change(item)
+    for step in LoadBalancerController().plan(item, snapshot_of(NOW, item, *others)).steps:
+        assert isinstance(step, Update)
+        item = step.mutate(item)
     return [one["ip"] for one in item["status"]["loadBalancer"].get("ingress", ())]
 
 

@@ -5,14 +5,22 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.node_lifecycle.controller import Nodes
-from decube.parts.orchestrator.controllers.node_lifecycle.health import GRACE_S, NodeHealth
-from decube.parts.orchestrator.controllers.node_lifecycle.orphaned_pods import WAIT_S, LostPods
-from decube.parts.orchestrator.controllers.node_lifecycle.taints import with_taints
-from decube.parts.orchestrator.controllers.node_zones import Decision, Health, Zones
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Plan, Remove
+from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
+from decube.parts.orchestrator.controllers.node_lifecycle.health import (
+    NODE_MONITOR_GRACE_S,
+    NodeHealth,
+    NodeHealthTracker,
+    TaintDecision,
+    ZoneEvictionLimiter,
+)
+from decube.parts.orchestrator.controllers.node_lifecycle.monitor import (
+    ORPHAN_QUARANTINE_S,
+    OrphanedPodCollector,
+)
+from decube.parts.orchestrator.controllers.node_lifecycle.taints import with_condition_taints
+from decube.parts.orchestrator.controllers.runtime.plan import Delete, Plan, Update
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 
 Object = dict[str, Any]
@@ -49,21 +57,23 @@ def pod(name: str, *tolerations: Object, containers: int = 1) -> Object:
 def changed(plan: Plan, item: Object) -> Object:
     """Return a node after the only change of a plan."""
     (step,) = plan.steps
-    assert isinstance(step, Change)
-    return step.change(item)
+    assert isinstance(step, Update)
+    return step.mutate(item)
 
 
 def test_taints_follow_the_conditions() -> None:
     own = {"key": "dedicated", "effect": "NoSchedule"}
     new = node("n1", "False", own, unschedulable=True)
-    taints = with_taints(new, STAMP)["spec"]["taints"]
+    taints = with_condition_taints(new, STAMP)["spec"]["taints"]
     assert [(one["key"], one["effect"]) for one in taints] == [
         ("dedicated", "NoSchedule"),
         ("node.kubernetes.io/not-ready", "NoSchedule"),
         ("node.kubernetes.io/unschedulable", "NoSchedule"),
     ]
     well = {**node(), "spec": {"taints": [*taints, EVICTING]}}
-    assert changed(Nodes().plan(well, world_of(NOW, well)), well)["spec"] == {"taints": [own]}
+    assert changed(NodeLifecycleController().plan(well, snapshot_of(NOW, well)), well)["spec"] == {
+        "taints": [own]
+    }
 
 
 def test_a_new_node_gets_no_pods_yet() -> None:
@@ -79,7 +89,7 @@ def test_a_new_node_gets_no_pods_yet() -> None:
 
 
 def test_pods_leave_after_the_time_that_they_tolerate() -> None:
-    failed = with_taints(node("n1", "Unknown", EVICTING), STAMP)
+    failed = with_condition_taints(node("n1", "Unknown", EVICTING), STAMP)
     short = {"key": EVICTING["key"], "operator": "Exists", "tolerationSeconds": 30}
     pods = (
         pod("now"),
@@ -87,12 +97,12 @@ def test_pods_leave_after_the_time_that_they_tolerate() -> None:
         pod("never", {"operator": "Exists"}),
         pod("record", containers=0),
     )
-    nodes = Nodes()
+    nodes = NodeLifecycleController()
 
     def evicted(after_s: int) -> tuple[set[str], float | None]:
-        world = world_of(NOW + timedelta(seconds=after_s), failed, *pods)
-        plan = nodes.plan(failed, world)
-        return {step.name for step in plan.steps if isinstance(step, Remove)}, plan.requeue_after_s
+        snapshot = snapshot_of(NOW + timedelta(seconds=after_s), failed, *pods)
+        plan = nodes.plan(failed, snapshot)
+        return {step.name for step in plan.steps if isinstance(step, Delete)}, plan.requeue_after_s
 
     assert evicted(0) == ({"now"}, 30.0)
     assert evicted(30) == ({"now", "later"}, None)
@@ -100,23 +110,23 @@ def test_pods_leave_after_the_time_that_they_tolerate() -> None:
 
 def test_pods_of_a_silent_node_get_no_requests() -> None:
     """An agent that still works may say that its pod is ready: that was overwritten forever."""
-    silent = with_taints(node("n1", "Unknown"), STAMP)
-    nodes, world = Nodes(), world_of(NOW, silent, pod("a"))
-    after = changed(nodes.plan(silent, world), pod("a"))
+    silent = with_condition_taints(node("n1", "Unknown"), STAMP)
+    nodes, snapshot = NodeLifecycleController(), snapshot_of(NOW, silent, pod("a"))
+    after = changed(nodes.plan(silent, snapshot), pod("a"))
     assert after["status"]["conditions"][0]["status"] == "False"
-    assert nodes.plan(silent, world).steps == []
+    assert nodes.plan(silent, snapshot).steps == []
 
 
 def test_a_node_is_silent_after_its_grace_period() -> None:
     renewed = {"n1": 0.0}
-    health = NodeHealth(lambda name: renewed[name])
-    world = world_of(NOW, node())
-    assert list(health.plan(world, 1000)) == [[]]
+    health = NodeHealthTracker()
+    snapshot = snapshot_of(NOW, node())
+    assert list(health.plan(snapshot, 1000, renewed.__getitem__)) == [[]]
     renewed["n1"] = 1030
-    assert list(health.plan(world, 1030 + GRACE_S)) == [[]]
-    ((step,),) = health.plan(world, 1031 + GRACE_S)
-    assert isinstance(step, Change)
-    conditions = step.change(node())["status"]["conditions"]
+    assert list(health.plan(snapshot, 1030 + NODE_MONITOR_GRACE_S, renewed.__getitem__)) == [[]]
+    ((step,),) = health.plan(snapshot, 1031 + NODE_MONITOR_GRACE_S, renewed.__getitem__)
+    assert isinstance(step, Update)
+    conditions = step.mutate(node())["status"]["conditions"]
     assert {one["status"] for one in conditions} == {"Unknown"}
     assert conditions[0]["message"] == "Kubelet stopped posting node status."
     assert len(conditions) == 4
@@ -124,43 +134,49 @@ def test_a_node_is_silent_after_its_grace_period() -> None:
 
 def test_a_look_at_many_nodes_has_pauses() -> None:
     """With 10,000 nodes, all requests waited for 40 ms every five seconds."""
-    health = NodeHealth(lambda _: 0.0)
-    world = world_of(NOW, *(node(f"n{number}", "") for number in range(1000)))
-    assert list(map(len, health.plan(world, 0)))[-1] == 0
-    parts = list(map(len, health.plan(world, 100)))
+    health = NodeHealthTracker()
+    snapshot = snapshot_of(NOW, *(node(f"n{number}", "") for number in range(1000)))
+    assert list(map(len, health.plan(snapshot, 0, lambda _: 0.0)))[-1] == 0
+    parts = list(map(len, health.plan(snapshot, 100, lambda _: 0.0)))
     assert sum(parts) == 1000
     assert max(parts) <= 200
 
 
 def test_failed_nodes_evict_their_pods_one_after_the_other() -> None:
-    def zone(name: str, size: int, failed: int) -> list[Health]:
+    def zone(name: str, size: int, failed: int) -> list[NodeHealth]:
         return [
-            Health(
-                f"{name}{place}", name, place >= failed, is_silent=False, is_waiting=place < failed
+            NodeHealth(
+                f"{name}{index}",
+                name,
+                index >= failed,
+                is_unreachable=False,
+                needs_taint=index < failed,
             )
-            for place in range(size)
+            for index in range(size)
         ]
 
-    zones = Zones()
+    zones = ZoneEvictionLimiter()
     nodes = [*zone("a", 9, 2), *zone("b", 3, 3)]
-    assert zones.decide(nodes, 0) == Decision(("a0", "b0"))
-    assert zones.decide(nodes, 5) == Decision()
-    assert zones.decide(nodes, 10) == Decision(("a0", "b0"))
+    assert zones.decide(nodes, 0) == TaintDecision(("a0", "b0"))
+    assert zones.decide(nodes, 5) == TaintDecision()
+    assert zones.decide(nodes, 10) == TaintDecision(("a0", "b0"))
     # Most nodes of a zone have failed.
-    assert zones.decide(zone("a", 9, 5), 100) == Decision()
-    assert zones.decide(zone("a", 60, 40), 109) == Decision()
-    assert zones.decide(zone("a", 60, 40), 110) == Decision(("a0",))
-    assert zones.decide([*zone("a", 2, 2), *zone("b", 3, 3)], 300) == Decision(spares_all=True)
+    assert zones.decide(zone("a", 9, 5), 100) == TaintDecision()
+    assert zones.decide(zone("a", 60, 40), 109) == TaintDecision()
+    assert zones.decide(zone("a", 60, 40), 110) == TaintDecision(("a0",))
+    assert zones.decide([*zone("a", 2, 2), *zone("b", 3, 3)], 300) == TaintDecision(
+        is_full_disruption=True
+    )
 
 
 def test_pods_of_a_deleted_node_are_removed() -> None:
-    lost, world = LostPods(), world_of(NOW, pod("a"), pod("record", containers=0))
-    assert lost.plan(world, 0) == {}
-    ending = lost.plan(world, WAIT_S)["n1"]
-    (removal,) = ending.removals
-    assert isinstance(removal, Remove)
-    assert (removal.name, removal.grace_s, len(ending.failures)) == ("a", 0, 1)
-    assert lost.plan(world_of(NOW, node(), pod("a")), WAIT_S) == {}
+    lost, snapshot = OrphanedPodCollector(), snapshot_of(NOW, pod("a"), pod("record", containers=0))
+    assert lost.plan(snapshot, 0) == {}
+    cleanup = lost.plan(snapshot, ORPHAN_QUARANTINE_S)["n1"]
+    (removal,) = cleanup.deletions
+    assert isinstance(removal, Delete)
+    assert (removal.name, removal.grace_period_s, len(cleanup.status_updates)) == ("a", 0, 1)
+    assert lost.plan(snapshot_of(NOW, node(), pod("a")), ORPHAN_QUARANTINE_S) == {}
 
 
 def test_pods_that_cannot_confirm_their_end_wait_for_an_administrator() -> None:
@@ -173,5 +189,7 @@ def test_pods_that_cannot_confirm_their_end_wait_for_an_administrator() -> None:
         (node("n1", "True", away), []),
         (node("n1", "Unknown", EVICTING, away), [("a", 0)]),
     ):
-        steps = Nodes().plan(found, world_of(NOW, found, stuck)).steps
-        assert [(one.name, one.grace_s) for one in steps if isinstance(one, Remove)] == expected
+        steps = NodeLifecycleController().plan(found, snapshot_of(NOW, found, stuck)).steps
+        assert [
+            (one.name, one.grace_period_s) for one in steps if isinstance(one, Delete)
+        ] == expected

@@ -5,10 +5,10 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.replica_set import ReplicaSets
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Plan, Remove
+from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
 
 Object = dict[str, Any]
@@ -41,8 +41,8 @@ def pod(name: str, owner: Object | None = None, app: str = "web", **rest: object
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec, **rest}
 
 
-def plan(item: Object, *pods: Object, refusal: str = "") -> Plan:
-    return ReplicaSets().plan(item, world_of(NOW, item, *pods, refusal=refusal))
+def plan(item: Object, *pods: Object, last_rejection: str = "") -> Plan:
+    return ReplicaSetController().plan(item, snapshot_of(NOW, item, *pods, last_rejection=last_rejection))
 
 
 def test_missing_pods_are_created() -> None:
@@ -61,7 +61,7 @@ def test_pods_that_do_not_run_are_deleted_first() -> None:
         pod("starts", item, spec=on_node),
         pod("waits", item),
     )
-    removed = [step.name for step in plan(item, *pods).steps if isinstance(step, Remove)]
+    removed = [step.name for step in plan(item, *pods).steps if isinstance(step, Delete)]
     assert removed == ["waits", "starts"]
 
 
@@ -71,20 +71,22 @@ def test_a_pod_without_a_controller_is_adopted_and_one_with_other_labels_release
     record = pod("record", spec={"containers": []})
     steps = plan(item, alone, other, record).steps
     changes = {
-        step.name: step for step in steps if isinstance(step, Change) and not step.subresource
+        step.name: step for step in steps if isinstance(step, Update) and not step.subresource
     }
     assert changes.keys() == {"alone", "other"}
-    assert changes["alone"].change(alone)["metadata"]["ownerReferences"] == [
+    assert changes["alone"].mutate(alone)["metadata"]["ownerReferences"] == [
         controller_reference(item)
     ]
-    assert changes["other"].change(other)["metadata"]["ownerReferences"] == []
+    assert changes["other"].mutate(other)["metadata"]["ownerReferences"] == []
     assert not any(isinstance(step, Create) for step in steps)
 
 
-def test_a_refusal_is_shown_until_it_is_over() -> None:
+def test_a_rejection_is_reported_until_a_plan_succeeds() -> None:
     item = replica_set(1)
-    (change,) = (one for one in plan(item, refusal="no quota").steps if isinstance(one, Change))
-    item = change.change(item)
+    (change,) = (
+        one for one in plan(item, last_rejection="no quota").steps if isinstance(one, Update)
+    )
+    item = change.mutate(item)
     assert item["status"]["conditions"][0]["message"] == "no quota"
-    (change,) = (one for one in plan(item).steps if isinstance(one, Change))
-    assert "conditions" not in change.change(item)["status"]
+    (change,) = (one for one in plan(item).steps if isinstance(one, Update))
+    assert "conditions" not in change.mutate(item)["status"]

@@ -5,9 +5,9 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.replication_controllers import ReplicationControllers
+from decube.parts.orchestrator.controllers.replica_set import ReplicationControllerController
 from decube.parts.orchestrator.controllers.runtime.plan import Create
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -25,7 +25,7 @@ CONTROLLER: dict[str, Any] = {
 
 def test_missing_pods_are_created() -> None:
     """No controller ran them, so a ReplicationController never had pods."""
-    steps = ReplicationControllers().plan(CONTROLLER, world_of(NOW, CONTROLLER)).steps
+    steps = ReplicationControllerController().plan(CONTROLLER, snapshot_of(NOW, CONTROLLER)).steps
     assert sum(step.copies for step in steps if isinstance(step, Create)) == 2
 
 
@@ -33,4 +33,4 @@ def test_the_status_has_only_its_own_fields() -> None:
     """A field that is not stored would differ always, and be written again and again."""
     item = {**CONTROLLER, "spec": {**CONTROLLER["spec"], "replicas": 0}}
     item["status"] = {"replicas": 0, "observedGeneration": 1}
-    assert not ReplicationControllers().plan(item, world_of(NOW, item)).steps
+    assert not ReplicationControllerController().plan(item, snapshot_of(NOW, item)).steps

@@ -7,14 +7,20 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.daemon_set.placement import Fit, Places
-from decube.parts.orchestrator.controllers.daemon_set.rollout import Daemons
-from decube.parts.orchestrator.controllers.disruption import DisruptionBudgets
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Create, Remove
-from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSets
-from decube.parts.orchestrator.controllers.workloads.history import HASH, History
+from decube.parts.orchestrator.controllers.daemon_set.placement import (
+    DaemonPlacement,
+    NodeEligibility,
+)
+from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonRollout
+from decube.parts.orchestrator.controllers.disruption import DisruptionController
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, Update
+from decube.parts.orchestrator.controllers.stateful_set.controller import StatefulSetController
+from decube.parts.orchestrator.controllers.workloads.history import (
+    REVISION_HASH_LABEL,
+    RevisionHistory,
+)
 from decube.parts.orchestrator.model.metadata import controller_reference
 
 Object = dict[str, Any]
@@ -48,7 +54,7 @@ def pod(name: str, *, ready: bool = True, owner: Object | None = None, mark: str
             "name": name,
             "namespace": "default",
             "uid": name,
-            "labels": {"app": "db", HASH: mark},
+            "labels": {"app": "db", REVISION_HASH_LABEL: mark},
             "creationTimestamp": "2026-01-01T00:00:00Z",
             "ownerReferences": [controller_reference(owner)] if owner else [],
         },
@@ -69,27 +75,27 @@ def pod(name: str, *, ready: bool = True, owner: Object | None = None, mark: str
 def test_pods_start_in_order(policy: str, ready: str, started: list[str], ended: list[str]) -> None:
     item = stateful_set(podManagementPolicy=policy)
     pods = [pod(f"db-{number}", owner=item) for number in ready]
-    steps = StatefulSets().plan(item, world_of(NOW, item, *pods)).steps
-    created = [one.item["metadata"] for one in steps if isinstance(one, Create)]  # type: ignore[misc]
+    steps = StatefulSetController().plan(item, snapshot_of(NOW, item, *pods)).steps
+    created = [one.obj["metadata"] for one in steps if isinstance(one, Create)]  # type: ignore[misc]
     assert [
         one["name"] for one in created if one["name"].startswith("db-") and len(one["name"]) == 4
     ] == started  # type: ignore[index]
-    assert [one.name for one in steps if isinstance(one, Remove)] == ended
+    assert [one.name for one in steps if isinstance(one, Delete)] == ended
 
 
 def test_a_pod_that_does_not_work_stops_an_ordered_update() -> None:
     item = stateful_set()
     pods = [pod(f"db-{number}", owner=item, ready=number != 1) for number in range(3)]
-    steps = StatefulSets().plan(item, world_of(NOW, item, *pods)).steps
-    assert not any(isinstance(one, Remove) for one in steps)
+    steps = StatefulSetController().plan(item, snapshot_of(NOW, item, *pods)).steps
+    assert not any(isinstance(one, Delete) for one in steps)
 
 
 def test_the_partition_keeps_the_first_pods() -> None:
     rolling = {"type": "RollingUpdate", "rollingUpdate": {"partition": 3}}
     item = stateful_set(updateStrategy=rolling)
     pods = [pod(f"db-{number}", owner=item) for number in range(3)]
-    steps = StatefulSets().plan(item, world_of(NOW, item, *pods)).steps
-    assert not any(isinstance(one, Remove) for one in steps)
+    steps = StatefulSetController().plan(item, snapshot_of(NOW, item, *pods)).steps
+    assert not any(isinstance(one, Delete) for one in steps)
 
 
 def node(name: str, **spec: object) -> Object:
@@ -100,15 +106,20 @@ def node(name: str, **spec: object) -> Object:
 @pytest.mark.parametrize(
     ("taint", "fit"),
     [
-        ({"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"}, Fit(True, True)),  # noqa: FBT003
-        ({"key": "gpu", "effect": "NoSchedule"}, Fit(False, True)),  # noqa: FBT003
-        ({"key": "gpu", "effect": "NoExecute"}, Fit(False, False)),  # noqa: FBT003
+        (
+            {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"},
+            NodeEligibility(True, True),
+        ),  # noqa: FBT003
+        ({"key": "gpu", "effect": "NoSchedule"}, NodeEligibility(False, True)),  # noqa: FBT003
+        ({"key": "gpu", "effect": "NoExecute"}, NodeEligibility(False, False)),  # noqa: FBT003
     ],
 )
-def test_taints_keep_daemons_away(taint: Object, fit: Fit) -> None:
-    places = Places({"spec": {"nodeSelector": {"disk": "a"}}})
-    assert places.fit(node("a", taints=[taint])) == fit
-    assert places.fit(node("b")) == Fit(starts=False, stays=False)
+def test_taints_keep_daemons_away(taint: Object, fit: NodeEligibility) -> None:
+    placement = DaemonPlacement({"spec": {"nodeSelector": {"disk": "a"}}})
+    assert placement.eligibility(node("a", taints=[taint])) == fit
+    assert placement.eligibility(node("b")) == NodeEligibility(
+        should_run=False, should_continue_running=False
+    )
 
 
 @pytest.mark.parametrize(
@@ -125,11 +136,11 @@ def test_an_update_of_daemons_has_limits(
 ) -> None:
     names = "abcd"
     pods = [pod(name, ready=number < ready) for number, name in enumerate(names)]
-    fits = {name: Fit(starts=True, stays=True) for name in names}
+    fits = {name: NodeEligibility(should_run=True, should_continue_running=True) for name in names}
     item = {"spec": {"updateStrategy": {"rollingUpdate": rolling}}}
-    daemons = Daemons(item, pods, fits, "new", NOW)
-    daemons.update()
-    assert (len(daemons.starting), len(daemons.ending)) == (starting, ending)
+    daemons = DaemonRollout(item, pods, fits, "new", NOW)
+    daemons.rolling_update()
+    assert (len(daemons.nodes_needing_pods), len(daemons.pods_to_delete)) == (starting, ending)
 
 
 def test_an_eviction_counts_until_its_pod_is_deleted() -> None:
@@ -140,22 +151,22 @@ def test_an_eviction_counts_until_its_pod_is_deleted() -> None:
         "spec": {"minAvailable": 1, "selector": {"matchLabels": {"app": "db"}}},
         "status": {"disruptedPods": {"a": "2026-01-01T00:00:30Z", "b": "2025-12-31T00:00:00Z"}},
     }
-    world = world_of(NOW, item, *map(pod, "abc"))
-    stored = world.get(DisruptionBudgets.kind, "default", "db")
+    snapshot = snapshot_of(NOW, item, *map(pod, "abc"))
+    stored = snapshot.get(DisruptionController.kind, "default", "db")
     assert stored is not None
-    found = DisruptionBudgets().plan(stored, world)
-    (change,) = (one for one in found.steps if isinstance(one, Change))
-    status = change.change(stored)["status"]
+    found = DisruptionController().plan(stored, snapshot)
+    (change,) = (one for one in found.steps if isinstance(one, Update))
+    status = change.mutate(stored)["status"]
     assert (status["currentHealthy"], status["disruptionsAllowed"]) == (2, 1)
     assert (status["disruptedPods"], found.requeue_after_s) == ({"a": "2026-01-01T00:00:30Z"}, 91)
     newer = {**stored, "metadata": {**stored["metadata"], "resourceVersion": "9"}}
-    assert change.change(newer) == newer
+    assert change.mutate(newer) == newer
 
 
 def test_the_names_in_a_revision_are_sorted() -> None:
     """Clients in Go compare its text with that of a template, and never found the current one."""
     template = {"spec": {"containers": [{"name": "a", "image": "b"}]}, "metadata": {}}
     item = stateful_set(template=template)
-    data = History(item, world_of(NOW, item)).current["data"]
+    data = RevisionHistory(item, snapshot_of(NOW, item)).latest["data"]
     assert data["spec"]["template"] == {"$patch": "replace", **template}
     assert json.dumps(data) == json.dumps(data, sort_keys=True)

@@ -1,1 +1,1 @@
-"""HorizontalPodAutoscalers: how many pods a workload needs for its load."""
+"""The HorizontalPodAutoscaler controller."""

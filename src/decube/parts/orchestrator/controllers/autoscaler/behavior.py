@@ -1,131 +1,175 @@
-"""How fast a workload may change: what was recommended and done before limits the next size."""
+"""Applies `spec.behavior` to a recommended replica count: stabilization windows and rate limits."""
 
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from decube.parts.orchestrator.model.api import HorizontalPodAutoscalerSpec, HPAScalingRules
 
-_DOWN_S: Final = 300
-"""The stabilization window for fewer pods if there is no other."""
-_KEPT_S: Final = 3600
-"""The longest window that is allowed."""
-_MORE_MIN: Final = 4
-_IN_RANGE: Final = ("DesiredWithinRange", "the desired count is within the acceptable range")
-_FASTER: Final = "the desired replica count is increasing faster than the maximum scale rate"
-_SLOWER: Final = "the desired replica count is decreasing faster than the maximum scale rate"
-_TOO_MANY: Final = "the desired replica count is more than the maximum replica count"
-_TOO_FEW: Final = "the desired replica count is less than the minimum replica count"
-_LOWEST: Final = (
-    "recent recommendations were lower than current one, applying the lowest recent recommendation"
+_DEFAULT_DOWNSCALE_WINDOW_S: Final = 300
+_HISTORY_S: Final = 3600
+"""The longest `stabilizationWindowSeconds` that validation allows."""
+_SCALE_UP_LIMIT_MIN: Final = 4
+
+
+class ConditionReason(NamedTuple):
+    """The `reason` and `message` of a condition."""
+
+    reason: str
+    message: str
+
+
+_WITHIN_RANGE: Final = ConditionReason(
+    "DesiredWithinRange", "the desired count is within the acceptable range"
 )
-_HIGHEST: Final = (
+_SCALE_UP_LIMIT: Final = ConditionReason(
+    "ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate"
+)
+_SCALE_DOWN_LIMIT: Final = ConditionReason(
+    "ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate"
+)
+_TOO_MANY: Final = ConditionReason(
+    "TooManyReplicas", "the desired replica count is more than the maximum replica count"
+)
+_TOO_FEW: Final = ConditionReason(
+    "TooFewReplicas", "the desired replica count is less than the minimum replica count"
+)
+_NOT_STABILIZED: Final = ConditionReason(
+    "ReadyForNewScale", "recommended size matches current size"
+)
+_SCALE_UP_STABILIZED: Final = ConditionReason(
+    "ScaleUpStabilized",
+    "recent recommendations were lower than current one, applying the lowest recent recommendation",
+)
+_SCALE_DOWN_STABILIZED: Final = ConditionReason(
+    "ScaleDownStabilized",
     "recent recommendations were higher than current one, applying the highest recent "
-    "recommendation"
+    "recommendation",
 )
-Reason = tuple[str, str]
-"""The reason and message of a condition."""
 
 
-class History:
-    """The recommended sizes, and the changes, of one autoscaler. Times are monotonic."""
+class ScalingHistory:
+    """One autoscaler's recommendations and rescales of the last hour. Times are monotonic."""
 
     def __init__(self) -> None:
-        self._sizes: list[tuple[float, int]] = []
-        self._changes: list[tuple[float, int]] = []
-
-    def recommend(self, now_s: float, size: int) -> None:
-        """Note a recommendation."""
-        kept = [one for one in self._sizes if now_s - one[0] <= _KEPT_S]
-        self._sizes = [*kept, (now_s, size)]
-
-    def resize(self, now_s: float, change: int) -> None:
-        """Note that pods were added, or removed if the number is negative."""
-        kept = [one for one in self._changes if now_s - one[0] <= _KEPT_S]
-        self._changes = [*kept, (now_s, change)]
+        self._recommendations: list[tuple[float, int]] = []
+        self._scale_events: list[tuple[float, int]] = []
 
     @property
     def is_empty(self) -> bool:
-        """Whether nothing was recommended yet."""
-        return not self._sizes
+        """Whether there is no recommendation yet."""
+        return not self._recommendations
 
-    def sizes(self, now_s: float, window_s: int) -> list[int]:
-        """Return the recommendations of the last seconds."""
-        return [size for time_s, size in self._sizes if now_s - time_s < window_s]
+    def add_recommendation(self, now_s: float, replicas: int) -> None:
+        """Record the replica count that the metrics asked for."""
+        self._recommendations = [
+            *_since(self._recommendations, now_s, _HISTORY_S),
+            (now_s, replicas),
+        ]
 
-    def added(self, now_s: float, period_s: int) -> int:
-        """Return how many pods there are more than some seconds ago."""
-        return sum(change for time_s, change in self._changes if now_s - time_s < period_s)
+    def add_scale_event(self, now_s: float, replica_change: int) -> None:
+        """Record a rescale. The change is negative for a scale-down."""
+        self._scale_events = [
+            *_since(self._scale_events, now_s, _HISTORY_S),
+            (now_s, replica_change),
+        ]
+
+    def recommendations(self, now_s: float, window_s: int) -> list[int]:
+        """Return the recommendations within a stabilization window."""
+        return [replicas for _, replicas in _since(self._recommendations, now_s, window_s)]
+
+    def replica_change(self, now_s: float, period_s: int) -> int:
+        """Return the net number of replicas added within a policy's `periodSeconds`."""
+        return sum(change for _, change in _since(self._scale_events, now_s, period_s))
 
 
-class Limited(NamedTuple):
-    """The next size, and why it is another one than that which the load needs."""
+def _since(
+    records: list[tuple[float, int]], now_s: float, window_s: int
+) -> list[tuple[float, int]]:
+    return [(time_s, value) for time_s, value in records if now_s - time_s < window_s]
 
-    size: int
-    is_stabilized: bool
-    stabilization: Reason
+
+class NormalizedReplicas(NamedTuple):
+    """The replica count to scale to, with the reasons for `AbleToScale` and `ScalingLimited`."""
+
+    replicas: int
+    stabilization: ConditionReason
+    limit: ConditionReason
     is_limited: bool
-    limit: Reason
 
 
-def limited(
-    spec: Mapping[str, Any], current: int, wanted: int, history: History, now_s: float
-) -> Limited:
-    """Return the next size of a workload. Changes nothing."""
-    behavior, least, most = spec.get("behavior"), spec.get("minReplicas", 1), spec["maxReplicas"]
+def normalize_replicas(
+    spec: HorizontalPodAutoscalerSpec,
+    current: int,
+    recommendation: int,
+    history: ScalingHistory,
+    now_s: float,
+) -> NormalizedReplicas:
+    """Stabilize and rate-limit a recommendation, like `normalizeDesiredReplicasWithBehaviors`."""
+    behavior = spec.get("behavior")
+    min_replicas, max_replicas = spec.get("minReplicas", 1), spec["maxReplicas"]
+
+    def recent(rules: HPAScalingRules, default_window_s: int) -> list[int]:
+        window_s = rules.get("stabilizationWindowSeconds", default_window_s)
+        return [recommendation, *history.recommendations(now_s, window_s)]
+
     if behavior is None:
-        stable = max([wanted, *history.sizes(now_s, _DOWN_S)])
-        rate = max(2 * current, _MORE_MIN)
-        size, limit = _between(stable, least, most, rate)
+        stabilized = max(recent({}, _DEFAULT_DOWNSCALE_WINDOW_S))
+        replicas, limit = _cap(stabilized, max_replicas, max(2 * current, _SCALE_UP_LIMIT_MIN))
+        if stabilized < min_replicas:
+            replicas, limit = min_replicas, _TOO_FEW
     else:
         up, down = behavior["scaleUp"], behavior["scaleDown"]
-        lowest = min([wanted, *history.sizes(now_s, up.get("stabilizationWindowSeconds", 0))])
-        window_s = down.get("stabilizationWindowSeconds", _DOWN_S)
-        highest = max([wanted, *history.sizes(now_s, window_s)])
-        stable = min(max(current, lowest), highest)
-        size, limit = stable, _IN_RANGE
-        if stable > current:
-            rate = max(current, _allowed(up, current, history, now_s, is_up=True))
-            size, limit = _between(stable, 0, most, rate)
-        elif stable < current:
-            rate = min(current, _allowed(down, current, history, now_s, is_up=False))
-            if stable < max(least, rate):
-                size = max(least, rate)
-                is_slower = rate > least
-                limit = ("ScaleDownLimit", _SLOWER) if is_slower else ("TooFewReplicas", _TOO_FEW)
-    is_up = wanted >= current and behavior is not None
-    reason = ("ScaleUpStabilized", _LOWEST) if is_up else ("ScaleDownStabilized", _HIGHEST)
-    if stable == wanted:
-        reason = ("ReadyForNewScale", "recommended size matches current size")
-    return Limited(size, stable != wanted, reason, size != stable, limit)
+        lowest, highest = min(recent(up, 0)), max(recent(down, _DEFAULT_DOWNSCALE_WINDOW_S))
+        stabilized = min(max(current, lowest), highest)
+        replicas, limit = stabilized, _WITHIN_RANGE
+        if stabilized > current:
+            rate_limit = max(current, _policy_limit(up, current, history, now_s, is_scale_up=True))
+            replicas, limit = _cap(stabilized, max_replicas, rate_limit)
+        elif stabilized < current:
+            rate_limit = min(
+                current, _policy_limit(down, current, history, now_s, is_scale_up=False)
+            )
+            if stabilized < max(min_replicas, rate_limit):
+                replicas = max(min_replicas, rate_limit)
+                limit = _SCALE_DOWN_LIMIT if rate_limit > min_replicas else _TOO_FEW
+    if stabilized == recommendation:
+        stabilization = _NOT_STABILIZED
+    elif behavior is not None and recommendation >= current:
+        stabilization = _SCALE_UP_STABILIZED
+    else:
+        stabilization = _SCALE_DOWN_STABILIZED
+    return NormalizedReplicas(replicas, stabilization, limit, is_limited=replicas != stabilized)
 
 
-def _between(size: int, least: int, most: int, rate: int) -> tuple[int, Reason]:
-    """Return a size within the range, and at most the one that the rate allows."""
-    if size < least:
-        return least, ("TooFewReplicas", _TOO_FEW)
-    if size > min(most, rate):
-        reason = ("ScaleUpLimit", _FASTER) if most > rate else ("TooManyReplicas", _TOO_MANY)
-        return min(most, rate), reason
-    return size, _IN_RANGE
+def _cap(replicas: int, max_replicas: int, rate_limit: int) -> tuple[int, ConditionReason]:
+    """Cap a replica count at `maxReplicas` and at the scale-up rate limit."""
+    if replicas <= min(max_replicas, rate_limit):
+        return replicas, _WITHIN_RANGE
+    return (rate_limit, _SCALE_UP_LIMIT) if max_replicas > rate_limit else (max_replicas, _TOO_MANY)
 
 
-def _allowed(
-    rules: Mapping[str, Any], current: int, history: History, now_s: float, *, is_up: bool
+def _policy_limit(
+    rules: HPAScalingRules,
+    current: int,
+    history: ScalingHistory,
+    now_s: float,
+    *,
+    is_scale_up: bool,
 ) -> int:
-    """Return the size that the policies allow now."""
-    selection = rules.get("selectPolicy", "Max")
-    if selection == "Disabled":
+    """Return the furthest replica count that the scaling policies of one direction allow now."""
+    select_policy = rules.get("selectPolicy", "Max")
+    if select_policy == "Disabled":
         return current
-    sizes: list[int] = []
+    limits: list[int] = []
     for policy in rules["policies"]:
-        start = current - history.added(now_s, policy["periodSeconds"])
-        change = policy["value"] if is_up else -policy["value"]
+        period_start_replicas = current - history.replica_change(now_s, policy["periodSeconds"])
+        change = policy["value"] if is_scale_up else -policy["value"]
         if policy["type"] == "Pods":
-            sizes.append(start + change)
+            limits.append(period_start_replicas + change)
         else:
-            size = start * (100 + change) / 100
-            sizes.append(math.ceil(size) if is_up else int(size))
-    return max(sizes) if is_up is (selection == "Max") else min(sizes)
+            replicas = period_start_replicas * (100 + change) / 100
+            limits.append(math.ceil(replicas) if is_scale_up else int(replicas))
+    return max(limits) if is_scale_up is (select_policy == "Max") else min(limits)

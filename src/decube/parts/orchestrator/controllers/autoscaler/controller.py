@@ -1,233 +1,206 @@
-"""Looks at each HorizontalPodAutoscaler every 15 seconds, and changes the size of its workload.
+"""The HPA controller: evaluates each HorizontalPodAutoscaler every 15 seconds.
 
-What was recommended before is only in memory: a new leader starts with the size that it finds, so
-it removes no pods in the first stabilization window.
+Earlier recommendations are kept only in memory. A new leader starts with the current replica count
+as its first recommendation, so it does not scale down within the first stabilization window.
 """
 
 from __future__ import annotations
 
-import asyncio
-from typing import TYPE_CHECKING, Final
+from functools import partial
+from typing import TYPE_CHECKING
 
-from decube.kit.errors import Compacted
+from typing_extensions import override
+
 from decube.model.selector_text import parse_selector
-from decube.parts.orchestrator.controllers.autoscaler.behavior import History
-from decube.parts.orchestrator.controllers.autoscaler.decision import (
-    Decision,
-    Moment,
-    Workload,
-    decide,
+from decube.model.timestamps import rfc3339
+from decube.parts.orchestrator.controllers.autoscaler.behavior import (
+    ConditionReason,
+    ScalingHistory,
 )
-from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import Sample
-from decube.parts.orchestrator.controllers.runtime.plan import MANAGER
-from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
+from decube.parts.orchestrator.controllers.autoscaler.decision import ScaleTarget, ScalingDecision
+from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import PodMetric
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    ControllerContext,
+    ObjectController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    FIELD_MANAGER,
+    Plan,
+    PlanEvent,
+    update_status,
+    warning,
+    with_events,
+)
+from decube.parts.orchestrator.controllers.runtime.watches import (
+    Watch,
+    created_or_deleted,
+    same_key,
+)
+from decube.parts.orchestrator.model.api import (
+    CrossVersionObjectReference,
+    HorizontalPodAutoscaler,
+    Pod,
+)
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import HORIZONTAL_POD_AUTOSCALERS, PODS
-from decube.parts.orchestrator.model.metadata import key_of, uid_of
+from decube.parts.orchestrator.model.kinds import HORIZONTAL_POD_AUTOSCALERS, PODS, ResourceKind
+from decube.parts.orchestrator.model.metadata import (
+    Object,
+    ObjectKey,
+    key_of,
+    labels_of,
+    name_of,
+    namespace_of,
+)
 from decube.parts.orchestrator.model.pods import is_record
-from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
-from decube.reconcile.loop import ReconcileLoop
 
 if TYPE_CHECKING:
-    from decube.kit.clock import Clock
     from decube.model.selector import Selector
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.service import Registry
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
     from decube.parts.orchestrator.usage.reports import UsageCache
-    from decube.reconcile.supervisor import ControllerStatus
-
-_PERIOD_S: Final = 15.0
-_WORKERS: Final = 5
-_NAME: Final = "horizontal-pod-autoscaler"
 
 
-class Autoscaling:
-    """All running autoscalers."""
+class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler]):
+    """Reads the target's scale and the pod metrics, and rescales, like `reconcileAutoscaler`."""
 
-    def __init__(
-        self,
-        resources: Registry,
-        feeds: WatchCaches,
-        usage: UsageCache,
-        clock: Clock,
-        status: ControllerStatus | None = None,
-    ) -> None:
-        self._resources = resources
-        self._feeds = feeds
+    name = "horizontal-pod-autoscaler-controller"
+    event_source = "horizontal-pod-autoscaler"
+    kind = HORIZONTAL_POD_AUTOSCALERS
+    watches = (Watch(HORIZONTAL_POD_AUTOSCALERS, same_key, created_or_deleted),)
+    reads = (PODS,)
+    resync_period_s = 15.0
+    workers = 5
+
+    def __init__(self, usage: UsageCache) -> None:
         self._usage = usage
-        self._clock = clock
-        self._histories: dict[ObjectKey, History] = {}
+        self._histories: dict[ObjectKey, ScalingHistory] = {}
         self._selectors: dict[ObjectKey, Selector] = {}
-        self._events = EventRecorder(RegistryEventSink(resources, clock, _NAME), clock)
-        self._controller: ReconcileLoop[ObjectKey] = ReconcileLoop(
-            _NAME, self.reconcile, workers=_WORKERS, clock=clock, status=status
-        )
 
-    async def run(self) -> None:
-        """Run until cancelled."""
-        await self._feeds.of(PODS).cache.wait_until_loaded()
-        async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow(), name=f"{_NAME}-feed")
-            tasks.create_task(self._events.run(), name=f"{_NAME}-events")
-            tasks.create_task(self._controller.run(), name=_NAME)
+    @override
+    def forget(self, key: ObjectKey) -> None:
+        self._histories.pop(key, None)
+        self._selectors.pop(key, None)
 
-    async def _follow(self) -> None:
-        """Look at once at autoscalers that are new or gone."""
-        cache = self._feeds.of(HORIZONTAL_POD_AUTOSCALERS).cache
-        while True:
-            await cache.wait_until_loaded()
-            seen = cache.revision
-            for present in list(cache.entries()):
-                self._controller.add(HORIZONTAL_POD_AUTOSCALERS.parse_key(present.row.key))
-            try:
-                async for events in cache.watch(seen):
-                    for event in events:
-                        if event.before is not None and event.after is not None:
-                            continue  # its status, or a new spec that can wait
-                        entry = event.after if event.before is None else event.before
-                        if entry is not None:
-                            self._controller.add(
-                                HORIZONTAL_POD_AUTOSCALERS.parse_key(entry.row.key)
-                            )
-            except Compacted:
-                continue
+    @override
+    async def reconcile(
+        self, autoscaler: HorizontalPodAutoscaler, snapshot: Snapshot, context: ControllerContext
+    ) -> Plan:
+        decision = ScalingDecision(autoscaler, snapshot.now, context.clock.monotonic_s())
+        await self._autoscale(autoscaler, decision, snapshot, context)
+        # Not `Plan.events`: as upstream, a persistent warning is counted in every period.
+        for event in decision.events:
+            context.record_event(autoscaler, event)
+        if decision.status == autoscaler.get("status"):
+            return Plan()
+        failed = warning("FailedUpdateStatus", "{error}")
+        return Plan([with_events(update_status(autoscaler, decision.status), on_failure=failed)])
 
-    async def reconcile(self, place: ObjectKey) -> float | None:
-        """Do what one autoscaler needs now. Returns after how many seconds to look again."""
-        world = Snapshot(lambda kind: self._feeds.of(kind).cache, self._clock.now())
-        if world.is_unreadable(HORIZONTAL_POD_AUTOSCALERS, *place):
-            return _PERIOD_S
-        item = world.get(HORIZONTAL_POD_AUTOSCALERS, *place)
-        if item is None:
-            self._histories.pop(place, None)
-            self._selectors.pop(place, None)
-            return None
-        decision = await self._decide(item, world)
-        for reason, message in decision.warnings:
-            self._note(item, reason, message, is_warning=True)
-        if decision.status != item.get("status"):
-            await self._write_status(item, decision)
-        return _PERIOD_S
-
-    async def _decide(self, item: Object, world: Snapshot) -> Decision:
-        """Return what becomes of an autoscaler, after its workload has its new size."""
-        place, moment = key_of(item), Moment(world.now, self._clock.monotonic_s())
-        history = self._histories.setdefault(place, History())
-        reference = item["spec"]["scaleTargetRef"]
-        decision = Decision(item, world.now)
+    async def _autoscale(
+        self,
+        autoscaler: HorizontalPodAutoscaler,
+        decision: ScalingDecision,
+        snapshot: Snapshot,
+        context: ControllerContext,
+    ) -> None:
+        """Fill in the decision, and write the new replica count to the target."""
+        key, reference = key_of(autoscaler), autoscaler["spec"]["scaleTargetRef"]
+        history = self._histories.setdefault(key, ScalingHistory())
         try:
-            kind = self._kind_of(reference)
-            target = await self._resources.get(kind, place[0], reference["name"])
+            kind = _scalable_kind(reference, context.caches.catalogue)
+            target = await context.registry.get(kind, namespace_of(autoscaler), reference["name"])
         except StatusError as error:
-            text = "the HPA controller was unable to get the target's current scale: "
-            event = ("FailedGetScale", error.message)
-            decision.fail("AbleToScale", "FailedGetScale", f"{text}{error.message}", event)
-            return decision
+            message = (
+                f"the HPA controller was unable to get the target's current scale: {error.message}"
+            )
+            decision.set_condition("AbleToScale", "False", "FailedGetScale", message)
+            decision.events.append(warning("FailedGetScale", error.message))
+            return
         scale = scale_of(target, kind.custom)
         replicas = scale["spec"]["replicas"]
         if history.is_empty:
-            history.recommend(moment.now_s, replicas)
+            history.add_recommendation(decision.now_s, replicas)
         selector = parse_selector(scale["status"].get("selector", ""), "selector")
-        pods = [pod for pod in world.selected(PODS, place[0], selector) if not is_record(pod)]
-        problem = self._problem_of(place, selector, pods)
-        workload = Workload(replicas, pods, lambda *part: self._samples(pods, *part))
-        decision = decide(item, workload, history, moment, problem)
-        if decision.recommended is not None:
-            history.recommend(moment.now_s, decision.recommended)
-        if decision.size is not None:
-            await self._resize(item, kind, replicas, decision)
-        return decision
+        selected = snapshot.selected(PODS, namespace_of(autoscaler), selector)
+        pods = [pod for pod in selected if not is_record(pod)]
+        selector_error = self._validate_selector(key, selector, pods)
+        metrics = partial(self._pod_metrics, pods)
+        decision.decide(ScaleTarget(replicas, pods, metrics, selector_error), history)
+        if decision.recommendation is not None:
+            history.add_recommendation(decision.now_s, decision.recommendation)
+        if decision.new_replicas is not None:
+            await _rescale(context, autoscaler, kind, decision, history)
 
-    def _kind_of(self, reference: Object) -> ResourceKind:
-        """Return the kind of a workload. Raises `StatusError`."""
-        group = reference.get("apiVersion", "").rpartition("/")[0]
-        kind = self._feeds.catalogue.find_by_kind(group, reference["kind"])
-        if kind is None:
-            text = f'no matches for kind "{reference["kind"]}" in group "{group}"'
-            raise StatusError("NotFound", text)
-        if "scale" not in kind.subresources:
-            raise StatusError("NotFound", "the server could not find the requested resource")
-        return kind
-
-    def _problem_of(
-        self, place: ObjectKey, selector: Selector, pods: list[Object]
-    ) -> tuple[str, str]:
-        """Return the reason and text why the pods cannot be scaled, "" if they can."""
-        self._selectors[place] = selector
+    def _validate_selector(
+        self, key: ObjectKey, selector: Selector, pods: list[Pod]
+    ) -> ConditionReason | None:
+        """Reject an empty selector, and one whose pods another autoscaler selects too."""
+        self._selectors[key] = selector
         if selector.is_everything:
-            return "InvalidSelector", "the HPA target's scale is missing a selector"
-        labels = [pod["metadata"].get("labels", {}) for pod in pods]
-        others = [
-            other
-            for other, found in self._selectors.items()
-            if other != place and other[0] == place[0] and any(map(found.matches, labels))
-        ]
-        if not others:
-            return "", ""
-        names = " ".join(f"{{{name} {namespace}}}" for namespace, name in (place, others[0]))
-        text = f"pods by selector {selector} are controlled by more than one HPA (e.g. [{names}])"
-        return "AmbiguousSelector", text
+            return ConditionReason(
+                "InvalidSelector", "the HPA target's scale is missing a selector"
+            )
+        pod_labels = [labels_of(pod) for pod in pods]
+        for rival, rival_selector in self._selectors.items():
+            if rival != key and rival[0] == key[0] and any(map(rival_selector.matches, pod_labels)):
+                names = " ".join(f"{{{name} {namespace}}}" for namespace, name in (key, rival))
+                message = f"pods by selector {selector} are controlled by more than one HPA"
+                return ConditionReason("AmbiguousSelector", f"{message} (e.g. [{names}])")
+        return None
 
-    def _samples(self, pods: list[Object], resource: str, container: str) -> dict[str, Sample]:
-        """Return what pods or one container of each use, by the names of the pods."""
-        found = {}
+    def _pod_metrics(self, pods: list[Pod], resource: str, container: str) -> dict[str, PodMetric]:
+        """Return the usage of a resource by pod name: of one container, or of all if it is ""."""
+        metrics = {}
         for pod in pods:
-            namespace, name = key_of(pod)
-            measured = self._usage.of_pod(pod["spec"].get("nodeName", ""), namespace, name)
-            parts = [
-                part
-                for part in (measured.consumers if measured else ())
-                if container in ("", part.name)
-            ]
-            if measured and parts:
-                total = sum(part.milli(resource) for part in parts)
-                found[name] = Sample(total, measured.time, measured.window_s)
-        return found
+            usage = self._usage.of_pod(pod["spec"].get("nodeName", ""), *key_of(pod))
+            if usage is None:
+                continue
+            containers = [sample for sample in usage.consumers if container in ("", sample.name)]
+            if containers:
+                total = sum(sample.milli(resource) for sample in containers)
+                metrics[name_of(pod)] = PodMetric(total, usage.time, usage.window_s)
+        return metrics
 
-    async def _resize(
-        self, item: Object, kind: ResourceKind, replicas: int, decision: Decision
-    ) -> None:
-        """Write the new size of a workload, unless somebody changed it since."""
-        size, place = decision.size or 0, key_of(item)
 
-        def change(target: Object) -> Object:
-            now = scale_of(target, kind.custom)["spec"]["replicas"]
-            return with_replicas(target, size, kind.custom) if now == replicas else target
+def _scalable_kind(reference: CrossVersionObjectReference, catalogue: Catalogue) -> ResourceKind:
+    """Resolve `scaleTargetRef` to a kind with a `scale` subresource. Raises `StatusError`."""
+    group = reference.get("apiVersion", "").rpartition("/")[0]
+    kind = catalogue.find_by_kind(group, reference["kind"])
+    if kind is None:
+        message = f'no matches for kind "{reference["kind"]}" in group "{group}"'
+        raise StatusError("NotFound", message)
+    if "scale" not in kind.subresources:
+        raise StatusError("NotFound", "the server could not find the requested resource")
+    return kind
 
-        where = (place[0], item["spec"]["scaleTargetRef"]["name"])
-        try:
-            await self._resources.update(kind, where, change, WriteOptions(manager=MANAGER))
-        except StatusError as error:
-            text = f"New size: {size}; reason: {decision.reason}; error: {error.message}"
-            condition = "the HPA controller was unable to update the target scale: "
-            event = ("FailedRescale", text)
-            decision.fail("AbleToScale", "FailedUpdateScale", f"{condition}{error.message}", event)
-            decision.status["desiredReplicas"] = item.get("status", {}).get("desiredReplicas", 0)
-            return
-        text = f"the HPA controller was able to update the target scale to {size}"
-        decision.condition("AbleToScale", "SucceededRescale", text)
-        decision.status["lastScaleTime"] = self._resources.timestamp
-        self._histories[place].resize(self._clock.monotonic_s(), size - replicas)
-        self._note(item, "SuccessfulRescale", f"New size: {size}; reason: {decision.reason}")
 
-    async def _write_status(self, item: Object, decision: Decision) -> None:
-        def change(current: Object) -> Object:
-            is_same = uid_of(current) == uid_of(item)
-            return {**current, "status": decision.status} if is_same else current
+async def _rescale(
+    context: ControllerContext,
+    autoscaler: HorizontalPodAutoscaler,
+    kind: ResourceKind,
+    decision: ScalingDecision,
+    history: ScalingHistory,
+) -> None:
+    """Write the new replica count to the target, unless it was scaled in the meantime."""
+    current, desired = decision.status["currentReplicas"], decision.status["desiredReplicas"]
 
-        options = WriteOptions(manager=MANAGER, subresource="status")
-        try:
-            await self._resources.update(HORIZONTAL_POD_AUTOSCALERS, key_of(item), change, options)
-        except StatusError as error:
-            if error.reason != "NotFound":
-                self._note(item, "FailedUpdateStatus", error.message, is_warning=True)
+    def mutate(target: Object) -> Object:
+        is_unchanged = scale_of(target, kind.custom)["spec"]["replicas"] == current
+        return with_replicas(target, desired, kind.custom) if is_unchanged else target
 
-    def _note(self, item: Object, reason: str, text: str, *, is_warning: bool = False) -> None:
-        about = InvolvedObject(item["apiVersion"], item["kind"], *key_of(item), uid_of(item))
-        kind = "Warning" if is_warning else "Normal"
-        self._events.record(EventRecord(about, reason, text, type=kind))  # type: ignore[arg-type]
+    key = (namespace_of(autoscaler), autoscaler["spec"]["scaleTargetRef"]["name"])
+    summary = f"New size: {desired}; reason: {decision.rescale_reason}"
+    try:
+        await context.registry.update(kind, key, mutate, WriteOptions(manager=FIELD_MANAGER))
+    except StatusError as error:
+        message = f"the HPA controller was unable to update the target scale: {error.message}"
+        decision.set_condition("AbleToScale", "False", "FailedUpdateScale", message)
+        decision.status["desiredReplicas"] = autoscaler.get("status", {}).get("desiredReplicas", 0)
+        decision.events.append(warning("FailedRescale", f"{summary}; error: {error.message}"))
+        return
+    message = f"the HPA controller was able to update the target scale to {desired}"
+    decision.set_condition("AbleToScale", "True", "SucceededRescale", message)
+    decision.status["lastScaleTime"] = rfc3339(context.clock.now())
+    decision.events.append(PlanEvent("SuccessfulRescale", summary))
+    history.add_scale_event(context.clock.monotonic_s(), desired - current)

@@ -1,230 +1,233 @@
-"""Decides about the size of one workload: the new number of pods, conditions and events."""
+"""Computes the desired replica count, the conditions and the warnings of one autoscaler."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.controllers.autoscaler.behavior import History, limited
-from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import (
-    Target,
-    Unknown,
-    demand_of,
+from decube.parts.orchestrator.controllers.autoscaler.behavior import (
+    ConditionReason,
+    ScalingHistory,
+    normalize_replicas,
 )
+from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import (
+    MetricError,
+    PodMetric,
+    ReplicaProposal,
+    ResourceTarget,
+    calculate_replicas,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import PlanEvent, warning
+from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
     from datetime import datetime
 
-    from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import Demand, Sample
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        HorizontalPodAutoscaler,
+        HorizontalPodAutoscalerBehavior,
+        HorizontalPodAutoscalerCondition,
+        MetricSpec,
+        MetricStatus,
+        MetricValueStatus,
+        Pod,
+    )
 
-    Samples = Callable[[str, str], Mapping[str, Sample]]
-
-_MILLI: Final = 10**6
-_METRICS: Final = {
-    "Resource": ("resource", "FailedGetResourceMetric"),
-    "ContainerResource": ("containerResource", "FailedGetContainerResourceMetric"),
-    "Pods": ("pods", "FailedGetPodsMetric"),
-    "Object": ("object", "FailedGetObjectMetric"),
-    "External": ("external", "FailedGetExternalMetric"),
-}
+_NANO_PER_MILLI: Final = 10**6
+_DEFAULT_TOLERANCE: Final = "0.1"
 
 
-class Workload(NamedTuple):
-    """What is scaled. `samples` returns what its pods use, for a resource and a container or ""."""
+class ScaleTarget(NamedTuple):
+    """The current replica count and the pods of the workload in `scaleTargetRef`.
+
+    `metrics` returns the usage by pod name, given a resource and a container name or "".
+    `selector_error` is set if the workload's selector is unfit for autoscaling.
+    """
 
     replicas: int
-    pods: list[Object]
-    samples: Samples
+    pods: list[Pod]
+    metrics: Callable[[str, str], Mapping[str, PodMetric]]
+    selector_error: ConditionReason | None = None
 
 
-class Moment(NamedTuple):
-    """The time, also on the monotonic clock."""
+class ScalingDecision:
+    """The result of one evaluation of an autoscaler: its new `status`, and `events`.
 
-    now: datetime
-    now_s: float
+    `new_replicas` is None if the target keeps its size. `recommendation` is the count that the
+    metrics ask for, before stabilization and rate limits. `now_s` is on the monotonic clock.
+    """
 
-
-class Decision:
-    """What becomes of an autoscaler. Without a `size`, the workload stays as it is."""
-
-    def __init__(self, item: Object, now: datetime) -> None:
-        self.status: dict[str, Any] = {**item.get("status", {})}
+    def __init__(self, autoscaler: HorizontalPodAutoscaler, now: datetime, now_s: float) -> None:
+        self.status = autoscaler.get("status", {}).copy()
         self.status.setdefault("desiredReplicas", 0)
-        if "generation" in item["metadata"]:
-            self.status["observedGeneration"] = item["metadata"]["generation"]
-        self.size: int | None = None
-        self.recommended: int | None = None
-        self.reason = ""
-        self.warnings: list[tuple[str, str]] = []
-        self._now = now
+        if "generation" in autoscaler["metadata"]:
+            self.status["observedGeneration"] = autoscaler["metadata"]["generation"]
+        self.new_replicas: int | None = None
+        self.recommendation: int | None = None
+        self.rescale_reason = ""
+        self.events: list[PlanEvent] = []
+        self.now_s = now_s
+        self._spec, self._now = autoscaler["spec"], now
 
-    def condition(self, kind: str, reason: str, message: str, *, is_true: bool = True) -> None:
-        """Set a condition. Its time is that of its last change between true and false."""
-        status = "True" if is_true else "False"
-        conditions = list(self.status.get("conditions", ()))
-        place = next((i for i, one in enumerate(conditions) if one["type"] == kind), None)
-        since = rfc3339(self._now)
-        if place is not None and conditions[place]["status"] == status:
-            since = conditions[place]["lastTransitionTime"]
-        new = {
-            "type": kind,
+    def set_condition(self, condition_type: str, status: str, reason: str, message: str) -> None:
+        """Add or replace a condition in the status."""
+        condition: HorizontalPodAutoscalerCondition = {
+            "type": condition_type,
             "status": status,
-            "lastTransitionTime": since,
+            "lastTransitionTime": rfc3339(self._now),
             "reason": reason,
             "message": message,
         }
-        if place is None:
-            conditions.append(new)
-        else:
-            conditions[place] = new
-        self.status["conditions"] = conditions
+        self.status["conditions"] = with_condition(self.status.get("conditions"), condition)
 
-    def fail(self, kind: str, reason: str, message: str, event: tuple[str, str]) -> None:
-        """Set a condition to false, and warn."""
-        self.condition(kind, reason, message, is_true=False)
-        self.warnings.append(event)
+    def decide(self, target: ScaleTarget, history: ScalingHistory) -> None:
+        """Enforce `minReplicas` and `maxReplicas`, or else scale by the metrics. Does no I/O."""
+        message = "the HPA controller was able to get the target's current scale"
+        self.set_condition("AbleToScale", "True", "SucceededGetScale", message)
+        self.status["currentReplicas"] = target.replicas
+        self.status.pop("currentMetrics", None)
+        min_replicas, max_replicas = self._spec.get("minReplicas", 1), self._spec["maxReplicas"]
+        if target.replicas == 0:
+            message = "scaling is disabled since the replica count of the target is zero"
+            self.set_condition("ScalingActive", "False", "ScalingDisabled", message)
+            self.status["desiredReplicas"] = 0
+        elif target.replicas > max_replicas:
+            self._rescale(max_replicas, "Current number of replicas above Spec.MaxReplicas")
+        elif target.replicas < min_replicas:
+            self._rescale(min_replicas, "Current number of replicas below Spec.MinReplicas")
+        elif (error := target.selector_error) is not None:
+            self.set_condition("ScalingActive", "False", *error)
+            self.events.append(warning("FailedComputeMetricsReplicas", error.message))
+        elif (proposal := self._replicas_for_metrics(target)) is not None:
+            self._apply_behavior(target.replicas, *proposal, history)
 
+    def _rescale(self, replicas: int, reason: str) -> None:
+        self.new_replicas = self.status["desiredReplicas"] = replicas
+        self.rescale_reason = reason
 
-def decide(
-    item: Object,
-    workload: Workload,
-    history: History,
-    moment: Moment,
-    problem: tuple[str, str] = ("", ""),
-) -> Decision:
-    """Return what becomes of an autoscaler and its workload. Changes nothing.
+    def _replicas_for_metrics(self, target: ScaleTarget) -> tuple[int, str] | None:
+        """Return the highest replica count that a metric asks for, and the name of that metric.
 
-    `problem` is the reason why the load of its pods cannot be known.
-    """
-    decision, spec, current = Decision(item, moment.now), item["spec"], workload.replicas
-    text = "the HPA controller was able to get the target's current scale"
-    decision.condition("AbleToScale", "SucceededGetScale", text)
-    decision.status["currentReplicas"] = current
-    decision.status.pop("currentMetrics", None)
-    least, most = spec.get("minReplicas", 1), spec["maxReplicas"]
-    if current == 0:
-        text = "scaling is disabled since the replica count of the target is zero"
-        decision.condition("ScalingActive", "ScalingDisabled", text, is_true=False)
-        decision.status["desiredReplicas"] = 0
-    elif current > most:
-        decision.size = most
-        decision.reason = "Current number of replicas above Spec.MaxReplicas"
-    elif current < least:
-        decision.size = least
-        decision.reason = "Current number of replicas below Spec.MinReplicas"
-    elif problem[0]:
-        event = ("FailedComputeMetricsReplicas", problem[1])
-        decision.fail("ScalingActive", *problem, event)
-    else:
-        _measure(decision, spec, workload, history, moment)
-    if decision.size is not None:
-        decision.status["desiredReplicas"] = decision.size
-    return decision
+        Returns None if a metric is unavailable and the others would scale down. Like
+        `computeReplicasForMetrics`.
+        """
+        metrics = self._spec.get("metrics", [])
+        proposals: list[tuple[int, str]] = []
+        failures: list[tuple[MetricSpec, MetricError]] = []
+        statuses: list[MetricStatus] = []
+        for metric in metrics:
+            try:
+                goal = _resource_target(metric, self._spec.get("behavior") or {})
+                proposal = _propose(goal, target, self._now)
+            except MetricError as error:
+                statuses.append({"type": ""})
+                failures.append((metric, error))
+                self.events.append(warning(_failure_reason(metric), f"{error}"))
+            else:
+                proposals.append((proposal.replicas, _describe(goal)))
+                statuses.append(_metric_status(metric, goal, proposal))
+        self.status["currentMetrics"] = statuses
+        highest = max(proposals, key=lambda proposal: proposal[0], default=(0, ""))
+        if not failures or (proposals and highest[0] >= target.replicas):
+            return highest
+        failed_metric, cause = failures[0]
+        message = f"the HPA was unable to compute the replica count: {cause}"
+        self.set_condition("ScalingActive", "False", _failure_reason(failed_metric), message)
+        message = (
+            f"invalid metrics ({len(failures)} invalid out of {len(metrics)}), first error is: "
+            f"failed to get {_subject(failed_metric)} metric value: {cause}"
+        )
+        self.events.append(warning("FailedComputeMetricsReplicas", message))
+        return None
 
-
-def _measure(
-    decision: Decision,
-    spec: Mapping[str, Any],
-    workload: Workload,
-    history: History,
-    moment: Moment,
-) -> None:
-    """Decide by the metrics: the one that needs the most pods counts."""
-    current, metrics = workload.replicas, spec.get("metrics", ())
-    found: list[tuple[int, str]] = []
-    failures: list[tuple[str, str, str]] = []
-    statuses = []
-    for metric in metrics:
-        field, reason = _METRICS[metric["type"]]
-        try:
-            target = _target(metric, spec.get("behavior") or {})
-            demand = _demand(target, workload, moment)
-        except Unknown as error:
-            statuses.append({"type": ""})
-            name = metric[field].get("container") or metric[field].get("name", "")
-            what = "container" if "container" in metric[field] else "resource"
-            failures.append((reason, f"{error}", f"failed to get {name} {what} metric value"))
-            decision.warnings.append((reason, f"{error}"))
-        else:
-            found.append((demand.replicas, _name(target)))
-            statuses.append(_status(metric, field, target, demand))
-    decision.status["currentMetrics"] = statuses
-    wanted, name = max(found, key=lambda one: one[0], default=(0, ""))
-    if failures and (not found or wanted < current):
-        reason, error_text, prefix = failures[0]
-        text = f"the HPA was unable to compute the replica count: {error_text}"
-        count = f"{len(failures)} invalid out of {len(metrics)}"
-        event = f"invalid metrics ({count}), first error is: {prefix}: {error_text}"
-        decision.fail("ScalingActive", reason, text, ("FailedComputeMetricsReplicas", event))
-        return
-    text = f"the HPA was able to successfully calculate a replica count from {name}"
-    decision.condition("ScalingActive", "ValidMetricFound", text)
-    decision.recommended = wanted
-    limits = limited(spec, current, wanted, history, moment.now_s)
-    decision.condition("AbleToScale", *limits.stabilization)
-    decision.condition("ScalingLimited", *limits.limit, is_true=limits.is_limited)
-    decision.status["desiredReplicas"] = limits.size
-    if limits.size != current:
-        decision.size = limits.size
-        decision.reason = f"{name} above target" if wanted > current else "All metrics below target"
+    def _apply_behavior(
+        self, current: int, recommendation: int, metric_name: str, history: ScalingHistory
+    ) -> None:
+        message = f"the HPA was able to successfully calculate a replica count from {metric_name}"
+        self.set_condition("ScalingActive", "True", "ValidMetricFound", message)
+        self.recommendation = recommendation
+        result = normalize_replicas(self._spec, current, recommendation, history, self.now_s)
+        self.set_condition("AbleToScale", "True", *result.stabilization)
+        self.set_condition(
+            "ScalingLimited", "True" if result.is_limited else "False", *result.limit
+        )
+        self.status["desiredReplicas"] = result.replicas
+        if result.replicas != current:
+            is_above = recommendation > current
+            reason = f"{metric_name} above target" if is_above else "All metrics below target"
+            self._rescale(result.replicas, reason)
 
 
-def _target(metric: Mapping[str, Any], behavior: Mapping[str, Any]) -> Target:
-    """Return the wanted average of a metric. Raises `Unknown`."""
+def _failure_reason(metric: MetricSpec) -> str:
+    return f"FailedGet{metric['type']}Metric"
+
+
+def _subject(metric: MetricSpec) -> str:
+    if "containerResource" in metric:
+        return f"{metric['containerResource']['container']} container"
+    return f"{metric.get('resource', {}).get('name', '')} resource"
+
+
+def _resource_target(
+    metric: MetricSpec, behavior: HorizontalPodAutoscalerBehavior
+) -> ResourceTarget:
+    """Parse a `Resource` or `ContainerResource` metric. Raises `MetricError` for any other."""
     source = metric.get("resource") or metric.get("containerResource")
     if source is None:
-        name = next((one["metric"]["name"] for one in metric.values() if "metric" in one), "")
-        raise Unknown(f"unable to get metric {name}: no custom metrics API is served")
-    wanted = source["target"]
-    is_utilization = "averageValue" not in wanted
-    amount = wanted.get("averageUtilization", 0)
-    if not is_utilization:
-        amount = parse_quantity(wanted["averageValue"]).milli
-    if not amount:
-        raise Unknown(
+        custom = metric.get("pods") or metric.get("object") or metric.get("external")
+        name = custom["metric"]["name"] if custom else ""
+        raise MetricError(f"unable to get metric {name}: no custom metrics API is served")
+    is_utilization = "averageValue" not in source["target"]
+    if is_utilization:
+        value = source["target"].get("averageUtilization", 0)
+    else:
+        value = parse_quantity(source["target"]["averageValue"]).milli
+    if not value:
+        raise MetricError(
             "invalid resource metric source: neither an average utilization target nor an average "
             "value (usage) target was set"
         )
     tolerances = [
-        parse_quantity(f"{behavior.get(side, {}).get('tolerance', '0.1')}").nano / 10**9
-        for side in ("scaleDown", "scaleUp")
+        parse_quantity(f"{rules.get('tolerance', _DEFAULT_TOLERANCE)}").nano / 10**9
+        for rules in (behavior.get("scaleDown", {}), behavior.get("scaleUp", {}))
     ]
-    container = source.get("container", "")
-    return Target(source["name"], amount, is_utilization, container, *tolerances)
+    container = metric.get("containerResource", {}).get("container", "")
+    return ResourceTarget(source["name"], value, is_utilization, container, *tolerances)
 
 
-def _demand(target: Target, workload: Workload, moment: Moment) -> Demand:
-    """Return how many pods a target needs. Raises `Unknown`."""
-    resource = target.resource
-    samples = workload.samples(resource, target.container)
+def _propose(goal: ResourceTarget, target: ScaleTarget, now: datetime) -> ReplicaProposal:
+    metrics = target.metrics(goal.resource, goal.container)
     try:
-        return demand_of(workload.pods, samples, target, workload.replicas, moment.now)
-    except Unknown as error:
-        what = "utilization" if target.is_utilization else "usage"
-        raise Unknown(f"failed to get {resource} {what}: {error}") from error
+        return calculate_replicas(target.pods, metrics, goal, target.replicas, now)
+    except MetricError as error:
+        measure = "utilization" if goal.is_utilization else "usage"
+        raise MetricError(f"failed to get {goal.resource} {measure}: {error}") from error
 
 
-def _name(target: Target) -> str:
-    if not target.is_utilization:
-        return f"{target.resource} resource"
-    part = " container" if target.container else ""
-    return f"{target.resource}{part} resource utilization (percentage of request)"
+def _describe(goal: ResourceTarget) -> str:
+    if not goal.is_utilization:
+        return f"{goal.resource} resource"
+    scope = " container" if goal.container else ""
+    return f"{goal.resource}{scope} resource utilization (percentage of request)"
 
 
-def _status(
-    metric: Mapping[str, Any], field: str, target: Target, demand: Demand
-) -> dict[str, Any]:
-    family = "binary" if target.resource == "memory" else "decimal"
-    current: dict[str, Any] = {
-        "averageValue": str(Quantity(demand.average_milli * _MILLI, family))  # type: ignore[arg-type]
-    }
-    if demand.utilization is not None:
-        current["averageUtilization"] = demand.utilization
-    container = {"container": target.container} if target.container else {}
+def _metric_status(
+    metric: MetricSpec, goal: ResourceTarget, proposal: ReplicaProposal
+) -> MetricStatus:
+    nano = proposal.average_milli * _NANO_PER_MILLI
+    average = Quantity(nano, "binary" if goal.resource == "memory" else "decimal")
+    current: MetricValueStatus = {"averageValue": str(average)}
+    if proposal.utilization is not None:
+        current["averageUtilization"] = proposal.utilization
+    if not goal.container:
+        return {"type": metric["type"], "resource": {"name": goal.resource, "current": current}}
     return {
         "type": metric["type"],
-        field: {"name": target.resource, **container, "current": current},
+        "containerResource": {
+            "name": goal.resource,
+            "container": goal.container,
+            "current": current,
+        },
     }

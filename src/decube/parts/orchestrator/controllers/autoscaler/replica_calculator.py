@@ -1,7 +1,7 @@
-"""How many pods are needed for what they use now, as a function of pods and measurements.
+"""Calculates the replica count for a resource metric, like upstream's `ReplicaCalculator`.
 
-Pods that start, or have no measurement, must not cause a wrong decision: they count as idle if
-pods would be added, and as busy if pods would be removed.
+Pods that are unready or have no metrics must not cause a wrong decision. So they count as idle for
+a scale-up, and those without metrics count as fully loaded for a scale-down.
 """
 
 from __future__ import annotations
@@ -10,166 +10,170 @@ import math
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.pods import is_sidecar, ready_condition
 from decube.parts.orchestrator.model.resource_lists import parse_resources
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Pod
 
-_START: Final = timedelta(minutes=5)
-"""The time in which a pod can use much processor time only because it starts."""
-_FIRST_READY: Final = timedelta(seconds=30)
-
-
-class Unknown(Exception):
-    """There is no way to decide. The text is for people."""
+_CPU_INITIALIZATION_PERIOD: Final = timedelta(minutes=5)
+_INITIAL_READINESS_DELAY: Final = timedelta(seconds=30)
 
 
-class Sample(NamedTuple):
-    """What a pod used in the time before a moment, in thousandths."""
+class MetricError(Exception):
+    """A metric cannot be evaluated. The message goes into conditions and events."""
+
+
+class PodMetric(NamedTuple):
+    """A pod's usage of a resource in milli-units, averaged over the window before `timestamp`."""
 
     milli: int
-    time: datetime
+    timestamp: datetime
     window_s: float
 
 
-class Target(NamedTuple):
-    """The wanted average of each pod: thousandths, or a percentage of its requests."""
+class ResourceTarget(NamedTuple):
+    """A metric's target: `averageUtilization` in percent, or `averageValue` in milli-units."""
 
     resource: str
-    amount: int
+    value: int
     is_utilization: bool
     container: str = ""
     tolerance_down: float = 0.1
     tolerance_up: float = 0.1
 
-    def is_met(self, ratio: float) -> bool:
-        """Return whether the load is so close to the target that nothing changes."""
-        return 1 - self.tolerance_down <= ratio <= 1 + self.tolerance_up
+    def is_within_tolerance(self, usage_ratio: float) -> bool:
+        """Return whether the ratio of usage to target is too close to 1 for scaling."""
+        return 1 - self.tolerance_down <= usage_ratio <= 1 + self.tolerance_up
 
 
-class Demand(NamedTuple):
-    """How many pods are needed, and the present average."""
+class ReplicaProposal(NamedTuple):
+    """The replica count that a metric asks for, with the current average usage and utilization."""
 
     replicas: int
     average_milli: int
     utilization: int | None
 
 
-def demand_of(
-    pods: list[Object], samples: Mapping[str, Sample], target: Target, replicas: int, now: datetime
-) -> Demand:
-    """Return how many pods are needed. `samples` are by name. Raises `Unknown`."""
-    if not samples:
-        text = "no metrics returned from resource metrics API"
-        raise Unknown(f"unable to get metrics for resource {target.resource}: {text}")
+def calculate_replicas(
+    pods: list[Pod],
+    metrics: Mapping[str, PodMetric],
+    target: ResourceTarget,
+    current_replicas: int,
+    now: datetime,
+) -> ReplicaProposal:
+    """Return the replica count that meets the target, like `GetResourceReplicas`.
+
+    `metrics` is keyed by pod name. Raises `MetricError`.
+    """
+    if not metrics:
+        message = "no metrics returned from resource metrics API"
+        raise MetricError(f"unable to get metrics for resource {target.resource}: {message}")
     if not pods:
-        raise Unknown("no pods returned by selector while calculating replica count")
-    groups = _Groups(pods, samples, target.resource, now)
-    used = {name: samples[name].milli for name in groups.ready}
-    if not used:
-        raise Unknown("did not receive metrics for targeted pods (pods might be unready)")
-    requests = _requests_of(pods, target) if target.is_utilization else {}
-    ratio, average, utilization = _load(used, requests, target)
+        raise MetricError("no pods returned by selector while calculating replica count")
+    ready, unready, missing = _group_pods(pods, metrics, target.resource, now)
+    usage = {name: metrics[name].milli for name in ready}
+    if not usage:
+        raise MetricError("did not receive metrics for targeted pods (pods might be unready)")
+    requests = {name_of(pod): _request_milli(pod, target) for pod in pods if target.is_utilization}
+    ratio, average, utilization = _usage_ratio(usage, requests, target)
+    unchanged = ReplicaProposal(current_replicas, average, utilization)
 
-    def demand(number: int) -> Demand:
-        return Demand(number, average, utilization)
+    is_scale_up = ratio > 1
+    if not missing and not (unready and is_scale_up):
+        if target.is_within_tolerance(ratio):
+            return unchanged
+        return unchanged._replace(replicas=math.ceil(ratio * len(ready)))
+    if is_scale_up:
+        usage |= dict.fromkeys([*missing, *unready], 0)
+    elif ratio < 1:
+        for name in missing:
+            usage[name] = (
+                requests[name] * max(100, target.value) // 100 if requests else target.value
+            )
+    new_ratio, _, _ = _usage_ratio(usage, requests, target)
+    replicas = math.ceil(new_ratio * len(usage))
+    has_reversed = (ratio < 1 < new_ratio) or (new_ratio < 1 < ratio)
+    contradicts_ratio = (new_ratio - 1) * (replicas - current_replicas) < 0
+    if target.is_within_tolerance(new_ratio) or has_reversed or contradicts_ratio:
+        return unchanged
+    return unchanged._replace(replicas=replicas)
 
-    is_up = ratio > 1
-    if not groups.missing and not (groups.starting and is_up):
-        return demand(replicas if target.is_met(ratio) else math.ceil(ratio * len(groups.ready)))
-    for name in groups.missing:
-        busy = requests[name] * max(100, target.amount) // 100 if requests else target.amount
-        if ratio != 1:
-            used[name] = 0 if is_up else busy
-    if is_up:
-        used |= dict.fromkeys(groups.starting, 0)
-    corrected, _, _ = _load(used, requests, target)
-    number = math.ceil(corrected * len(used))
-    has_turned = (ratio < 1 < corrected) or (corrected < 1 < ratio)
-    is_opposite = (corrected < 1 and number > replicas) or (corrected > 1 and number < replicas)
-    if target.is_met(corrected) or has_turned or is_opposite:
-        return demand(replicas)
-    return demand(number)
 
-
-def _load(
-    used: Mapping[str, int], requests: Mapping[str, int], target: Target
+def _usage_ratio(
+    usage: Mapping[str, int], requests: Mapping[str, int], target: ResourceTarget
 ) -> tuple[float, int, int | None]:
-    """Return the load compared with the target, the average, and the percentage of requests."""
-    total = sum(used.values())
-    average = total // len(used)
+    """Return the ratio of usage to target, the average usage, and the utilization in percent."""
+    total = sum(usage.values())
+    average = total // len(usage)
     if not target.is_utilization:
-        return average / target.amount, average, None
-    requested = sum(requests[name] for name in used)
-    if not requested:
-        raise Unknown("no metrics returned matched known pods")
-    utilization = total * 100 // requested
-    return utilization / target.amount, average, utilization
+        return average / target.value, average, None
+    total_requests = sum(requests[name] for name in usage)
+    if not total_requests:
+        raise MetricError("no metrics returned matched known pods")
+    utilization = total * 100 // total_requests
+    return utilization / target.value, average, utilization
 
 
-class _Groups:
-    """The names of pods whose measurements count, that start, and that have no measurement."""
-
-    def __init__(
-        self, pods: Iterable[Object], samples: Mapping[str, Sample], resource: str, now: datetime
-    ) -> None:
-        self.ready: list[str] = []
-        self.starting: list[str] = []
-        self.missing: list[str] = []
-        for pod in pods:
-            name, phase = pod["metadata"]["name"], pod.get("status", {}).get("phase")
-            if pod["metadata"].get("deletionTimestamp") or phase == "Failed":
-                continue
-            if phase == "Pending":
-                self.starting.append(name)
-            elif name not in samples:
-                self.missing.append(name)
-            elif resource == "cpu" and _is_starting(pod, samples[name], now):
-                self.starting.append(name)
-            else:
-                self.ready.append(name)
+def _group_pods(
+    pods: Iterable[Pod], metrics: Mapping[str, PodMetric], resource: str, now: datetime
+) -> tuple[list[str], list[str], list[str]]:
+    """Return the names of ready pods, unready pods, and pods without metrics. Like `groupPods`."""
+    ready, unready, missing = [], [], []
+    for pod in pods:
+        name, phase = name_of(pod), pod.get("status", {}).get("phase")
+        if is_terminating(pod) or phase == "Failed":
+            continue
+        if phase == "Pending":
+            unready.append(name)
+        elif name not in metrics:
+            missing.append(name)
+        elif resource == "cpu" and _is_initializing(pod, metrics[name], now):
+            unready.append(name)
+        else:
+            ready.append(name)
+    return ready, unready, missing
 
 
-def _is_starting(pod: Object, sample: Sample, now: datetime) -> bool:
-    """Return whether what a pod uses can be the work of its start."""
-    status = pod.get("status", {})
-    ready = find_condition(status.get("conditions"), "Ready")
-    if not ready or not status.get("startTime"):
+def _is_initializing(pod: Pod, metric: PodMetric, now: datetime) -> bool:
+    """Return whether a pod's CPU usage may still come from its startup."""
+    ready, start_time = ready_condition(pod), pod.get("status", {}).get("startTime")
+    if not ready or not start_time:
         return True
-    started = datetime.fromisoformat(status["startTime"])
-    changed = datetime.fromisoformat(ready["lastTransitionTime"])
+    started = datetime.fromisoformat(start_time)
+    transitioned = datetime.fromisoformat(ready["lastTransitionTime"])
     is_unready = ready["status"] == "False"
-    if started + _START > now:
-        return is_unready or sample.time < changed + timedelta(seconds=sample.window_s)
-    return is_unready and started + _FIRST_READY > changed
+    if started + _CPU_INITIALIZATION_PERIOD > now:
+        return is_unready or metric.timestamp < transitioned + timedelta(seconds=metric.window_s)
+    return is_unready and started + _INITIAL_READINESS_DELAY > transitioned
 
 
-def _requests_of(pods: Iterable[Object], target: Target) -> dict[str, int]:
-    """Return what each pod requests, in thousandths. Raises `Unknown`."""
-    return {pod["metadata"]["name"]: _request_of(pod, target) for pod in pods}
+def _request_milli(pod: Pod, target: ResourceTarget) -> int:
+    """Return a pod's request for the target's resource, like `calculateRequests`.
 
-
-def _request_of(pod: Object, target: Target) -> int:
-    name, spec, resource = pod["metadata"]["name"], pod["spec"], target.resource
-    own = parse_resources(spec.get("resources", {}).get("requests"))
-    if own and not target.container:
-        if resource not in own:
-            raise Unknown(f"missing pod-level request for {resource} in Pod {name}")
-        return own[resource].milli
-    sidecars = [one for one in spec.get("initContainers", ()) if one.get("restartPolicy")]
+    Unlike `pod_requests`, it ignores init containers, and raises `MetricError` for a missing one.
+    """
+    name, spec, resource = name_of(pod), pod["spec"], target.resource
+    pod_level = parse_resources(spec.get("resources", {}).get("requests"))
+    if pod_level and not target.container:
+        if resource not in pod_level:
+            raise MetricError(f"missing pod-level request for {resource} in Pod {name}")
+        return pod_level[resource].milli
     containers = [
-        one for one in (*spec["containers"], *sidecars) if target.container in ("", one["name"])
+        container
+        for container in (*spec["containers"], *filter(is_sidecar, spec.get("initContainers", ())))
+        if target.container in ("", container["name"])
     ]
     if not containers:
-        raise Unknown(f"container {target.container} not found in Pod {name}")
+        raise MetricError(f"container {target.container} not found in Pod {name}")
     total = 0
     for container in containers:
         requests = parse_resources(container.get("resources", {}).get("requests"))
         if resource not in requests:
-            text = f"missing request for {resource} in container {container['name']} of Pod {name}"
-            raise Unknown(text)
+            subject = f"container {container['name']} of Pod {name}"
+            raise MetricError(f"missing request for {resource} in {subject}")
         total += requests[resource].milli
     return total

@@ -1,132 +1,119 @@
-"""Runs a pod of a DaemonSet on each node that fits."""
+"""The DaemonSet controller: runs one pod on each eligible node."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
+
+from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.daemon_set.placement import (
-    Fit,
-    Places,
-    bind_to,
-    tolerations,
+    DaemonPlacement,
+    NodeEligibility,
+    daemon_tolerations,
+    pin_to_node,
 )
-from decube.parts.orchestrator.controllers.daemon_set.rollout import Daemons
-from decube.parts.orchestrator.controllers.runtime.plan import (
-    Create,
-    Plan,
-    removal_of,
-    status_change,
+from decube.parts.orchestrator.controllers.daemon_set.rollout import DaemonRollout
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, earliest, update_status
+from decube.parts.orchestrator.controllers.runtime.watches import Watch, all_keys, spec_changed
+from decube.parts.orchestrator.controllers.workloads.adoption import claim_objects, watch_orphans
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.controllers.workloads.history import (
+    REVISION_HASH_LABEL,
+    RevisionHistory,
+    revision_hash_of,
 )
-from decube.parts.orchestrator.controllers.workloads.adoption import OwnerPlanner, claim
-from decube.parts.orchestrator.controllers.workloads.history import HASH, History, hash_of
-from decube.parts.orchestrator.controllers.workloads.pods import pod_of
-from decube.parts.orchestrator.model.kinds import (
-    CONTROLLER_REVISIONS,
-    DAEMON_SETS,
-    NODES,
-    PODS,
+from decube.parts.orchestrator.controllers.workloads.pods import (
+    create_pods,
+    delete_pod,
+    pod_from_template,
 )
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.api import DaemonSet, DaemonSetStatus, Pod
+from decube.parts.orchestrator.model.kinds import CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS
+from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating, name_of
 from decube.parts.orchestrator.model.pods import is_ready
 from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
-_GENERATION_LABEL: Final = "pod-template-generation"
-_BURST: Final = 250
+_TEMPLATE_GENERATION_LABEL: Final = "pod-template-generation"
 
 
-class DaemonSets(OwnerPlanner):
-    """Creates and deletes pods as nodes come, change and go."""
+class DaemonSetController(Controller[DaemonSet]):
+    """Creates and deletes daemon pods as nodes and the template change, like `syncDaemonSet`."""
 
+    name = "daemonset-controller"
     kind = DAEMON_SETS
-    uses = (PODS, NODES, CONTROLLER_REVISIONS)
-    specs_only = (NODES,)
+    owns = (PODS, CONTROLLER_REVISIONS)
+    watches = (
+        watch_orphans(PODS, DAEMON_SETS),
+        watch_orphans(CONTROLLER_REVISIONS, DAEMON_SETS),
+        Watch(NODES, all_keys(DAEMON_SETS), spec_changed),
+    )
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the owner of an object, and all DaemonSets for a node."""
-        if kind is not NODES:
-            yield from super().concerns(kind, entry, world)
-            return
-        for one in world.entries(DAEMON_SETS):
-            yield DAEMON_SETS.parse_key(one.row.key)
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the pods to start and end, and the new status."""
-        history = History(item, world)
-        pods, steps = claim(item, PODS, world)
-        places = Places(item["spec"]["template"])
-        fits = {name_of(node): places.fit(node) for node in world.all(NODES)}
-        for _, name in world.unreadable(NODES):
-            fits[name] = Fit(starts=False, stays=True)
-        daemons = Daemons(item, pods, fits, hash_of(history.current), world.now)
-        if not item["metadata"].get("deletionTimestamp"):
-            daemons.manage()
-            is_rolling = item["spec"]["updateStrategy"]["type"] == "RollingUpdate"
-            if is_rolling and not daemons.starting and not daemons.ending:
-                daemons.update()
+    @override
+    def plan(self, daemon_set: DaemonSet, snapshot: Snapshot) -> Plan:
+        spec = daemon_set["spec"]
+        history = RevisionHistory(daemon_set, snapshot)
+        pods, steps = claim_objects(daemon_set, PODS, snapshot)
+        placement = DaemonPlacement(spec["template"])
+        nodes = {name_of(node): placement.eligibility(node) for node in snapshot.all(NODES)}
+        for _, name in snapshot.unreadable(NODES):
+            nodes[name] = NodeEligibility(should_run=False, should_continue_running=True)
+        revision_hash = revision_hash_of(history.latest)
+        rollout = DaemonRollout(daemon_set, pods, nodes, revision_hash, snapshot.now)
+        if not is_terminating(daemon_set):
+            rollout.manage()
+            is_settled = not rollout.nodes_needing_pods and not rollout.pods_to_delete
+            if is_settled and spec["updateStrategy"]["type"] == "RollingUpdate":
+                rollout.rolling_update()
             steps += history.steps
-            steps += [Create(PODS, _pod(item, node, daemons.mark)) for node in daemons.starting]
-            steps += [removal_of(pod) for pod in daemons.ending]
-            used = {pod["metadata"].get("labels", {}).get(HASH, "") for pod in pods}
-            steps += history.outdated(item["spec"]["revisionHistoryLimit"], used)
-        status = _status(item, daemons, history)
-        if status != item.get("status"):
-            steps.append(status_change(item, status))
-        return Plan(steps, _again_s(item, daemons, status))
+            steps += [
+                create_pods(_new_pod(daemon_set, node_name, revision_hash))
+                for node_name in rollout.nodes_needing_pods
+            ]
+            steps += map(delete_pod, rollout.pods_to_delete)
+            steps += history.truncate(spec["revisionHistoryLimit"], {*map(revision_hash_of, pods)})
+        status = _new_status(daemon_set, rollout, history.collision_count)
+        if status != daemon_set.get("status"):
+            steps.append(update_status(daemon_set, status))
+        has_unavailable_ready_pods = status["numberReady"] != status.get("numberAvailable", 0)
+        min_ready_s = spec.get("minReadySeconds") if has_unavailable_ready_pods else None
+        return Plan(steps, earliest([rollout.requeue_after_s, min_ready_s or None]))
 
 
-def _again_s(item: Object, daemons: Daemons, status: dict[str, Any]) -> float | None:
-    wait_s = item["spec"].get("minReadySeconds")
-    if wait_s and status["numberReady"] != status.get("numberAvailable", 0):
-        return min(float(wait_s), daemons.requeue_after_s or wait_s)
-    return daemons.requeue_after_s
-
-
-def _pod(item: Object, node: str, mark: str) -> Object:
-    pod = pod_of(item, item["spec"]["template"])
-    labels = {**pod["metadata"]["labels"], HASH: mark}
-    if generation := item["metadata"].get("annotations", {}).get(DAEMON_SET_GENERATION):
-        labels[_GENERATION_LABEL] = generation
-    pod["metadata"]["labels"] = labels
-    pod["spec"]["tolerations"] = tolerations(pod["spec"])
-    bind_to(pod["spec"], node)
+def _new_pod(daemon_set: DaemonSet, node_name: str, revision_hash: str) -> Pod:
+    pod = pod_from_template(daemon_set, daemon_set["spec"]["template"])
+    labels = pod["metadata"]["labels"]
+    labels[REVISION_HASH_LABEL] = revision_hash
+    if generation := annotations_of(daemon_set).get(DAEMON_SET_GENERATION):
+        labels[_TEMPLATE_GENERATION_LABEL] = generation
+    pod["spec"]["tolerations"] = daemon_tolerations(pod["spec"])
+    pin_to_node(pod["spec"], node_name)
     return pod
 
 
-def _status(item: Object, daemons: Daemons, history: History) -> dict[str, Any]:
-    """Return the status. The oldest pod of each node counts."""
-    first = [daemons.by_node[node][0] for node in _nodes(daemons, starts=True)]
-    available = sum(map(daemons.is_available, first))
-    status = {
-        "currentNumberScheduled": len(first),
-        "numberMisscheduled": len(_nodes(daemons, starts=False)),
-        "desiredNumberScheduled": daemons.wanted,
-        "numberReady": sum(map(is_ready, first)),
-    }
-    omitted = {
-        "observedGeneration": item["metadata"]["generation"],
-        "updatedNumberScheduled": sum(map(daemons.is_new, first)),
-        "numberAvailable": available,
-        "numberUnavailable": daemons.wanted - available,
-        "collisionCount": history.collisions,
-    }
-    return {**status, **{name: number for name, number in omitted.items() if number}}
-
-
-def _nodes(daemons: Daemons, *, starts: bool) -> list[str]:
-    """Return the nodes that have pods, and should or should not."""
-    return [
-        node
-        for node, fit in daemons.fits.items()
-        if fit.starts is starts and daemons.by_node.get(node)
+def _new_status(
+    daemon_set: DaemonSet, rollout: DaemonRollout, collision_count: int
+) -> DaemonSetStatus:
+    """Count the oldest daemon pod of each node, like `updateDaemonSetStatus`."""
+    occupied = [name for name in rollout.nodes if name in rollout.pods_by_node]
+    scheduled = [
+        rollout.pods_by_node[name][0] for name in occupied if rollout.nodes[name].should_run
     ]
+    available = sum(map(rollout.is_available, scheduled))
+    optional: DaemonSetStatus = {
+        "observedGeneration": daemon_set["metadata"]["generation"],
+        "updatedNumberScheduled": sum(map(rollout.is_updated, scheduled)),
+        "numberAvailable": available,
+        "numberUnavailable": rollout.desired_count - available,
+        "collisionCount": collision_count,
+    }
+    return {
+        "currentNumberScheduled": len(scheduled),
+        "numberMisscheduled": len(occupied) - len(scheduled),
+        "desiredNumberScheduled": rollout.desired_count,
+        "numberReady": sum(map(is_ready, scheduled)),
+        **omit_empty(optional),
+    }

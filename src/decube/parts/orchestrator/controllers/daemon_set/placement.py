@@ -1,85 +1,97 @@
-"""On which nodes the pods of a DaemonSet run. They tolerate problems that keep other pods away."""
+"""Decides on which nodes a DaemonSet runs, and pins each daemon pod to its node."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.model.metadata import labels_of, name_of
 from decube.parts.orchestrator.model.node_affinity import RequiredNodeAffinity
-from decube.parts.orchestrator.model.taints import untolerated_taints
+from decube.parts.orchestrator.model.taints import (
+    TAINT_DISK_PRESSURE,
+    TAINT_MEMORY_PRESSURE,
+    TAINT_NETWORK_UNAVAILABLE,
+    TAINT_NOT_READY,
+    TAINT_PID_PRESSURE,
+    TAINT_UNREACHABLE,
+    TAINT_UNSCHEDULABLE,
+    taints_of,
+    untolerated_taints,
+)
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        Node,
+        NodeSelectorTerm,
+        Pod,
+        PodSpec,
+        PodTemplateSpec,
+        Toleration,
+    )
 
-_PREFIX: Final = "node.kubernetes.io/"
-_ALWAYS_TOLERATED: Final = (
-    ("not-ready", "NoExecute"),
-    ("unreachable", "NoExecute"),
-    ("disk-pressure", "NoSchedule"),
-    ("memory-pressure", "NoSchedule"),
-    ("pid-pressure", "NoSchedule"),
-    ("unschedulable", "NoSchedule"),
+_DAEMON_TOLERATIONS: Final = (
+    (TAINT_NOT_READY, "NoExecute"),
+    (TAINT_UNREACHABLE, "NoExecute"),
+    (TAINT_DISK_PRESSURE, "NoSchedule"),
+    (TAINT_MEMORY_PRESSURE, "NoSchedule"),
+    (TAINT_PID_PRESSURE, "NoSchedule"),
+    (TAINT_UNSCHEDULABLE, "NoSchedule"),
 )
-_WITH_HOST_NETWORK: Final = ("network-unavailable", "NoSchedule")
+_HOST_NETWORK_TOLERATIONS: Final = ((TAINT_NETWORK_UNAVAILABLE, "NoSchedule"),)
 
 
-class Fit(NamedTuple):
-    """Whether a node gets a pod, and whether one that it has can stay."""
+class NodeEligibility(NamedTuple):
+    """Whether a node should get a daemon pod, and whether an existing one may stay."""
 
-    starts: bool
-    stays: bool
-
-
-class Places:
-    """Decides about nodes for one template."""
-
-    def __init__(self, template: Object) -> None:
-        spec = template["spec"]
-        self._node_name = spec.get("nodeName", "")
-        self._tolerations = tolerations(spec)
-        self._affinity = RequiredNodeAffinity(spec)
-
-    def fit(self, item: Object) -> Fit:
-        """Return what a node does with the pod."""
-        name = name_of(item)
-        if self._node_name not in ("", name) or not self._affinity.matches(name, labels_of(item)):
-            return Fit(starts=False, stays=False)
-        repelling = untolerated_taints(item.get("spec", {}).get("taints", ()), self._tolerations)
-        stays = not any(taint["effect"] == "NoExecute" for taint in repelling)
-        return Fit(starts=not repelling, stays=stays)
+    should_run: bool
+    should_continue_running: bool
 
 
-def tolerations(spec: dict[str, Any]) -> list[dict[str, str]]:
-    """Return the tolerations of a template, and those of all DaemonSets."""
-    names = [*_ALWAYS_TOLERATED, *([_WITH_HOST_NETWORK] if spec.get("hostNetwork") else [])]
-    added = [
-        {"key": f"{_PREFIX}{name}", "operator": "Exists", "effect": effect}
-        for name, effect in names
+class DaemonPlacement:
+    """Matches nodes against the node selector, node affinity and tolerations of a pod template."""
+
+    def __init__(self, template: PodTemplateSpec) -> None:
+        self._node_name = template["spec"].get("nodeName", "")
+        self._affinity = RequiredNodeAffinity(template["spec"])
+        self._tolerations = daemon_tolerations(template["spec"])
+
+    def eligibility(self, node: Node) -> NodeEligibility:
+        """Return whether a node should run the daemon pod, like `NodeShouldRunDaemonPod`."""
+        if self._node_name not in ("", name_of(node)) or not self._affinity.matches(
+            name_of(node), labels_of(node)
+        ):
+            return NodeEligibility(should_run=False, should_continue_running=False)
+        taints = untolerated_taints(taints_of(node), self._tolerations)
+        is_evicted = any(taint["effect"] == "NoExecute" for taint in taints)
+        return NodeEligibility(should_run=not taints, should_continue_running=not is_evicted)
+
+
+def daemon_tolerations(spec: PodSpec) -> list[Toleration]:
+    """Return a pod's tolerations plus those of all daemon pods, for node conditions and cordons."""
+    taints = (*_DAEMON_TOLERATIONS, *(_HOST_NETWORK_TOLERATIONS if spec.get("hostNetwork") else ()))
+    added: list[Toleration] = [
+        {"key": key, "operator": "Exists", "effect": effect} for key, effect in taints
     ]
-    return [*(one for one in spec.get("tolerations", ()) if one not in added), *added]
+    own = [toleration for toleration in spec.get("tolerations", ()) if toleration not in added]
+    return [*own, *added]
 
 
-def bind_to(spec: dict[str, Any], node: str) -> None:
-    """Let the scheduler place a pod on one node only."""
-    field = {"key": "metadata.name", "operator": "In", "values": [node]}
-    affinity = spec.setdefault("affinity", {})
-    affinity["nodeAffinity"] = {
-        **affinity.get("nodeAffinity", {}),
-        "requiredDuringSchedulingIgnoredDuringExecution": {
-            "nodeSelectorTerms": [{"matchFields": [field]}]
-        },
+def pin_to_node(spec: PodSpec, node_name: str) -> None:
+    """Replace a pod's required node affinity with one that matches only this node."""
+    term: NodeSelectorTerm = {
+        "matchFields": [{"key": "metadata.name", "operator": "In", "values": [node_name]}]
     }
+    affinity = spec.setdefault("affinity", {}).setdefault("nodeAffinity", {})
+    affinity["requiredDuringSchedulingIgnoredDuringExecution"] = {"nodeSelectorTerms": [term]}
 
 
-def node_of(pod: Object) -> str:
-    """Return the node of a pod, also if it is not scheduled yet."""
-    spec = pod["spec"]
-    if name := spec.get("nodeName"):
-        return str(name)
-    affinity = spec.get("affinity", {}).get("nodeAffinity", {})
+def target_node_name(pod: Pod) -> str:
+    """Return the node to which a daemon pod is bound or pinned, like `GetTargetNodeName`."""
+    if node_name := pod["spec"].get("nodeName"):
+        return node_name
+    affinity = pod["spec"].get("affinity", {}).get("nodeAffinity", {})
     required = affinity.get("requiredDuringSchedulingIgnoredDuringExecution", {})
     for term in required.get("nodeSelectorTerms", ()):
-        for field in term.get("matchFields", ()):
-            if field["key"] == "metadata.name" and field["values"]:
-                return str(field["values"][0])
+        for requirement in term.get("matchFields", ()):
+            if requirement["key"] == "metadata.name" and requirement["values"]:
+                return requirement["values"][0]
     return ""

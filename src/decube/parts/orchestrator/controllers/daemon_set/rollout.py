@@ -1,138 +1,146 @@
-"""Which pods of a DaemonSet start and end, node by node.
+"""Decides node by node which daemon pods to create and delete.
 
-An update replaces at most `maxUnavailable` pods at a time. With `maxSurge`, the new pod of a node
-starts first, and the old one ends when the new one is available.
+A rolling update replaces at most `maxUnavailable` pods at a time. With `maxSurge`, a node's new pod
+starts first, and its old pod is deleted when the new one is available.
 """
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.daemon_set.placement import Fit, node_of
-from decube.parts.orchestrator.controllers.portions import portion
-from decube.parts.orchestrator.controllers.workloads.history import HASH
+from decube.parts.orchestrator.controllers.daemon_set.placement import (
+    NodeEligibility,
+    target_node_name,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import earliest
+from decube.parts.orchestrator.controllers.workloads.counts import scale_int_or_percent
+from decube.parts.orchestrator.controllers.workloads.history import revision_hash_of
 from decube.parts.orchestrator.controllers.workloads.pods import available_in_s
-from decube.parts.orchestrator.model.metadata import is_terminating
-from decube.parts.orchestrator.model.pods import is_ready, is_terminal
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.pods import is_ready, is_terminal, phase_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import DaemonSet, Pod
 
-_RETRY: Final = timedelta(seconds=10)
-"""The time between the starts of pods that fail at once."""
+_FAILED_POD_BACKOFF: Final = timedelta(seconds=10)
+"""The minimum age at which a failed pod is replaced."""
 
 
-class Daemons:
-    """The pods of a DaemonSet by node, and the changes that are planned."""
+class DaemonRollout:
+    """The pods of a DaemonSet by node. Collects `nodes_needing_pods` and `pods_to_delete`."""
 
     def __init__(
-        self, item: Object, pods: list[Object], fits: dict[str, Fit], mark: str, now: datetime
+        self,
+        daemon_set: DaemonSet,
+        pods: list[Pod],
+        nodes: dict[str, NodeEligibility],
+        revision_hash: str,
+        now: datetime,
     ) -> None:
-        self.spec, self.fits, self.mark, self.now = item["spec"], fits, mark, now
-        self.starting: list[str] = []
-        self.ending: list[Object] = []
-        self.requeue_after_s: float | None = None
-        self.by_node: dict[str, list[Object]] = {}
-        for pod in sorted(pods, key=_age):
+        self.nodes = nodes
+        self.desired_count = sum(node.should_run for node in nodes.values())
+        self.pods_by_node: dict[str, list[Pod]] = {}
+        for pod in sorted(pods, key=_scheduled_and_oldest_first):
             if not (is_terminating(pod) and is_terminal(pod)):
-                self.by_node.setdefault(node_of(pod), []).append(pod)
-        self.wanted = sum(fit.starts for fit in fits.values())
-        rolling = self.spec["updateStrategy"].get("rollingUpdate") or {}
-        self.surge = portion(rolling.get("maxSurge"), self.wanted, round_up=True)
-        self.unavailable = portion(rolling.get("maxUnavailable"), self.wanted, round_up=True)
-        if not self.surge:
-            self.unavailable = max(1, self.unavailable)
+                self.pods_by_node.setdefault(target_node_name(pod), []).append(pod)
+        self.nodes_needing_pods: list[str] = []
+        self.pods_to_delete: list[Pod] = []
+        self.requeue_after_s: float | None = None
 
-    def is_new(self, pod: Object) -> bool:
-        """Return whether a pod has the current template."""
-        return bool(pod["metadata"].get("labels", {}).get(HASH) == self.mark)
+        self._revision_hash, self._now = revision_hash, now
+        self._min_ready_s = daemon_set["spec"].get("minReadySeconds", 0)
+        rolling_update = daemon_set["spec"]["updateStrategy"].get("rollingUpdate") or {}
+        resolve = partial(scale_int_or_percent, total=self.desired_count, round_up=True)
+        self._max_surge = resolve(rolling_update.get("maxSurge"))
+        self._max_unavailable = max(1, resolve(rolling_update.get("maxUnavailable")))
 
-    def is_available(self, pod: Object) -> bool:
-        """Return whether a pod is ready for long enough."""
-        return available_in_s(pod, self.spec.get("minReadySeconds", 0), self.now) == 0
+    def is_updated(self, pod: Pod) -> bool:
+        """Return whether a pod was created from the current template."""
+        return revision_hash_of(pod) == self._revision_hash
+
+    def is_available(self, pod: Pod) -> bool:
+        """Return whether a pod has been ready for `minReadySeconds`."""
+        return available_in_s(pod, self._min_ready_s, self._now) == 0
+
+    def _live_pods(self, node_name: str) -> list[Pod]:
+        return [pod for pod in self.pods_by_node.get(node_name, ()) if not is_terminating(pod)]
 
     def manage(self) -> None:
-        """Plan one pod for each node that needs one."""
-        for node, fit in self.fits.items():
-            pods = self.by_node.get(node, [])
-            if fit.starts and not pods:
-                self.starting.append(node)
-            elif fit.stays:
-                self._manage_node(node, pods, fit)
+        """Plan one pod for each eligible node and none elsewhere, like `podsShouldBeOnNode`."""
+        for name, node in self.nodes.items():
+            if node.should_run and name not in self.pods_by_node:
+                self.nodes_needing_pods.append(name)
+            elif node.should_continue_running:
+                self._manage_node(name, node)
             else:
-                self.ending += [pod for pod in pods if not is_terminating(pod)]
-        for node, pods in self.by_node.items():
-            if node not in self.fits:
-                self.ending += [
-                    pod
-                    for pod in pods
-                    if not pod["spec"].get("nodeName") and not is_terminating(pod)
+                self.pods_to_delete += self._live_pods(name)
+        for name in self.pods_by_node:
+            if name not in self.nodes:
+                # The node monitor deletes the pods that were already bound to a deleted node.
+                self.pods_to_delete += [
+                    pod for pod in self._live_pods(name) if not pod["spec"].get("nodeName")
                 ]
 
-    def _manage_node(self, node: str, pods: list[Object], fit: Fit) -> None:
-        present = [pod for pod in pods if not is_terminating(pod)]
-        for pod in present:
-            if is_terminal(pod):
-                self._end_finished(pod)
-        active = [pod for pod in present if not is_terminal(pod)]
-        if not self.surge:
-            self.ending += active[1:]
+    def _manage_node(self, name: str, node: NodeEligibility) -> None:
+        pods = self._live_pods(name)
+        for pod in filter(is_terminal, pods):
+            self._replace_terminal_pod(pod)
+        active = [pod for pod in pods if not is_terminal(pod)]
+        if not self._max_surge:
+            self.pods_to_delete += active[1:]
             return
-        if not present and fit.starts:
-            self.starting.append(node)
-        new = [pod for pod in active if self.is_new(pod)]
-        old = [pod for pod in active if not self.is_new(pod)]
-        self.ending += [*new[1:], *old[1:]]
+        if not pods and node.should_run:
+            self.nodes_needing_pods.append(name)
+        new = [pod for pod in active if self.is_updated(pod)]
+        old = [pod for pod in active if not self.is_updated(pod)]
+        self.pods_to_delete += [*new[1:], *old[1:]]
         if new and old and (not is_ready(old[0]) or self.is_available(new[0])):
-            self.ending.append(old[0])
+            self.pods_to_delete.append(old[0])
 
-    def _end_finished(self, pod: Object) -> None:
-        """Plan the end of a pod that does not run, so that another one starts."""
-        due = datetime.fromisoformat(pod["metadata"]["creationTimestamp"]) + _RETRY
-        wait_s = (due - self.now).total_seconds()
-        if wait_s <= 0 or pod["status"]["phase"] == "Succeeded":
-            self.ending.append(pod)
+    def _replace_terminal_pod(self, pod: Pod) -> None:
+        """Delete a succeeded pod at once and a failed one after a backoff, so it is recreated."""
+        created = datetime.fromisoformat(pod["metadata"]["creationTimestamp"])
+        backoff_s = (created + _FAILED_POD_BACKOFF - self._now).total_seconds()
+        if backoff_s <= 0 or phase_of(pod) == "Succeeded":
+            self.pods_to_delete.append(pod)
         else:
-            self.requeue_after_s = min(wait_s, self.requeue_after_s or wait_s)
+            self.requeue_after_s = earliest([backoff_s, self.requeue_after_s])
 
-    def update(self) -> None:
-        """Plan the next step of an update, when each node has its pods."""
-        if self.surge:
-            self._update_with_surge()
+    def rolling_update(self) -> None:
+        """Plan the next step of a rolling update. Call it only if `manage` planned nothing."""
+        if self._max_surge:
+            self._surge()
             return
-        unavailable = 0
-        broken: list[Object] = []
-        candidates: list[Object] = []
-        for node, fit in self.fits.items():
-            present = [pod for pod in self.by_node.get(node, ()) if not is_terminating(pod)]
-            if not present:
-                unavailable += fit.starts
-            elif self.is_new(present[0]):
-                unavailable += not self.is_available(present[0])
-            elif self.is_available(present[0]):
-                candidates.append(present[0])
+        unavailable_count = 0
+        old_available: list[Pod] = []
+        for name, node in self.nodes.items():
+            pods = self._live_pods(name)
+            if not pods:
+                unavailable_count += node.should_run
+            elif self.is_updated(pods[0]):
+                unavailable_count += not self.is_available(pods[0])
+            elif self.is_available(pods[0]):
+                old_available.append(pods[0])
             else:
-                broken.append(present[0])
-                unavailable += 1
-        self.ending += [*broken, *candidates[: max(0, self.unavailable - unavailable)]]
+                self.pods_to_delete.append(pods[0])
+                unavailable_count += 1
+        self.pods_to_delete += old_available[: max(0, self._max_unavailable - unavailable_count)]
 
-    def _update_with_surge(self) -> None:
-        surging = 0
-        broken: list[str] = []
+    def _surge(self) -> None:
+        """Start new pods next to old ones. Unavailable old pods do not count against `maxSurge`."""
+        surge_count = 0
         candidates: list[str] = []
-        for node, fit in self.fits.items():
-            present = [pod for pod in self.by_node.get(node, ()) if not is_terminating(pod)]
-            new = any(map(self.is_new, present))
-            old = [pod for pod in present if not self.is_new(pod)]
-            if new and old:
-                surging += 1
-            elif old and fit.starts:
-                (candidates if self.is_available(old[0]) else broken).append(node)
-        self.starting += [*broken, *candidates[: max(0, self.surge - surging)]]
+        for name, node in self.nodes.items():
+            pods = self._live_pods(name)
+            old = [pod for pod in pods if not self.is_updated(pod)]
+            if old and len(old) < len(pods):
+                surge_count += 1
+            elif old and node.should_run:
+                (candidates if self.is_available(old[0]) else self.nodes_needing_pods).append(name)
+        self.nodes_needing_pods += candidates[: max(0, self._max_surge - surge_count)]
 
 
-def _age(pod: Object) -> tuple[bool, str, str]:
-    """Sort pods that have a node first, then by age."""
-    metadata = pod["metadata"]
-    return not pod["spec"].get("nodeName"), metadata["creationTimestamp"], metadata["name"]
+def _scheduled_and_oldest_first(pod: Pod) -> tuple[bool, str, str]:
+    return not pod["spec"].get("nodeName"), pod["metadata"]["creationTimestamp"], name_of(pod)

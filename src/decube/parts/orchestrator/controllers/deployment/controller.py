@@ -1,159 +1,155 @@
-"""Replaces the pods of a Deployment when its template changes, through one ReplicaSet for each."""
+"""The Deployment controller: rolls out a pod template by creating and scaling ReplicaSets."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-import msgspec
+from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.deployment import rollout
-from decube.parts.orchestrator.controllers.deployment import status as statuses
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
-    REVISION,
-    Member,
-    annotate,
-    find_new,
-    new_set,
-    outdated,
+    REVISION_ANNOTATION,
+    PlannedReplicaSet,
+    find_new_replica_set,
+    new_replica_set,
+    replica_sets_beyond_history_limit,
+    set_new_replica_set_annotations,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, change_of, removal_of
-from decube.parts.orchestrator.controllers.workloads.adoption import OwnerPlanner, claim
+from decube.parts.orchestrator.controllers.deployment.status import (
+    CREATE_ERROR,
+    RolloutState,
+    calculate_status,
+    is_complete,
+    progress_deadline_in_s,
+)
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    Create,
+    Plan,
+    PlanEvent,
+    Step,
+    delete,
+    update,
+    warning,
+    with_events,
+)
+from decube.parts.orchestrator.controllers.workloads.adoption import claim_objects, watch_orphans
+from decube.parts.orchestrator.model.api import (
+    Deployment,
+    DeploymentStatus,
+    ReplicaSet,
+    ReplicaSetSpec,
+)
 from decube.parts.orchestrator.model.kinds import DEPLOYMENTS, REPLICA_SETS
-from decube.parts.orchestrator.model.metadata import key_of, name_of
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    is_terminating,
+    key_of,
+    name_of,
+    with_annotations,
+)
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
 
-_NAME_TAKEN_S: Final = 1.0
+_COLLISION_RETRY_S: Final = 1.0
 
 
-class Deployments(OwnerPlanner):
-    """Creates and scales ReplicaSets."""
+class DeploymentController(Controller[Deployment]):
+    """Takes the next step of a rollout and updates the status, like `syncDeployment`."""
 
+    name = "deployment-controller"
     kind = DEPLOYMENTS
-    uses = (REPLICA_SETS,)
+    owns = (REPLICA_SETS,)
+    watches = (watch_orphans(REPLICA_SETS, DEPLOYMENTS),)
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the next step of an update, and the new status."""
-        owned, steps = claim(item, REPLICA_SETS, world)
-        members = [Member(one) for one in owned]
-        new = find_new(item, members)
-        others = [member for member in members if member is not new]
-        begun = "found" if new else ""
-        if item["metadata"].get("deletionTimestamp"):
-            situation = statuses.Situation(item, new, others)
-            status = statuses.status_of(situation, world, "", rolls=False)
-            return Plan(_status_steps(item, status, None))
+    @override
+    def plan(self, deployment: Deployment, snapshot: Snapshot) -> Plan:
+        owned, steps = claim_objects(deployment, REPLICA_SETS, snapshot)
+        replica_sets = [PlannedReplicaSet(replica_set) for replica_set in owned]
+        new = find_new_replica_set(deployment, replica_sets)
+        old = [replica_set for replica_set in replica_sets if replica_set is not new]
+        if is_terminating(deployment):
+            state = RolloutState(deployment, new, old, is_rolling=False)
+            return Plan(_update_status(deployment, calculate_status(state, snapshot), None))
+
         if new is not None:
-            annotate(item, new, others)
-        rolls = not item["spec"].get("paused") and not rollout.is_resized(item, members)
-        if not rolls:
-            rollout.resize(item, new, others)
-        else:
-            if new is None and _can_begin(item, others):
-                new, begun = Member(new_set(item)), "created"
-                new.scale(item, 0)
-                annotate(item, new, others)
-                if (taken := world.get(REPLICA_SETS, *key_of(new.item))) is not None:
-                    return Plan([*steps, *_collision(item, taken)], _NAME_TAKEN_S)
-            _go_on(item, new, others)
-        steps += _changes([*others, *([new] if new and begun == "found" else [])])
-        if new is not None and begun == "created":
-            steps.append(_creation(new))
-        if item["spec"].get("paused") or statuses.is_complete(item, item.get("status", {})):
-            steps += [removal_of(member.item) for member in outdated(item, others)]
-        situation = statuses.Situation(item, new, others)
-        status = statuses.status_of(situation, world, begun, rolls=rolls)
-        left_s = statuses.deadline_s(situation, status["conditions"], world) if rolls else None
-        requeue_after_s = None if left_s is None else max(left_s, 0.0) + 1
-        return Plan([*steps, *_status_steps(item, status, new)], requeue_after_s)
+            set_new_replica_set_annotations(deployment, new, old)
+        is_paused = bool(deployment["spec"].get("paused"))
+        is_rolling = not is_paused and not rollout.is_scaling_event(deployment, replica_sets)
+        if not is_rolling:
+            rollout.scale(deployment, new, old)
+        elif rollout.prepare(deployment, old):
+            if new is None:
+                new = PlannedReplicaSet(new_replica_set(deployment), exists=False)
+                new.scale(deployment, 0)
+                set_new_replica_set_annotations(deployment, new, old)
+                if (namesake := snapshot.get(REPLICA_SETS, *key_of(new.obj))) is not None:
+                    steps += _resolve_hash_collision(deployment, namesake)
+                    return Plan(steps, _COLLISION_RETRY_S)
+            rollout.advance(deployment, new, old)
+
+        state = RolloutState(deployment, new, old, is_rolling)
+        steps += filter(None, map(_write_replica_set, state.replica_sets))
+        if is_paused or is_complete(deployment, state.old_status):
+            steps += map(delete, replica_sets_beyond_history_limit(deployment, old))
+        status = calculate_status(state, snapshot)
+        steps += _update_status(deployment, status, new)
+        deadline_s = progress_deadline_in_s(state, status["conditions"], snapshot)
+        if not is_rolling or deadline_s is None:
+            return Plan(steps)
+        return Plan(steps, max(deadline_s, 0.0) + 1)
 
 
-def _can_begin(item: Object, others: list[Member]) -> bool:
-    """Return whether new pods can start: with Recreate, only when no old one is left."""
-    return item["spec"]["strategy"]["type"] != "Recreate" or rollout.stop(item, others)
-
-
-def _go_on(item: Object, new: Member | None, others: list[Member]) -> None:
-    if item["spec"]["strategy"]["type"] == "RollingUpdate":
-        if new is not None:
-            rollout.roll(item, new, others)
-    elif rollout.stop(item, others) and new is not None:
-        wanted = item["spec"]["replicas"]
-        if new.size != wanted:
-            new.scale(item, wanted)
-
-
-def _collision(item: Object, taken: Object) -> list[Step]:
-    """Return the step that makes another name, unless the owner of this one is being deleted."""
-    if taken["metadata"].get("deletionTimestamp"):
+def _resolve_hash_collision(deployment: Deployment, namesake: ReplicaSet) -> list[Step]:
+    """Increment `status.collisionCount` to get another name, unless the name will soon be free."""
+    if is_terminating(namesake):
         return []
-    before = item.get("status", {}).get("collisionCount", 0)
+    count = deployment.get("status", {}).get("collisionCount", 0)
 
-    def change(current: Object) -> Object:
+    def mutate(current: Deployment) -> Deployment:
         status = current.get("status", {})
-        if status.get("collisionCount", 0) != before:
+        if status.get("collisionCount", 0) != count:
             return current
-        return {**current, "status": {**status, "collisionCount": before + 1}}
+        return {**current, "status": {**status, "collisionCount": count + 1}}
 
-    return [change_of(item, change, "status")]
-
-
-def _creation(new: Member) -> Create:
-    item = new.item
-    return Create(
-        REPLICA_SETS,
-        {
-            "metadata": {**item["metadata"], "annotations": new.annotations},
-            "spec": {**item["spec"], "replicas": new.replicas},
-        },
-    )
+    return [update(deployment, mutate, "status")]
 
 
-def _changes(members: list[Member]) -> list[Step]:
-    """Return the steps that write what is planned for ReplicaSets."""
-    return [step for member in members if (step := _change(member)) is not None]
+def _write_replica_set(planned: PlannedReplicaSet) -> Step | None:
+    """Return the step that creates or updates a ReplicaSet, or None if it is unchanged."""
+    stored = planned.obj
+    fields: ReplicaSetSpec = {"replicas": planned.replicas, "minReadySeconds": planned.min_ready_s}
+    annotations = dict(planned.annotations.items() - annotations_of(stored).items())
+
+    def mutate(current: ReplicaSet) -> ReplicaSet:
+        return {**with_annotations(current, annotations), "spec": {**current["spec"], **fields}}
+
+    scaled = None
+    if planned.replicas != planned.size:
+        direction = "up" if planned.replicas > planned.size else "down"
+        change = f"{name_of(stored)} from {planned.size} to {planned.replicas}"
+        scaled = PlanEvent("ScalingReplicaSet", f"Scaled {direction} replica set {change}")
+    if not planned.exists:
+        failed = warning(CREATE_ERROR, 'Failed to create new replica set "{name}": {error}')
+        return Create(REPLICA_SETS, mutate(stored), on_success=scaled, on_failure=failed)
+    if scaled or annotations or stored["spec"].get("minReadySeconds", 0) != planned.min_ready_s:
+        return with_events(update(stored, mutate), on_success=scaled)
+    return None
 
 
-def _change(member: Member) -> Step | None:
-    item = member.item
-    fields = {"replicas": member.replicas, "minReadySeconds": member.min_ready_s}
-    before = item["metadata"].get("annotations", {})
-    texts = {name: text for name, text in member.annotations.items() if before.get(name) != text}
-    if not texts and all(item["spec"].get(name, 0) == value for name, value in fields.items()):
-        return None
-
-    def change(current: Object) -> Object:
-        metadata = current["metadata"]
-        annotations = {**metadata.get("annotations", {}), **texts}
-        return {
-            **current,
-            "metadata": {**metadata, "annotations": annotations},
-            "spec": {**current["spec"], **fields},
-        }
-
-    note = ""
-    if member.replicas != member.size:
-        way = "up" if member.replicas > member.size else "down"
-        sizes = f"from {member.size} to {member.replicas}"
-        note = f"Scaled {way} replica set {name_of(item)} {sizes}"
-    return msgspec.structs.replace(change_of(item, change), note=note)
-
-
-def _status_steps(item: Object, status: dict[str, Any], new: Member | None) -> list[Step]:
-    """Return the step that writes the status and the current revision, if they have changed."""
-    annotations = item["metadata"].get("annotations", {})
-    revision = new.annotations[REVISION] if new else annotations.get(REVISION)
-    if status == item.get("status") and revision == annotations.get(REVISION):
+def _update_status(
+    deployment: Deployment, status: DeploymentStatus, new: PlannedReplicaSet | None
+) -> list[Step]:
+    """Return the step that writes the status and the revision annotation, if either changed."""
+    old_revision = annotations_of(deployment).get(REVISION_ANNOTATION)
+    revision = new.annotations[REVISION_ANNOTATION] if new else old_revision
+    if status == deployment.get("status") and revision == old_revision:
         return []
 
-    def change(current: Object) -> Object:
-        metadata = current["metadata"]
+    def mutate(current: Deployment) -> Deployment:
         if revision is not None:
-            texts = {**metadata.get("annotations", {}), REVISION: revision}
-            metadata = {**metadata, "annotations": texts}
-        return {**current, "metadata": metadata, "status": status}
+            current = with_annotations(current, {REVISION_ANNOTATION: revision})
+        return {**current, "status": status}
 
-    return [change_of(item, change, "status")]
+    return [update(deployment, mutate, "status")]

@@ -1,147 +1,132 @@
-"""The ReplicaSets of a Deployment: one for each template that it had, with a revision number.
+"""The ReplicaSets of a Deployment: one for each pod template that it had, with a revision number.
 
-`kubectl rollout history` lists the revisions, and `undo` copies the template of one back. The
-ReplicaSet of that template then gets the newest number.
+As upstream, the "new" ReplicaSet has the Deployment's current template, and all others are "old".
+`kubectl rollout undo` copies an old template back, whose ReplicaSet then gets the highest revision.
 """
 
 from __future__ import annotations
 
-import hashlib
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-import msgspec
-
-from decube.parts.orchestrator.controllers.portions import portion
-from decube.parts.orchestrator.model.metadata import controller_reference, name_of
-from decube.parts.orchestrator.validation.metadata import SUFFIX_LETTERS
+from decube.parts.orchestrator.controllers.workloads.counts import parse_count, scale_int_or_percent
+from decube.parts.orchestrator.controllers.workloads.history import template_hash
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    controller_reference,
+    is_terminating,
+    name_of,
+    namespace_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Deployment, PodTemplateSpec, ReplicaSet
 
-HASH: Final = "pod-template-hash"
-REVISION: Final = "deployment.kubernetes.io/revision"
-HISTORY: Final = "deployment.kubernetes.io/revision-history"
-DESIRED: Final = "deployment.kubernetes.io/desired-replicas"
-MAX: Final = "deployment.kubernetes.io/max-replicas"
-_NOT_COPIED: Final = (
+TEMPLATE_HASH_LABEL: Final = "pod-template-hash"
+REVISION_ANNOTATION: Final = "deployment.kubernetes.io/revision"
+REVISION_HISTORY_ANNOTATION: Final = "deployment.kubernetes.io/revision-history"
+DESIRED_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/desired-replicas"
+MAX_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/max-replicas"
+_ANNOTATIONS_TO_SKIP: Final = (
     "kubectl.kubernetes.io/last-applied-configuration",
     "deprecated.deployment.rollback.to",
-    REVISION,
-    HISTORY,
-    DESIRED,
-    MAX,
+    REVISION_ANNOTATION,
+    REVISION_HISTORY_ANNOTATION,
+    DESIRED_REPLICAS_ANNOTATION,
+    MAX_REPLICAS_ANNOTATION,
 )
-_HISTORY_LENGTH_MAX: Final = 2000
+_REVISION_HISTORY_LENGTH_MAX: Final = 2000
 _NAME_LENGTH_MAX: Final = 253
 
 
-class Member:
-    """A ReplicaSet of a Deployment, with the changes that are planned for it."""
+class PlannedReplicaSet:
+    """A ReplicaSet of a Deployment, with the values that the current plan will write to it.
 
-    def __init__(self, item: Object) -> None:
-        self.item = item
-        self.replicas: int = item["spec"]["replicas"]
-        self.min_ready_s: int = item["spec"].get("minReadySeconds", 0)
-        self.annotations: dict[str, str] = dict(item["metadata"].get("annotations", {}))
+    `size` is the stored `spec.replicas`. `replicas`, `min_ready_s` and `annotations` are planned.
+    """
 
-    @property
-    def size(self) -> int:
-        """The number of pods that it wants now."""
-        size: int = self.item["spec"]["replicas"]
-        return size
-
-    def count(self, name: str) -> int:
-        """Return a number in its status."""
-        number: int = self.item.get("status", {}).get(name, 0)
-        return number
+    def __init__(self, replica_set: ReplicaSet, *, exists: bool = True) -> None:
+        self.obj = replica_set
+        self.exists = exists
+        self.status = replica_set.get("status", {})
+        self.size = self.replicas = replica_set["spec"]["replicas"]
+        self.min_ready_s = replica_set["spec"].get("minReadySeconds", 0)
+        self.annotations = dict(annotations_of(replica_set))
 
     @property
     def available(self) -> int:
-        """The number of pods that can take requests."""
-        return self.count("availableReplicas")
+        """`status.availableReplicas`."""
+        return self.status.get("availableReplicas", 0)
 
-    @property
-    def revision(self) -> int:
-        """The number of the template's last use; 0 if there is none."""
-        return number_of(self.annotations.get(REVISION))
+    def int_annotation(self, name: str) -> int:
+        """Return the integer in an annotation, or 0 if it is missing or malformed."""
+        return parse_count(self.annotations.get(name)) or 0
 
-    @property
-    def age_order(self) -> tuple[str, str]:
-        """Sorts older ones first."""
-        return self.item["metadata"].get("creationTimestamp", "~"), name_of(self.item)
-
-    def scale(self, deployment: Object, replicas: int) -> None:
-        """Plan a number of pods, and note for which size of the Deployment it is."""
+    def scale(self, deployment: Deployment, replicas: int) -> None:
+        """Plan `spec.replicas`, with the `desired-replicas` and `max-replicas` annotations."""
+        desired = deployment["spec"]["replicas"]
         self.replicas = replicas
-        self.annotations |= sizes(deployment)
+        self.annotations[DESIRED_REPLICAS_ANNOTATION] = f"{desired}"
+        self.annotations[MAX_REPLICAS_ANNOTATION] = f"{desired + max_surge(deployment)}"
 
 
-def number_of(text: str | None) -> int:
-    """Return the number in an annotation, 0 if there is none."""
-    return int(text) if text and text.isascii() and text.isdecimal() else 0
+def creation_order(replica_set: PlannedReplicaSet) -> tuple[str, str]:
+    """Return a sort key that puts older ReplicaSets first, and one not yet created last."""
+    return replica_set.obj["metadata"].get("creationTimestamp", "~"), name_of(replica_set.obj)
 
 
-def sizes(deployment: Object) -> dict[str, str]:
-    """Return the annotations with the wanted number of pods, and with how many there can be."""
-    wanted = deployment["spec"]["replicas"]
-    return {DESIRED: f"{wanted}", MAX: f"{wanted + surge_max(deployment)}"}
-
-
-def surge_max(deployment: Object) -> int:
-    """Return how many pods there can be during an update in addition to the wanted ones."""
-    rolling = deployment["spec"]["strategy"].get("rollingUpdate") or {}
-    return portion(rolling.get("maxSurge"), deployment["spec"]["replicas"], round_up=True)
-
-
-def unavailable_max(deployment: Object) -> int:
-    """Return how many of the wanted pods can be missing during an update."""
+def max_surge(deployment: Deployment) -> int:
+    """Return `maxSurge` as a number of pods."""
     spec = deployment["spec"]
-    if spec["strategy"].get("type") != "RollingUpdate" or not spec["replicas"]:
+    rolling_update = spec["strategy"].get("rollingUpdate") or {}
+    return scale_int_or_percent(rolling_update.get("maxSurge"), spec["replicas"], round_up=True)
+
+
+def max_unavailable(deployment: Deployment) -> int:
+    """Return `maxUnavailable` as a number of pods. It is 1 if it and `maxSurge` both round to 0."""
+    strategy, desired = deployment["spec"]["strategy"], deployment["spec"]["replicas"]
+    if strategy.get("type") != "RollingUpdate" or not desired:
         return 0
-    wanted: int = spec["replicas"]
-    number = portion(
-        spec["strategy"]["rollingUpdate"].get("maxUnavailable"), wanted, round_up=False
-    )
-    if not number and not surge_max(deployment):
+    limit = strategy["rollingUpdate"].get("maxUnavailable")
+    count = scale_int_or_percent(limit, desired, round_up=False)
+    if not count and not max_surge(deployment):
         return 1
-    return min(number, wanted)
+    return min(count, desired)
 
 
-def find_new(deployment: Object, members: Iterable[Member]) -> Member | None:
-    """Return the oldest ReplicaSet that has the template of a Deployment."""
-    wanted = _without_hash(deployment["spec"]["template"])
-    return next(
-        (
-            member
-            for member in sorted(members, key=lambda one: one.age_order)
-            if _without_hash(member.item["spec"]["template"]) == wanted
-        ),
-        None,
-    )
+def find_new_replica_set(
+    deployment: Deployment, replica_sets: Iterable[PlannedReplicaSet]
+) -> PlannedReplicaSet | None:
+    """Return the oldest ReplicaSet with the Deployment's template, like `FindNewReplicaSet`."""
+    template = _without_hash_label(deployment["spec"]["template"])
+    for replica_set in sorted(replica_sets, key=creation_order):
+        if _without_hash_label(replica_set.obj["spec"]["template"]) == template:
+            return replica_set
+    return None
 
 
-def _without_hash(template: dict[str, Any]) -> dict[str, Any]:
+def _without_hash_label(template: PodTemplateSpec) -> PodTemplateSpec:
     metadata = template.get("metadata", {})
-    labels = {name: value for name, value in metadata.get("labels", {}).items() if name != HASH}
+    labels = dict(metadata.get("labels", {}))
+    labels.pop(TEMPLATE_HASH_LABEL, None)
     return {**template, "metadata": {**metadata, "labels": labels}}
 
 
-def new_set(deployment: Object) -> Object:
-    """Return the ReplicaSet for the template of a Deployment, without pods. Its name is the hash.
-
-    The number of collisions is part of the hash. It grows if the name belongs to another template.
-    """
-    spec, name = deployment["spec"], name_of(deployment)
-    mark = template_hash(spec["template"], deployment.get("status", {}).get("collisionCount", 0))
-    metadata = spec["template"].get("metadata", {})
-    labels = {**metadata.get("labels", {}), HASH: mark}
-    selector = spec["selector"]
+def new_replica_set(deployment: Deployment) -> ReplicaSet:
+    """Return a ReplicaSet with 0 replicas for the Deployment's template, named after its hash."""
+    spec, collision_count = (
+        deployment["spec"],
+        deployment.get("status", {}).get("collisionCount", 0),
+    )
+    template, selector = spec["template"], spec["selector"]
+    suffix = template_hash(template, collision_count)
+    metadata = template.get("metadata", {})
+    labels = {**metadata.get("labels", {}), TEMPLATE_HASH_LABEL: suffix}
     return {
         "metadata": {
-            "name": f"{name[: _NAME_LENGTH_MAX - len(mark) - 1]}-{mark}",
-            "namespace": deployment["metadata"]["namespace"],
+            "name": f"{name_of(deployment)[: _NAME_LENGTH_MAX - len(suffix) - 1]}-{suffix}",
+            "namespace": namespace_of(deployment),
             "ownerReferences": [controller_reference(deployment)],
             "labels": labels,
         },
@@ -150,45 +135,54 @@ def new_set(deployment: Object) -> Object:
             "minReadySeconds": spec.get("minReadySeconds", 0),
             "selector": {
                 **selector,
-                "matchLabels": {**selector.get("matchLabels", {}), HASH: mark},
+                "matchLabels": {**selector.get("matchLabels", {}), TEMPLATE_HASH_LABEL: suffix},
             },
-            "template": {**spec["template"], "metadata": {**metadata, "labels": labels}},
+            "template": {**template, "metadata": {**metadata, "labels": labels}},
         },
     }
 
 
-def template_hash(template: Any, collisions: int) -> str:  # noqa: ANN401 - any JSON
-    """Return a short mark for a template, which never forms a word."""
-    content = msgspec.json.encode([template, collisions or 0], order="sorted")
-    number = int.from_bytes(hashlib.sha256(content).digest()[:4])
-    return "".join(SUFFIX_LETTERS[ord(digit) % len(SUFFIX_LETTERS)] for digit in f"{number}")
+def set_new_replica_set_annotations(
+    deployment: Deployment, new: PlannedReplicaSet, old: list[PlannedReplicaSet]
+) -> None:
+    """Give the new ReplicaSet the highest revision, like `SetNewReplicaSetAnnotations`.
 
-
-def annotate(deployment: Object, new: Member, others: list[Member]) -> None:
-    """Give the ReplicaSet of the current template the newest revision, and copy annotations."""
+    It also inherits the Deployment's annotations and `minReadySeconds`.
+    """
     new.min_ready_s = deployment["spec"].get("minReadySeconds", 0)
-    copied = deployment["metadata"].get("annotations", {})
-    new.annotations |= {name: text for name, text in copied.items() if name not in _NOT_COPIED}
-    revision = max((member.revision for member in others), default=0) + 1
-    if new.revision >= revision:
+    for name, value in annotations_of(deployment).items():
+        if name not in _ANNOTATIONS_TO_SKIP:
+            new.annotations[name] = value
+    revision = max(map(_revision_of, old), default=0) + 1
+    if _revision_of(new) >= revision:
         return
-    if REVISION in new.annotations:
-        earlier = [one for one in new.annotations.get(HISTORY, "").split(",") if one]
-        earlier.append(new.annotations[REVISION])
-        while len(",".join(earlier)) > _HISTORY_LENGTH_MAX:
-            del earlier[0]
-        new.annotations[HISTORY] = ",".join(earlier)
-    new.annotations[REVISION] = f"{revision}"
+    if REVISION_ANNOTATION in new.annotations:
+        history = [*filter(None, new.annotations.get(REVISION_HISTORY_ANNOTATION, "").split(","))]
+        history.append(new.annotations[REVISION_ANNOTATION])
+        while len(",".join(history)) > _REVISION_HISTORY_LENGTH_MAX:
+            del history[0]
+        new.annotations[REVISION_HISTORY_ANNOTATION] = ",".join(history)
+    new.annotations[REVISION_ANNOTATION] = f"{revision}"
 
 
-def outdated(deployment: Object, others: list[Member]) -> list[Member]:
-    """Return the ReplicaSets that the history does not need any more."""
-    kept = [one for one in others if not one.item["metadata"].get("deletionTimestamp")]
-    kept.sort(key=lambda one: (one.revision, one.age_order))
-    surplus = kept[: max(0, len(kept) - deployment["spec"]["revisionHistoryLimit"])]
-    return [
-        one
-        for one in surplus
-        if not (one.size or one.replicas or one.count("replicas"))
-        and one.count("observedGeneration") >= one.item["metadata"]["generation"]
-    ]
+def replica_sets_beyond_history_limit(
+    deployment: Deployment, old: list[PlannedReplicaSet]
+) -> list[ReplicaSet]:
+    """Return the empty old ReplicaSets beyond `revisionHistoryLimit`, like `cleanupDeployment`."""
+    history = sorted(
+        (replica_set for replica_set in old if not is_terminating(replica_set.obj)),
+        key=lambda replica_set: (_revision_of(replica_set), creation_order(replica_set)),
+    )
+    excess = history[: max(0, len(history) - deployment["spec"]["revisionHistoryLimit"])]
+    return [replica_set.obj for replica_set in excess if _is_scaled_to_zero(replica_set)]
+
+
+def _is_scaled_to_zero(replica_set: PlannedReplicaSet) -> bool:
+    status = replica_set.status
+    if replica_set.size or replica_set.replicas or status.get("replicas"):
+        return False
+    return status.get("observedGeneration", 0) >= replica_set.obj["metadata"]["generation"]
+
+
+def _revision_of(replica_set: PlannedReplicaSet) -> int:
+    return replica_set.int_annotation(REVISION_ANNOTATION)

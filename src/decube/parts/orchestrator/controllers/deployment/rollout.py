@@ -1,8 +1,8 @@
-"""How many pods each ReplicaSet of a Deployment gets.
+"""Distributes the replicas of a Deployment over its ReplicaSets.
 
-An update replaces old pods by new ones, in steps: there are never more than the wanted number and
-`maxSurge`, and never more than `maxUnavailable` of the wanted number missing. With the strategy
-Recreate all old pods end before the first new one starts.
+RollingUpdate replaces old pods in steps: there are never more than `replicas + maxSurge` pods, and
+never fewer than `replicas - maxUnavailable` available ones. Recreate waits until all old pods are
+gone before it starts new ones.
 """
 
 from __future__ import annotations
@@ -10,117 +10,136 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
-    DESIRED,
-    MAX,
-    Member,
-    number_of,
-    surge_max,
-    unavailable_max,
+    DESIRED_REPLICAS_ANNOTATION,
+    MAX_REPLICAS_ANNOTATION,
+    PlannedReplicaSet,
+    creation_order,
+    max_surge,
+    max_unavailable,
 )
-from decube.parts.orchestrator.controllers.portions import rounded
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Deployment
 
 
-def is_resized(deployment: Object, members: list[Member]) -> bool:
-    """Return whether the Deployment had another size when its pods were distributed."""
-    wanted = deployment["spec"]["replicas"]
+def is_scaling_event(deployment: Deployment, replica_sets: list[PlannedReplicaSet]) -> bool:
+    """Return whether `spec.replicas` changed since the last scaling, like `isScalingEvent`."""
     return any(
-        number_of(member.annotations[DESIRED]) != wanted
-        for member in members
-        if member.size and DESIRED in member.annotations
+        replica_set.int_annotation(DESIRED_REPLICAS_ANNOTATION) != deployment["spec"]["replicas"]
+        for replica_set in replica_sets
+        if replica_set.size and DESIRED_REPLICAS_ANNOTATION in replica_set.annotations
     )
 
 
-def resize(deployment: Object, new: Member | None, others: list[Member]) -> None:
-    """Plan a new size without going on with the update."""
-    members = [*others, *([new] if new else [])]
-    if not members:
+def scale(
+    deployment: Deployment, new: PlannedReplicaSet | None, old: list[PlannedReplicaSet]
+) -> None:
+    """Scale the ReplicaSets to the Deployment's `spec.replicas` without advancing the rollout."""
+    replica_sets = [*old, new] if new else old
+    if not replica_sets:
         return
-    active = [member for member in members if member.size]
-    wanted = deployment["spec"]["replicas"]
+    active = [replica_set for replica_set in replica_sets if replica_set.size]
+    desired = deployment["spec"]["replicas"]
     if len(active) <= 1:
-        latest = new or max(others, key=lambda one: one.age_order)
-        (active[0] if active else latest).scale(deployment, wanted)
-    elif new is not None and new.size == new.available == wanted == _desired(new):
-        for other in others:
-            if other.size:
-                other.scale(deployment, 0)
-    elif deployment["spec"]["strategy"]["type"] == "RollingUpdate":
-        _resize_all(deployment, active)
+        latest = new or max(old, key=creation_order)
+        (active[0] if active else latest).scale(deployment, desired)
+    elif new is not None and _is_saturated(new, desired):
+        _scale_to_zero(deployment, old)
+    elif _is_rolling_update(deployment):
+        _scale_proportionally(deployment, active)
 
 
-def _desired(member: Member) -> int:
-    return number_of(member.annotations.get(DESIRED))
-
-
-def _resize_all(deployment: Object, active: list[Member]) -> None:
-    """Distribute the change of the size, in proportion to the size of each."""
-    wanted = deployment["spec"]["replicas"]
-    size_max = wanted + surge_max(deployment) if wanted else 0
-    missing = size_max - sum(member.size for member in active)
-    active = sorted(active, key=lambda one: one.age_order, reverse=missing > 0)
-    active.sort(key=lambda one: one.size, reverse=True)
-    left = missing
-    planned = {}
-    for member in active:
-        share = _share(deployment, member, size_max) if missing else 0
-        share = min(share, left) if missing > 0 else max(share, left)
-        planned[member] = member.size + share
-        left -= share
-    planned[active[0]] = max(0, planned[active[0]] + left)
-    for member, size in planned.items():
-        member.scale(deployment, size)
-
-
-def _share(deployment: Object, member: Member, size_max: int) -> int:
-    """Return how much a member grows if all grow by the same factor."""
-    if not size_max:
-        return -member.size
-    before = number_of(member.annotations.get(MAX))
-    before = before or deployment.get("status", {}).get("replicas", 0)
-    return rounded(member.size * size_max / before) - member.size if before else 0
-
-
-def roll(deployment: Object, new: Member, others: list[Member]) -> None:
-    """Plan the next step of a rolling update: start new pods, or else stop old ones."""
-    wanted = deployment["spec"]["replicas"]
-    total = new.size + sum(other.size for other in others)
-    size = new.size
-    if size > wanted:
-        size = wanted
-    elif size < wanted:
-        size += max(0, min(wanted + surge_max(deployment) - total, wanted - size))
-    if size != new.size:
-        new.scale(deployment, size)
-        return
-    needed = wanted - unavailable_max(deployment)
-    surplus = total - needed - (new.size - new.available)
-    active = sorted((other for other in others if other.size), key=lambda one: one.age_order)
-    if surplus <= 0 or not active:
-        return
-    for other in active:
-        # Pods that do not work can go at once.
-        removed = min(surplus, max(0, other.size - other.available))
-        if removed:
-            other.scale(deployment, other.size - removed)
-            surplus -= removed
-    # The status of one that was just made smaller may still have the pods that end.
-    surplus = min(surplus, new.available + sum(other.available for other in active) - needed)
-    for other in active:
-        removed = min(other.replicas, max(0, surplus))
-        if removed:
-            other.scale(deployment, other.replicas - removed)
-            surplus -= removed
-
-
-def stop(deployment: Object, others: list[Member]) -> bool:
-    """Plan the end of all old pods, and return whether all have ended."""
-    for other in others:
-        if other.size:
-            other.scale(deployment, 0)
+def prepare(deployment: Deployment, old: list[PlannedReplicaSet]) -> bool:
+    """Return whether new pods may start. For Recreate, first scale the old ReplicaSets to zero."""
+    if _is_rolling_update(deployment):
+        return True
+    _scale_to_zero(deployment, old)
     return not any(
-        other.size or other.count("replicas") or other.count("terminatingReplicas")
-        for other in others
+        replica_set.size
+        or replica_set.status.get("replicas")
+        or replica_set.status.get("terminatingReplicas")
+        for replica_set in old
     )
+
+
+def advance(deployment: Deployment, new: PlannedReplicaSet, old: list[PlannedReplicaSet]) -> None:
+    """Plan the next step of a rollout: scale the new ReplicaSet up, or else the old ones down."""
+    desired = deployment["spec"]["replicas"]
+    total = new.size + sum(replica_set.size for replica_set in old)
+    replicas = desired
+    if _is_rolling_update(deployment):
+        replicas = min(desired, new.size + max(0, desired + max_surge(deployment) - total))
+    if replicas != new.size:
+        new.scale(deployment, replicas)
+    elif _is_rolling_update(deployment):
+        _scale_down_old(deployment, new, old, total)
+
+
+def _is_rolling_update(deployment: Deployment) -> bool:
+    return deployment["spec"]["strategy"]["type"] == "RollingUpdate"
+
+
+def _is_saturated(new: PlannedReplicaSet, desired: int) -> bool:
+    """Return whether the new ReplicaSet has all desired pods available, like `IsSaturated`."""
+    return new.size == new.available == desired == new.int_annotation(DESIRED_REPLICAS_ANNOTATION)
+
+
+def _scale_to_zero(deployment: Deployment, replica_sets: list[PlannedReplicaSet]) -> None:
+    for replica_set in replica_sets:
+        if replica_set.size:
+            replica_set.scale(deployment, 0)
+
+
+def _scale_proportionally(deployment: Deployment, active: list[PlannedReplicaSet]) -> None:
+    """Spread a change of `spec.replicas` over the ReplicaSets in proportion to their sizes."""
+    desired = deployment["spec"]["replicas"]
+    allowed = desired + max_surge(deployment) if desired else 0
+    to_add = allowed - sum(replica_set.size for replica_set in active)
+    active = sorted(active, key=creation_order, reverse=to_add > 0)
+    active.sort(key=lambda replica_set: replica_set.size, reverse=True)
+    remaining = to_add
+    sizes = {}
+    for replica_set in active:
+        share = _replica_set_fraction(deployment, replica_set, allowed) if to_add else 0
+        share = min(share, remaining) if to_add > 0 else max(share, remaining)
+        sizes[replica_set] = replica_set.size + share
+        remaining -= share
+    sizes[active[0]] = max(0, sizes[active[0]] + remaining)
+    for replica_set, size in sizes.items():
+        replica_set.scale(deployment, size)
+
+
+def _replica_set_fraction(
+    deployment: Deployment, replica_set: PlannedReplicaSet, allowed: int
+) -> int:
+    """Return the replicas to add if all grow by the same factor, like `getReplicaSetFraction`."""
+    if not allowed:
+        return -replica_set.size
+    old_allowed = replica_set.int_annotation(MAX_REPLICAS_ANNOTATION)
+    old_allowed = old_allowed or deployment.get("status", {}).get("replicas", 0)
+    if not old_allowed:
+        return 0
+    return int(replica_set.size * allowed / old_allowed + 0.5) - replica_set.size
+
+
+def _scale_down_old(
+    deployment: Deployment, new: PlannedReplicaSet, old: list[PlannedReplicaSet], total: int
+) -> None:
+    """Remove as many old pods as `maxUnavailable` allows, like `reconcileOldReplicaSets`."""
+    min_available = deployment["spec"]["replicas"] - max_unavailable(deployment)
+    budget = total - min_available - (new.size - new.available)
+    active = sorted((replica_set for replica_set in old if replica_set.size), key=creation_order)
+    if budget <= 0:
+        return
+    for replica_set in active:
+        # Unavailable pods go first: removing them costs no availability.
+        if count := min(budget, max(0, replica_set.size - replica_set.available)):
+            replica_set.scale(deployment, replica_set.size - count)
+            budget -= count
+    # The status of a ReplicaSet that was just scaled down may still count terminating pods.
+    available = new.available + sum(replica_set.available for replica_set in active)
+    budget = min(budget, available - min_available)
+    for replica_set in active:
+        if count := min(replica_set.replicas, max(0, budget)):
+            replica_set.scale(deployment, replica_set.replicas - count)
+            budget -= count

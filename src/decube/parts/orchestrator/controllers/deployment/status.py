@@ -1,206 +1,236 @@
-"""The status of a Deployment: numbers of pods, and whether an update progresses.
+"""The status of a Deployment: replica counts, and the conditions `Available` and `Progressing`.
 
-`kubectl rollout status` waits for these numbers. An update that makes no progress for
-`progressDeadlineSeconds` has failed, but goes on.
+A rollout that makes no progress for `progressDeadlineSeconds` is reported as failed, but continues.
 """
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from functools import partial
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from decube.parts.orchestrator.controllers.deployment.replica_sets import unavailable_max
-from decube.parts.orchestrator.controllers.replica_set import FAILURE
-from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.controllers.deployment.replica_sets import (
+    PlannedReplicaSet,
+    max_unavailable,
+)
+from decube.parts.orchestrator.controllers.replica_set import REPLICA_FAILURE
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.model.api import Deployment, DeploymentCondition, DeploymentStatus
+from decube.parts.orchestrator.model.conditions import (
+    find_condition,
+    with_condition,
+    without_condition,
+)
+from decube.parts.orchestrator.model.metadata import is_terminating, name_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.deployment.replica_sets import Member
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
 
+CREATE_ERROR: Final = "ReplicaSetCreateError"
 _PROGRESSING: Final = "Progressing"
-_NO_DEADLINE: Final = 2**31 - 1
 _COMPLETE: Final = "NewReplicaSetAvailable"
+_PAUSED: Final = "DeploymentPaused"
 _TIMED_OUT: Final = "ProgressDeadlineExceeded"
+_NO_DEADLINE: Final = 2**31 - 1
 
 
-class Situation:
-    """What the status of a Deployment is computed from. `begun` says how an update began."""
+class RolloutState(NamedTuple):
+    """A Deployment with its new and old ReplicaSets.
 
-    def __init__(self, deployment: Object, new: Member | None, others: list[Member]) -> None:
-        self.deployment = deployment
-        self.new = new
-        self.members = [*others, *([new] if new else [])]
-        self.before: dict[str, Any] = deployment.get("status", {})
-        self.spec: dict[str, Any] = deployment["spec"]
+    `is_rolling` is false while the Deployment is paused, is terminating, or is only being scaled.
+    """
+
+    deployment: Deployment
+    new: PlannedReplicaSet | None
+    old: list[PlannedReplicaSet]
+    is_rolling: bool
 
     @property
-    def has_deadline(self) -> bool:
-        """Whether an update has to progress."""
-        return bool(self.spec.get("progressDeadlineSeconds", _NO_DEADLINE) != _NO_DEADLINE)
+    def replica_sets(self) -> list[PlannedReplicaSet]:
+        """All ReplicaSets, the new one last."""
+        return [*self.old, self.new] if self.new else self.old
+
+    @property
+    def old_status(self) -> DeploymentStatus:
+        """The stored status of the Deployment."""
+        return self.deployment.get("status", {})
+
+    @property
+    def has_progress_deadline(self) -> bool:
+        """Whether `progressDeadlineSeconds` is in effect, like `HasProgressDeadline`."""
+        return self.deployment["spec"].get("progressDeadlineSeconds", _NO_DEADLINE) != _NO_DEADLINE
 
 
-def is_complete(deployment: Object, status: dict[str, Any]) -> bool:
-    """Return whether all wanted pods have the current template and are available."""
-    wanted = deployment["spec"]["replicas"]
-    numbers = ("updatedReplicas", "replicas", "availableReplicas")
-    return (
-        all(status.get(name, 0) == wanted for name in numbers)
-        and status.get("observedGeneration", 0) >= deployment["metadata"]["generation"]
-    )
-
-
-def counts(situation: Situation) -> dict[str, Any]:
-    """Return the numbers of a status. Numbers that are 0 are omitted."""
-    members, new = situation.members, situation.new
-    available = sum(member.available for member in members)
-    found = {
-        "observedGeneration": situation.deployment["metadata"]["generation"],
-        "replicas": sum(member.count("replicas") for member in members),
-        "updatedReplicas": new.count("replicas") if new else 0,
-        "readyReplicas": sum(member.count("readyReplicas") for member in members),
-        "availableReplicas": available,
-        "unavailableReplicas": max(0, sum(member.replicas for member in members) - available),
-    }
-    status = {name: number for name, number in found.items() if number}
-    status["terminatingReplicas"] = sum(member.count("terminatingReplicas") for member in members)
-    if "collisionCount" in situation.before:
-        status["collisionCount"] = situation.before["collisionCount"]
-    return status
-
-
-def status_of(situation: Situation, world: Snapshot, begun: str, *, rolls: bool) -> dict[str, Any]:
-    """Return the status. `rolls` is false if the update is paused, or waits for a new size."""
-    status = counts(situation)
-    found = list(situation.before.get("conditions", []))
-    found = _begin(situation, found, world, begun)
-    found = conditions.with_condition(found, _availability(situation, status, world))
-    if rolls:
-        if not situation.has_deadline:
-            found = conditions.without_condition(found, _PROGRESSING)
+def calculate_status(state: RolloutState, snapshot: Snapshot) -> DeploymentStatus:
+    """Return the new status of a Deployment, like `calculateStatus` and `syncRolloutStatus`."""
+    status = _replica_counts(state)
+    conditions = list(state.old_status.get("conditions", []))
+    if state.has_progress_deadline:
+        conditions = _with_pause_condition(state, conditions, snapshot)
+        conditions = _with_start_condition(state, conditions, snapshot)
+    conditions = with_condition(conditions, _available_condition(state, status, snapshot))
+    if state.is_rolling:
+        if state.has_progress_deadline:
+            conditions = _with_progress_condition(state, status, conditions, snapshot)
         else:
-            found = _progress(situation, status, found, world)
-        found = _failures(situation, found)
-    return {**status, "conditions": found}
+            conditions = without_condition(conditions, _PROGRESSING)
+        conditions = _with_replica_failure(state, conditions)
+    return {**status, "conditions": conditions}
 
 
-def condition(world: Snapshot, kind: str, status: str, reason: str, message: str) -> dict[str, Any]:
-    """Return a new condition of a Deployment."""
+def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
+    """Return whether all desired pods are updated and available, like `DeploymentComplete`."""
+    return (
+        deployment["spec"]["replicas"]
+        == status.get("replicas", 0)
+        == status.get("updatedReplicas", 0)
+        == status.get("availableReplicas", 0)
+    ) and status.get("observedGeneration", 0) >= deployment["metadata"]["generation"]
+
+
+def progress_deadline_in_s(
+    state: RolloutState, conditions: list[DeploymentCondition], snapshot: Snapshot
+) -> float | None:
+    """Return the seconds until `progressDeadlineSeconds` expires, or None if it is not running."""
+    progressing = find_condition(conditions, _PROGRESSING)
+    is_finished = progressing.get("reason") in (_COMPLETE, _TIMED_OUT)
+    if not state.has_progress_deadline or not progressing or is_finished:
+        return None
+    timeout = timedelta(seconds=state.deployment["spec"]["progressDeadlineSeconds"])
+    deadline = datetime.fromisoformat(progressing["lastUpdateTime"]) + timeout
+    return (deadline - snapshot.now).total_seconds()
+
+
+def _replica_counts(state: RolloutState) -> DeploymentStatus:
+    statuses = [replica_set.status for replica_set in state.replica_sets]
+    available = sum(replica_set.available for replica_set in state.replica_sets)
+    planned = sum(replica_set.replicas for replica_set in state.replica_sets)
+    counts: DeploymentStatus = {
+        "observedGeneration": state.deployment["metadata"]["generation"],
+        "replicas": sum(status.get("replicas", 0) for status in statuses),
+        "updatedReplicas": state.new.status.get("replicas", 0) if state.new else 0,
+        "readyReplicas": sum(status.get("readyReplicas", 0) for status in statuses),
+        "availableReplicas": available,
+        "unavailableReplicas": max(0, planned - available),
+    }
+    counts = omit_empty(counts)
+    counts["terminatingReplicas"] = sum(status.get("terminatingReplicas", 0) for status in statuses)
+    if "collisionCount" in state.old_status:
+        counts["collisionCount"] = state.old_status["collisionCount"]
+    return counts
+
+
+def _condition(
+    snapshot: Snapshot, condition_type: str, status: str, reason: str, message: str
+) -> DeploymentCondition:
     return {
-        "type": kind,
+        "type": condition_type,
         "status": status,
-        "lastUpdateTime": world.timestamp,
-        "lastTransitionTime": world.timestamp,
+        "lastUpdateTime": snapshot.timestamp,
+        "lastTransitionTime": snapshot.timestamp,
         "reason": reason,
         "message": message,
     }
 
 
-def _begin(
-    situation: Situation, found: list[dict[str, Any]], world: Snapshot, begun: str
-) -> list[dict[str, Any]]:
-    """Return the conditions after the start, pause or continuation of an update."""
-    if not situation.has_deadline:
-        return found
-    now = conditions.find_condition(found, _PROGRESSING)
-    is_paused, was_paused = (
-        bool(situation.spec.get("paused")),
-        now.get("reason") == "DeploymentPaused",
+def _available_condition(
+    state: RolloutState, status: DeploymentStatus, snapshot: Snapshot
+) -> DeploymentCondition:
+    min_available = state.deployment["spec"]["replicas"] - max_unavailable(state.deployment)
+    if status.get("availableReplicas", 0) >= min_available:
+        message = "Deployment has minimum availability."
+        return _condition(snapshot, "Available", "True", "MinimumReplicasAvailable", message)
+    message = "Deployment does not have minimum availability."
+    return _condition(snapshot, "Available", "False", "MinimumReplicasUnavailable", message)
+
+
+def _with_pause_condition(
+    state: RolloutState, conditions: list[DeploymentCondition], snapshot: Snapshot
+) -> list[DeploymentCondition]:
+    """Set `Progressing` to Unknown on pause and on resume, like `checkPausedConditions`."""
+    old_reason = find_condition(conditions, _PROGRESSING).get("reason")
+    is_paused = bool(state.deployment["spec"].get("paused"))
+    if is_paused == (old_reason == _PAUSED) or old_reason == _TIMED_OUT:
+        return conditions
+    reason, message = (
+        (_PAUSED, "Deployment is paused")
+        if is_paused
+        else ("DeploymentResumed", "Deployment is resumed")
     )
-    if is_paused != was_paused and now.get("reason") != _TIMED_OUT:
-        reason, text = (
-            ("DeploymentPaused", "Deployment is paused")
-            if is_paused
-            else ("DeploymentResumed", "Deployment is resumed")
-        )
-        new = condition(world, _PROGRESSING, "Unknown", reason, text)
-        found = conditions.with_condition(found, new)
-    if begun == "created" and world.refusal:
-        text = f'Failed to create new replica set "{_name(situation)}": {world.refusal}'
-        new = condition(world, _PROGRESSING, "False", "ReplicaSetCreateError", text)
-    elif begun == "created":
-        text = f'Created new replica set "{_name(situation)}"'
-        new = condition(world, _PROGRESSING, "True", "NewReplicaSetCreated", text)
-    elif begun == "found" and not now and not is_paused:
-        text = f'Found new replica set "{_name(situation)}"'
-        new = condition(world, _PROGRESSING, "True", "FoundNewReplicaSet", text)
+    return with_condition(
+        conditions, _condition(snapshot, _PROGRESSING, "Unknown", reason, message)
+    )
+
+
+def _with_start_condition(
+    state: RolloutState, conditions: list[DeploymentCondition], snapshot: Snapshot
+) -> list[DeploymentCondition]:
+    """Set `Progressing` when the new ReplicaSet is created or first seen."""
+    if state.new is None or is_terminating(state.deployment):
+        return conditions
+    status, subject = "True", f'new replica set "{name_of(state.new.obj)}"'
+    if state.new.exists:
+        if find_condition(conditions, _PROGRESSING) or state.deployment["spec"].get("paused"):
+            return conditions
+        reason, message = "FoundNewReplicaSet", f"Found {subject}"
+    elif snapshot.last_rejection:
+        status, reason = "False", CREATE_ERROR
+        message = f"Failed to create {subject}: {snapshot.last_rejection}"
     else:
-        return found
-    return conditions.with_condition(found, new)
+        reason, message = "NewReplicaSetCreated", f"Created {subject}"
+    return with_condition(conditions, _condition(snapshot, _PROGRESSING, status, reason, message))
 
 
-def _name(situation: Situation) -> str:
-    return name_of(situation.new.item) if situation.new else ""
+def _with_progress_condition(
+    state: RolloutState,
+    status: DeploymentStatus,
+    conditions: list[DeploymentCondition],
+    snapshot: Snapshot,
+) -> list[DeploymentCondition]:
+    """Set `Progressing` to report that the rollout completed, advanced or timed out."""
+    old = find_condition(state.old_status.get("conditions"), _PROGRESSING)
+    if old.get("reason") == _COMPLETE and status.get("replicas") == status.get("updatedReplicas"):
+        return conditions
+    subject = f'Deployment "{name_of(state.deployment)}"'
+    if state.new is not None:
+        subject = f'ReplicaSet "{name_of(state.new.obj)}"'
+    progressing = partial(_condition, snapshot, _PROGRESSING)
+    if is_complete(state.deployment, status):
+        message = f"{subject} has successfully progressed."
+        return with_condition(conditions, progressing("True", _COMPLETE, message))
+    if _has_progressed(state.old_status, status):
+        new = progressing("True", "ReplicaSetUpdated", f"{subject} is progressing.")
+        if old.get("status") == "True":
+            new["lastTransitionTime"] = old["lastTransitionTime"]
+        # Replaced even if it is otherwise equal: `lastUpdateTime` restarts the deadline.
+        return [*without_condition(conditions, _PROGRESSING), new]
+    deadline_s = progress_deadline_in_s(state, conditions, snapshot)
+    if deadline_s is not None and deadline_s < 0:
+        message = f"{subject} has timed out progressing."
+        return with_condition(conditions, progressing("False", _TIMED_OUT, message))
+    return conditions
 
 
-def _availability(situation: Situation, status: dict[str, Any], world: Snapshot) -> dict[str, Any]:
-    needed = situation.spec["replicas"] - unavailable_max(situation.deployment)
-    if status.get("availableReplicas", 0) >= needed:
-        text = "Deployment has minimum availability."
-        return condition(world, "Available", "True", "MinimumReplicasAvailable", text)
-    text = "Deployment does not have minimum availability."
-    return condition(world, "Available", "False", "MinimumReplicasUnavailable", text)
+def _has_progressed(old: DeploymentStatus, new: DeploymentStatus) -> bool:
+    """Return whether the replica counts show progress, like `DeploymentProgressing`."""
 
+    def outdated(status: DeploymentStatus) -> int:
+        return status.get("replicas", 0) - status.get("updatedReplicas", 0)
 
-def _progress(
-    situation: Situation, status: dict[str, Any], found: list[dict[str, Any]], world: Snapshot
-) -> list[dict[str, Any]]:
-    """Return the conditions with what the change of the status says about the update."""
-    now = conditions.find_condition(situation.before.get("conditions"), _PROGRESSING)
-    if now.get("reason") == _COMPLETE and status.get("replicas") == status.get("updatedReplicas"):
-        return found
-    name = f'ReplicaSet "{_name(situation)}"'
-    if situation.new is None:
-        name = f'Deployment "{name_of(situation.deployment)}"'
-    if is_complete(situation.deployment, status):
-        text = f"{name} has successfully progressed."
-        new = condition(world, _PROGRESSING, "True", _COMPLETE, text)
-        return conditions.with_condition(found, new)
-    if _has_progressed(situation.before, status):
-        text = f"{name} is progressing."
-        new = condition(world, _PROGRESSING, "True", "ReplicaSetUpdated", text)
-        if now.get("status") == "True":
-            new["lastTransitionTime"] = now["lastTransitionTime"]
-        return [*conditions.without_condition(found, _PROGRESSING), new]
-    waits_s = deadline_s(situation, found, world)
-    if waits_s is not None and waits_s < 0:
-        text = f"{name} has timed out progressing."
-        new = condition(world, _PROGRESSING, "False", _TIMED_OUT, text)
-        return conditions.with_condition(found, new)
-    return found
-
-
-def _has_progressed(before: dict[str, Any], status: dict[str, Any]) -> bool:
-    def old(one: dict[str, Any]) -> int:
-        number: int = one.get("replicas", 0) - one.get("updatedReplicas", 0)
-        return number
-
-    more = ("updatedReplicas", "readyReplicas", "availableReplicas")
-    return old(status) < old(before) or any(
-        status.get(name, 0) > before.get(name, 0) for name in more
+    return (
+        outdated(new) < outdated(old)
+        or new.get("updatedReplicas", 0) > old.get("updatedReplicas", 0)
+        or new.get("readyReplicas", 0) > old.get("readyReplicas", 0)
+        or new.get("availableReplicas", 0) > old.get("availableReplicas", 0)
     )
 
 
-def deadline_s(
-    situation: Situation, found: list[dict[str, Any]] | None, world: Snapshot
-) -> float | None:
-    """Return the time until an update without progress has failed; None if it cannot fail."""
-    now = conditions.find_condition(found, _PROGRESSING)
-    if not situation.has_deadline or not now or now.get("reason") in (_COMPLETE, _TIMED_OUT):
-        return None
-    since = datetime.fromisoformat(now["lastUpdateTime"])
-    ends = since + timedelta(seconds=situation.spec["progressDeadlineSeconds"])
-    return (ends - world.now).total_seconds()
-
-
-def _failures(situation: Situation, found: list[dict[str, Any]]) -> list[dict[str, Any]]:
-    """Return the conditions with the first failure of a ReplicaSet, that of the new one first."""
-    for member in reversed(situation.members):
-        failure = conditions.find_condition(
-            member.item.get("status", {}).get("conditions"), FAILURE
-        )
-        if failure:
-            new = {**failure, "lastUpdateTime": failure["lastTransitionTime"]}
-            return conditions.with_condition(found, new)
-    return conditions.without_condition(found, FAILURE)
+def _with_replica_failure(
+    state: RolloutState, conditions: list[DeploymentCondition]
+) -> list[DeploymentCondition]:
+    """Copy `ReplicaFailure` from a ReplicaSet to the Deployment, preferring the new ReplicaSet."""
+    for replica_set in reversed(state.replica_sets):
+        if failure := find_condition(replica_set.status.get("conditions"), REPLICA_FAILURE):
+            copied = {**failure, "lastUpdateTime": failure["lastTransitionTime"]}
+            return with_condition(conditions, cast(DeploymentCondition, copied))
+    return without_condition(conditions, REPLICA_FAILURE)

@@ -1,181 +1,270 @@
-"""Keeps the EndpointSlices and Endpoints of Services with a selector.
+"""Writes the EndpointSlices and the legacy Endpoints object of each Service with a selector.
 
-Endpoints are the older form, without pods that are ending.
+Upstream has two controllers for this. One reads the pods of a Service only once.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.endpoint_pods import (
-    TRIGGER_TIME,
-    addresses_of,
-    has_endpoints,
-    host_name,
-    labels_of,
-    pods_of,
-    ports_of,
-    reference_to,
-    services_of,
-    trigger_time,
-)
-from decube.parts.orchestrator.controllers.endpoint_subsets import (
-    ADDRESSES_MAX,
-    Address,
-    limited,
-    subsets_of,
-)
+import msgspec
+from typing_extensions import override
+
+from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.endpoints.slices import (
-    MANAGED_BY,
-    Offer,
-    Owner,
-    placeholder,
-    plan_slices,
+    SLICE_MANAGED_BY,
+    DesiredEndpoint,
+    SliceTemplate,
+    reconcile_placeholder,
+    reconcile_slices,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, change_of
-from decube.parts.orchestrator.model.kinds import (
-    ENDPOINT_SLICES,
-    ENDPOINTS,
-    NODES,
-    PODS,
-    SERVICES,
+from decube.parts.orchestrator.controllers.endpoints.subsets import SubsetAddress, repack_subsets
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    Create,
+    Plan,
+    Step,
+    update,
+    warning,
+    with_events,
 )
-from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.controllers.runtime.watches import Watch, same_key, service_of_slice
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.model.api import (
+    Endpoint,
+    EndpointAddress,
+    EndpointPort,
+    Endpoints,
+    ObjectMeta,
+    Pod,
+    Service,
+)
+from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, NODES, PODS, SERVICES
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    annotations_of,
+    is_terminating,
+    key_of,
+    labels_of,
+    name_of,
+    namespace_of,
+    object_reference,
+    with_metadata,
+)
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
-from decube.parts.orchestrator.model.pods import is_ready
+from decube.parts.orchestrator.model.nodes import LABEL_ZONE
+from decube.parts.orchestrator.model.pods import is_ready, is_sidecar, is_terminal, ready_condition
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterator, Mapping
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
-MANAGED: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
-"""The label of Endpoints that this controller made."""
+ENDPOINTS_MANAGED_BY: Final = {"endpoints.kubernetes.io/managed-by": "endpoint-controller"}
+"""The label of the Endpoints objects that this controller creates."""
+LAST_CHANGE_TRIGGER_TIME: Final = "endpoints.kubernetes.io/last-change-trigger-time"
+_HEADLESS_LABEL: Final = "service.kubernetes.io/headless"
 _OVER_CAPACITY: Final = "endpoints.kubernetes.io/over-capacity"
-_ZONE: Final = "topology.kubernetes.io/zone"
+_ADDRESSES_MAX: Final = 1000
+"""The capacity of an Endpoints object. EndpointSlices always have all addresses."""
 
 
-class ServiceEndpoints:
-    """Follows the pods of each Service."""
+class _SpecSelector(msgspec.Struct):
+    selector: dict[str, str] | None = None
 
+
+class _ServiceSelector(msgspec.Struct):
+    spec: _SpecSelector = msgspec.field(default_factory=_SpecSelector)
+
+
+_SERVICE_SELECTOR: Final = msgspec.json.Decoder(_ServiceSelector)
+
+
+def _services_selecting(pod: CachedObject[Pod], snapshot: Snapshot) -> Iterator[ObjectKey]:
+    labels = pod.labels.items()
+    for service in snapshot.scan(SERVICES, pod.namespace):
+        selector = service.decode_memoized(_SERVICE_SELECTOR).spec.selector
+        if selector and selector.items() <= labels:
+            yield service.key
+
+
+class EndpointSliceController(Controller[Service]):
+    """Publishes the addresses and ports of the pods that a Service selects."""
+
+    name = "endpointslice-controller"
+    event_source = "endpoint-slice-controller"
     kind = SERVICES
-    uses = (PODS, NODES, ENDPOINT_SLICES, ENDPOINTS)
-    specs_only = (NODES,)
+    watches = (
+        Watch(PODS, _services_selecting),
+        Watch(ENDPOINT_SLICES, service_of_slice),
+        Watch(ENDPOINTS, same_key),
+    )
+    reads = (NODES,)
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the Services of a pod, or the one that endpoints belong to."""
-        namespace, name = kind.parse_key(entry.row.key)
-        if kind is PODS:
-            yield from services_of(namespace, entry.view.labels, world)
-        elif kind is ENDPOINT_SLICES:
-            yield namespace, entry.view.labels.get(SERVICE_NAME, "")
-        elif kind is not NODES:
-            yield namespace, name
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the changes of slices and Endpoints."""
-        if not has_endpoints(item):
+    @override
+    def plan(self, service: Service, snapshot: Snapshot) -> Plan:
+        spec = service["spec"]
+        if spec["type"] == "ExternalName" or not spec.get("selector"):
             return Plan()
-        pods = pods_of(item, world)
-        time = {TRIGGER_TIME: trigger_time(item, pods)}
-        labels = labels_of(
-            item, {SERVICE_NAME: name_of(item), MANAGED_BY: "endpointslice-controller.k8s.io"}
+        selected = snapshot.selected(
+            PODS, namespace_of(service), Selector.equal_to(spec["selector"])
         )
-        owner, slices = Owner(item, labels, time), world.owned(ENDPOINT_SLICES, item)
-        zones = _Zones(world)
-        offers = [Offer(_endpoint(pod, item, zones), ports_of(item, pod)) for pod in pods]
-        steps = plan_slices(owner, offers, slices) if offers else placeholder(owner, slices)
-        return Plan([*steps, *_endpoints_steps(item, pods, time, world)])
+        pods = [pod for pod in selected if not is_terminal(pod) and _ipv4_addresses(pod)]
+        annotations = {LAST_CHANGE_TRIGGER_TIME: _last_change_time(service, pods)}
+        return Plan(
+            [
+                *_sync_slices(service, pods, annotations, snapshot),
+                *_sync_endpoints(service, pods, annotations, snapshot),
+            ]
+        )
 
 
-class _Zones:
-    """The zones of nodes, each read once."""
+def _sync_slices(
+    service: Service, pods: list[Pod], annotations: dict[str, str], snapshot: Snapshot
+) -> list[Step]:
+    own_labels = {
+        SERVICE_NAME: name_of(service),
+        SLICE_MANAGED_BY: "endpointslice-controller.k8s.io",
+    }
+    template = SliceTemplate(service, _inherited_labels(service, own_labels), annotations)
+    slices = snapshot.owned(ENDPOINT_SLICES, service)
+    node_names = {pod["spec"].get("nodeName", "") for pod in pods}
+    zones = {name: _zone_of(name, snapshot) for name in node_names if name}
+    desired = [
+        DesiredEndpoint(_endpoint(pod, service, zones), _target_ports(service, pod)) for pod in pods
+    ]
+    steps = (
+        reconcile_slices(template, desired, slices)
+        if desired
+        else reconcile_placeholder(template, slices)
+    )
+    message = f"Error updating Endpoint Slices for Service {'/'.join(key_of(service))}: {{error}}"
+    failed = warning("FailedToUpdateEndpointSlices", message)
+    return [with_events(step, on_failure=failed) for step in steps]
 
-    def __init__(self, world: Snapshot) -> None:
-        self._world = world
-        self._known: dict[str, str] = {}
 
-    def of(self, node: str) -> str:
-        """Return the zone of a node, "" if it has none."""
-        if node not in self._known:
-            found = self._world.get(NODES, "", node) or {"metadata": {}}
-            self._known[node] = found["metadata"].get("labels", {}).get(_ZONE, "")
-        return self._known[node]
+def _zone_of(node_name: str, snapshot: Snapshot) -> str:
+    node = snapshot.get(NODES, "", node_name)
+    return "" if node is None else labels_of(node).get(LABEL_ZONE, "")
 
 
-def _endpoint(pod: Object, service: Object, zones: _Zones) -> Object:
-    """Return the endpoint of a pod. One that is ending can still serve, but is not ready."""
-    is_serving, node = is_ready(pod), pod["spec"].get("nodeName", "")
-    publishes = bool(service["spec"].get("publishNotReadyAddresses"))
-    zone = zones.of(node) if node else ""
-    return {
-        "addresses": addresses_of(pod),
+def _endpoint(pod: Pod, service: Service, zones: Mapping[str, str]) -> Endpoint:
+    """Convert a pod, like `podToEndpoint`. A terminating pod can be `serving`, but not `ready`."""
+    node_name, is_serving = pod["spec"].get("nodeName", ""), is_ready(pod)
+    publishes_not_ready = bool(service["spec"].get("publishNotReadyAddresses"))
+    endpoint: Endpoint = {
+        "addresses": _ipv4_addresses(pod),
         "conditions": {
-            "ready": publishes or (is_serving and not is_terminating(pod)),
+            "ready": publishes_not_ready or (is_serving and not is_terminating(pod)),
             "serving": is_serving,
             "terminating": is_terminating(pod),
         },
-        **host_name(pod, service),
-        "targetRef": reference_to(pod),
-        **({"nodeName": node} if node else {}),
-        **({"zone": zone} if zone else {}),
+        "hostname": _hostname(pod, service),
+        "targetRef": object_reference(pod),
+        "nodeName": node_name,
+        "zone": zones.get(node_name, ""),
     }
+    return omit_empty(endpoint)
 
 
-def _endpoints_steps(
-    service: Object, pods: list[Object], annotations: dict[str, str], world: Snapshot
+def _sync_endpoints(
+    service: Service, pods: list[Pod], annotations: dict[str, str], snapshot: Snapshot
 ) -> list[Step]:
-    """Return the step that writes the Endpoints of a Service, if they differ."""
-    publishes = bool(service["spec"].get("publishNotReadyAddresses"))
-    is_headless = service["spec"].get("clusterIP") == "None"
-    addresses = [
-        Address(_address(pod, service), ports, publishes or is_ready(pod))
-        for pod in pods
-        if publishes or not is_terminating(pod)
-        if (ports := _older_ports(service, pod)) or (is_headless and "ports" not in service["spec"])
-    ]
-    if len(addresses) > ADDRESSES_MAX:
+    """Create or update the Endpoints object of a Service. It omits terminating pods."""
+    addresses = list(_subset_addresses(service, pods))
+    if len(addresses) > _ADDRESSES_MAX:
         annotations = {**annotations, _OVER_CAPACITY: "truncated"}
-    subsets = subsets_of(limited(addresses))
-    labels = labels_of(service, MANAGED)
-    place = {"namespace": service["metadata"]["namespace"], "name": name_of(service)}
-    found = world.get(ENDPOINTS, *place.values())
-    if found is None:
+        addresses = sorted(addresses, key=lambda address: not address.is_ready)[:_ADDRESSES_MAX]
+    subsets = repack_subsets(addresses)
+    labels = _inherited_labels(service, ENDPOINTS_MANAGED_BY)
+    namespace, name = key_of(service)
+    endpoints = snapshot.get(ENDPOINTS, namespace, name)
+    if endpoints is None:
         if is_terminating(service):
             return []
-        metadata = {**place, "labels": labels, "annotations": annotations}
-        return [Create(ENDPOINTS, {"metadata": metadata, "subsets": subsets})]
-    if found.get("subsets", []) == subsets and found["metadata"].get("labels") == labels:
+        metadata: ObjectMeta = {"namespace": namespace, "name": name, "labels": labels}
+        endpoints = {"metadata": {**metadata, "annotations": annotations}, "subsets": subsets}
+        message = f"Failed to create endpoint for service {namespace}/{name}: {{error}}"
+        return [Create(ENDPOINTS, endpoints, on_failure=warning("FailedToCreateEndpoint", message))]
+    if endpoints.get("subsets", []) == subsets and labels_of(endpoints) == labels:
         return []
 
-    def change(item: Object) -> Object:
-        kept = dict(item["metadata"].get("annotations", {}))
+    def mutate(current: Endpoints) -> Endpoints:
+        kept = dict(annotations_of(current))
         kept.pop(_OVER_CAPACITY, None)
-        metadata = {**item["metadata"], "labels": labels, "annotations": {**kept, **annotations}}
-        return {**item, "metadata": metadata, "subsets": subsets}
+        current = with_metadata(current, {"labels": labels, "annotations": kept | annotations})
+        return {**current, "subsets": subsets}
 
-    return [change_of(found, change)]
-
-
-def _address(pod: Object, service: Object) -> dict[str, Any]:
-    node = pod["spec"].get("nodeName", "")
-    return {
-        "ip": addresses_of(pod)[0],
-        **host_name(pod, service),
-        **({"nodeName": node} if node else {}),
-        "targetRef": reference_to(pod),
-    }
+    message = f"Failed to update endpoint {namespace}/{name}: {{error}}"
+    failed = warning("FailedToUpdateEndpoint", message)
+    return [with_events(update(endpoints, mutate), on_failure=failed)]
 
 
-def _older_ports(service: Object, pod: Object) -> list[dict[str, Any]]:
-    """Return the ports as Endpoints have them: without an empty name."""
-    return [
-        {name: value for name, value in port.items() if value} for port in ports_of(service, pod)
-    ]
+def _subset_addresses(service: Service, pods: list[Pod]) -> Iterator[SubsetAddress]:
+    spec = service["spec"]
+    publishes_not_ready = bool(spec.get("publishNotReadyAddresses"))
+    is_portless = spec.get("clusterIP") == "None" and "ports" not in spec
+    for pod in pods:
+        if is_terminating(pod) and not publishes_not_ready:
+            continue
+        ports = [omit_empty(port) for port in _target_ports(service, pod)]
+        if ports or is_portless:
+            address: EndpointAddress = {
+                "ip": _ipv4_addresses(pod)[0],
+                "hostname": _hostname(pod, service),
+                "nodeName": pod["spec"].get("nodeName", ""),
+                "targetRef": object_reference(pod),
+            }
+            yield SubsetAddress(omit_empty(address), ports, publishes_not_ready or is_ready(pod))
+
+
+def _ipv4_addresses(pod: Pod) -> list[str]:
+    status = pod.get("status", {})
+    addresses = [pod_ip["ip"] for pod_ip in status.get("podIPs") or ()] or [status.get("podIP", "")]
+    return [address for address in addresses if address and ":" not in address]
+
+
+def _hostname(pod: Pod, service: Service) -> str:
+    """Return the pod's `hostname` if its `subdomain` is the name of the Service, else ""."""
+    spec = pod["spec"]
+    return spec.get("hostname", "") if spec.get("subdomain") == name_of(service) else ""
+
+
+def _target_ports(service: Service, pod: Pod) -> list[EndpointPort]:
+    """Resolve each `targetPort` of a Service in a pod. Names that the pod lacks are skipped."""
+    ports: list[EndpointPort] = []
+    for service_port in service["spec"].get("ports", ()):
+        target, protocol = service_port["targetPort"], service_port["protocol"]
+        number = target if isinstance(target, int) else _find_named_port(pod, target, protocol)
+        if number is not None:
+            ports.append(
+                {"name": service_port.get("name", ""), "port": number, "protocol": protocol}
+            )
+            if "appProtocol" in service_port:
+                ports[-1]["appProtocol"] = service_port["appProtocol"]
+    return ports
+
+
+def _find_named_port(pod: Pod, name: str, protocol: str) -> int | None:
+    """Return the `containerPort` with this name in a container or sidecar, like `FindPort`."""
+    spec = pod["spec"]
+    for container in (*spec["containers"], *filter(is_sidecar, spec.get("initContainers", ()))):
+        for port in container.get("ports", ()):
+            if (port.get("name"), port.get("protocol", "TCP")) == (name, protocol):
+                return port["containerPort"]
+    return None
+
+
+def _inherited_labels(service: Service, own_labels: Mapping[str, str]) -> dict[str, str]:
+    """Return the labels of a Service plus `own_labels`, and the headless label if it applies."""
+    labels = {**labels_of(service), **own_labels}
+    labels.pop(_HEADLESS_LABEL, None)
+    if service["spec"].get("clusterIP", "None") == "None":
+        labels[_HEADLESS_LABEL] = ""
+    return labels
+
+
+def _last_change_time(service: Service, pods: list[Pod]) -> str:
+    """Return the latest readiness transition of the pods, or the creation time of the Service."""
+    transitions = [ready_condition(pod).get("lastTransitionTime") or "" for pod in pods]
+    return max([service["metadata"]["creationTimestamp"], *transitions])

@@ -1,109 +1,146 @@
-"""Keeps the Service `default/kubernetes`, by which pods reach the API, with its endpoints."""
+"""Maintains the Service `default/kubernetes` and its endpoints, the in-cluster API address."""
 
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol, cast
 
-from decube.parts.orchestrator.controllers.endpoints.mirroring import SKIP_MIRROR
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, change_of
-from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, SERVICES, kind_of
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.endpoints.mirroring import SKIP_MIRROR_LABEL
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Step, update
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.model.api import (
+    Endpoints,
+    EndpointSlice,
+    EndpointSubset,
+    Namespace,
+    ObjectMeta,
+    Service,
+    ServicePort,
+)
+from decube.parts.orchestrator.model.kinds import (
+    ENDPOINT_SLICES,
+    ENDPOINTS,
+    NAMESPACES,
+    SERVICES,
+    ResourceKind,
+)
+from decube.parts.orchestrator.model.metadata import AnyObjectT, ObjectKey, is_terminating, name_of
 from decube.parts.orchestrator.model.networks import API_ADDRESS, SERVICE_NAME
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
-    from decube.client.destination import ServerAddress as Server
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
-_PLACE: Final = ("default", "kubernetes")
+_NAMESPACE: Final = "default"
+_NAME: Final = "kubernetes"
 _LABELS: Final = {"component": "apiserver", "provider": "kubernetes"}
-_PORT: Final = 443
-_AGAIN_S: Final = 5.0
-"""Servers come and go without a change of objects. `ApiServers` looks for them as often."""
-_UNKNOWN_S: Final = 1.0
-"""The same while none is known, at the start."""
+_SERVICE_PORT: Final = 443
+_POLL_S: Final = 5.0
+"""API servers join and leave without a watch event. Their list is refreshed as often."""
+_STARTUP_POLL_S: Final = 1.0
 
 
-class ApiService:
-    """Creates the Service again if it is deleted. `servers` returns where the API is now."""
+class ApiServerAddress(Protocol):
+    """The advertised address of an API server."""
 
-    kind = kind_of("v1", "Namespace")
-    uses = (SERVICES, ENDPOINTS, ENDPOINT_SLICES)
-    specs_only: tuple[ResourceKind, ...] = ()
+    @property
+    def host(self) -> str:
+        """The IP address or host name."""
+        ...
 
-    def __init__(self, servers: Callable[[], Sequence[Server]]) -> None:
-        self._servers = servers
+    @property
+    def port(self) -> int:
+        """The HTTPS port."""
+        ...
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the namespace `default`."""
-        place = kind.parse_key(entry.row.key)
-        if place in (("", _PLACE[0]), _PLACE):
-            yield "", _PLACE[0]
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the missing objects."""
-        if item["metadata"]["name"] != _PLACE[0] or item["metadata"].get("deletionTimestamp"):
+def _default_namespace(changed: CachedObject, _: Snapshot) -> Iterator[ObjectKey]:
+    if changed.key in (("", _NAMESPACE), (_NAMESPACE, _NAME)):
+        yield "", _NAMESPACE
+
+
+class KubernetesServiceController(Controller[Namespace]):
+    """Creates the `kubernetes` Service, and keeps the API servers as its endpoints."""
+
+    name = "kubernetes-service-controller"
+    kind = NAMESPACES
+    watches = tuple(
+        Watch(watched, _default_namespace)
+        for watched in (NAMESPACES, SERVICES, ENDPOINTS, ENDPOINT_SLICES)
+    )
+
+    def __init__(self, api_servers: Callable[[], Sequence[ApiServerAddress]]) -> None:
+        self._api_servers = api_servers
+
+    @override
+    def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
+        if name_of(namespace) != _NAMESPACE or is_terminating(namespace):
             return Plan()
-        servers = self._servers()
+        servers = self._api_servers()
         if not servers:
-            return Plan([], _UNKNOWN_S)
-        plan = Plan([], _AGAIN_S)
+            return Plan(requeue_after_s=_STARTUP_POLL_S)
+        # A Service port has one target port, so servers on another port are left out.
         port = servers[0].port
-        if world.get(SERVICES, *_PLACE) is None:
-            spec = {
-                "clusterIP": API_ADDRESS,
-                "ports": [{"name": "https", "port": _PORT, "targetPort": port}],
-            }
-            plan.steps.append(Create(SERVICES, {"metadata": _metadata(_LABELS), "spec": spec}))
-        # All endpoints of a port have one number.
-        hosts = sorted(one.host for one in servers if one.port == port and _is_reachable(one.host))
-        self._keep(plan, world, ENDPOINTS, _endpoints(hosts, port))
-        self._keep(plan, world, ENDPOINT_SLICES, _slice(hosts, port))
-        return plan
-
-    def _keep(self, plan: Plan, world: Snapshot, kind: ResourceKind, wanted: Object) -> None:
-        """Add the step that makes an object as it must be."""
-        found = world.get(kind, *_PLACE)
-        if found is None:
-            plan.steps.append(Create(kind, wanted))
-            return
-        fields = {name: value for name, value in wanted.items() if name != "metadata"}
-        if any((found.get(name) or None) != value for name, value in fields.items()):
-            plan.steps.append(change_of(found, lambda item: {**item, **fields}))
+        hosts = sorted(
+            server.host for server in servers if server.port == port and _is_routable(server.host)
+        )
+        steps: list[Step] = []
+        if snapshot.get(SERVICES, _NAMESPACE, _NAME) is None:
+            steps.append(Create(SERVICES, _service(port)))
+        steps += _create_or_update(ENDPOINTS, _endpoints(hosts, port), snapshot)
+        steps += _create_or_update(ENDPOINT_SLICES, _endpoint_slice(hosts, port), snapshot)
+        return Plan(steps, _POLL_S)
 
 
-def _is_reachable(host: str) -> bool:
-    """Return whether others can use an address, and Endpoints can have it."""
+def _create_or_update(
+    kind: ResourceKind[AnyObjectT], desired: AnyObjectT, snapshot: Snapshot
+) -> list[Step]:
+    """Create an object, or reset all its fields except `metadata`. Empty lists become null."""
+    fields = {name: value or None for name, value in desired.items() if name != "metadata"}
+    stored = snapshot.get(kind, _NAMESPACE, _NAME)
+    if stored is None:
+        return [Create(kind, cast(AnyObjectT, {**desired, **fields}))]
+    if all((stored.get(name) or None) == value for name, value in fields.items()):
+        return []
+    return [update(stored, lambda current: cast(AnyObjectT, {**current, **fields}))]
+
+
+def _is_routable(host: str) -> bool:
+    """Return whether a host is an IP address other than loopback, as Endpoints require."""
     try:
         return not ipaddress.ip_address(host).is_loopback
     except ValueError:
         return False
 
 
-def _metadata(labels: dict[str, str]) -> dict[str, object]:
-    return {"namespace": _PLACE[0], "name": _PLACE[1], "labels": labels}
+def _metadata(labels: dict[str, str]) -> ObjectMeta:
+    return {"namespace": _NAMESPACE, "name": _NAME, "labels": labels}
 
 
-def _endpoints(hosts: list[str], port: int) -> Object:
-    ports = [{"name": "https", "port": port, "protocol": "TCP"}]
-    addresses = [{"ip": host} for host in hosts]
-    subsets = [{"addresses": addresses, "ports": ports}] if hosts else None
-    return {"metadata": _metadata({SKIP_MIRROR: "true"}), "subsets": subsets}
+def _service(port: int) -> Service:
+    ports: list[ServicePort] = [{"name": "https", "port": _SERVICE_PORT, "targetPort": port}]
+    return {"metadata": _metadata(_LABELS), "spec": {"clusterIP": API_ADDRESS, "ports": ports}}
 
 
-def _slice(hosts: list[str], port: int) -> Object:
-    is_version_6 = any(":" in host for host in hosts)
-    endpoints = [{"addresses": [host], "conditions": {"ready": True}} for host in hosts]
+def _endpoints(hosts: list[str], port: int) -> Endpoints:
+    subset: EndpointSubset = {
+        "addresses": [{"ip": host} for host in hosts],
+        "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
+    }
     return {
-        "metadata": _metadata({SERVICE_NAME: _PLACE[1]}),
-        "addressType": "IPv6" if is_version_6 else "IPv4",
-        "ports": [{"name": "https", "port": port, "protocol": "TCP"}] if hosts else None,
-        "endpoints": endpoints or None,
+        "metadata": _metadata({SKIP_MIRROR_LABEL: "true"}),
+        "subsets": [subset] if hosts else [],
+    }
+
+
+def _endpoint_slice(hosts: list[str], port: int) -> EndpointSlice:
+    return {
+        "metadata": _metadata({SERVICE_NAME: _NAME}),
+        "addressType": "IPv6" if any(":" in host for host in hosts) else "IPv4",
+        "ports": [{"name": "https", "port": port, "protocol": "TCP"}] if hosts else [],
+        "endpoints": [{"addresses": [host], "conditions": {"ready": True}} for host in hosts],
     }

@@ -1,101 +1,102 @@
-"""Copies the Endpoints that users write for Services without a selector to EndpointSlices.
+"""Mirrors the user-written Endpoints of Services without a selector to EndpointSlices.
 
-Only these are read by what sends requests to endpoints. The Endpoints of a deleted Service go too.
+The service proxy and DNS read only EndpointSlices.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.endpoint_pods import TRIGGER_TIME
-from decube.parts.orchestrator.controllers.endpoints.controller import MANAGED
-from decube.parts.orchestrator.controllers.endpoints.slices import (
-    MANAGED_BY,
-    Offer,
-    Owner,
-    plan_slices,
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.endpoints.controller import (
+    ENDPOINTS_MANAGED_BY,
+    LAST_CHANGE_TRIGGER_TIME,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, removal_of
+from decube.parts.orchestrator.controllers.endpoints.slices import (
+    SLICE_MANAGED_BY,
+    DesiredEndpoint,
+    SliceTemplate,
+    reconcile_slices,
+)
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, Step, delete
+from decube.parts.orchestrator.controllers.runtime.watches import (
+    Watch,
+    same_key,
+    service_of_slice,
+    spec_changed,
+)
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.model.api import Endpoint, EndpointPort, Endpoints
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, SERVICES
-from decube.parts.orchestrator.model.metadata import key_of, name_of
+from decube.parts.orchestrator.model.metadata import annotations_of, key_of, labels_of, name_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterator
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
-SKIP_MIRROR: Final = "endpointslice.kubernetes.io/skip-mirror"
-_LEADER: Final = "control-plane.alpha.kubernetes.io/leader"
-_NOT_COPIED: Final = (TRIGGER_TIME, "kubectl.kubernetes.io/last-applied-configuration")
-_MANAGER: Final = "endpointslicemirroring-controller.k8s.io"
-_SIZE_MAX: Final = 1000
+SKIP_MIRROR_LABEL: Final = "endpointslice.kubernetes.io/skip-mirror"
+_LEADER_ELECTION_ANNOTATION: Final = "control-plane.alpha.kubernetes.io/leader"
+_ANNOTATIONS_TO_SKIP: Final = (
+    LAST_CHANGE_TRIGGER_TIME,
+    "kubectl.kubernetes.io/last-applied-configuration",
+)
+_MANAGED_BY: Final = "endpointslicemirroring-controller.k8s.io"
+_ENDPOINTS_PER_SLICE_MAX: Final = 1000
 
 
-class EndpointMirrors:
-    """Keeps the copies of Endpoints."""
+class EndpointSliceMirroringController(Controller[Endpoints]):
+    """Keeps the mirrored EndpointSlices current, and deletes the Endpoints of deleted Services."""
 
+    name = "endpointslice-mirroring-controller"
+    event_source = "endpoint-slice-mirroring-controller"
     kind = ENDPOINTS
-    uses = (SERVICES, ENDPOINT_SLICES)
-    specs_only = (SERVICES,)
+    watches = (Watch(SERVICES, same_key, spec_changed), Watch(ENDPOINT_SLICES, service_of_slice))
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the Endpoints of a Service or slice."""
-        namespace, name = kind.parse_key(entry.row.key)
-        yield (
-            namespace,
-            entry.view.labels.get(SERVICE_NAME, "") if kind is ENDPOINT_SLICES else name,
-        )
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the changes of the copies, or the end of Endpoints without a Service.
-
-        Users may write the Endpoints first. But if there are copies, there was a Service: caches
-        never become older than what a plan saw.
-        """
-        service, slices = world.get(SERVICES, *key_of(item)), world.owned(ENDPOINT_SLICES, item)
-        labels = item["metadata"].get("labels", {})
+    @override
+    def plan(self, endpoints: Endpoints, snapshot: Snapshot) -> Plan:
+        service = snapshot.get(SERVICES, *key_of(endpoints))
+        slices = snapshot.owned(ENDPOINT_SLICES, endpoints)
+        labels, annotations = labels_of(endpoints), annotations_of(endpoints)
         if service is None:
-            had_service = bool(slices) or MANAGED.items() <= labels.items()
-            return Plan([removal_of(item)] if had_service else [])
-        annotations = item["metadata"].get("annotations", {})
-        is_copied = not (
+            # Users may create the Endpoints before the Service. But mirrored slices prove that the
+            # Service existed, and caches never go back in time.
+            had_service = bool(slices) or ENDPOINTS_MANAGED_BY.items() <= labels.items()
+            return Plan([delete(endpoints)] if had_service else [])
+        should_mirror = not (
             service["spec"].get("selector")
-            or labels.get(SKIP_MIRROR) == "true"
-            or _LEADER in annotations
+            or labels.get(SKIP_MIRROR_LABEL) == "true"
+            or _LEADER_ELECTION_ANNOTATION in annotations
         )
+        labels = {**labels, SERVICE_NAME: name_of(endpoints), SLICE_MANAGED_BY: _MANAGED_BY}
+        annotations = {
+            name: value for name, value in annotations.items() if name not in _ANNOTATIONS_TO_SKIP
+        }
         steps: list[Step] = []
         for family in ("IPv4", "IPv6"):
-            own = {SERVICE_NAME: name_of(item), MANAGED_BY: _MANAGER}
-            copied = {name: text for name, text in annotations.items() if name not in _NOT_COPIED}
-            owner = Owner(item, {**labels, **own}, copied, family, _SIZE_MAX)
-            present = [one for one in slices if one["addressType"] == family]
-            offers = _offers(item, is_version_6=family == "IPv6") if is_copied else ()
-            steps += plan_slices(owner, offers, present)
+            steps += reconcile_slices(
+                SliceTemplate(endpoints, labels, annotations, family, _ENDPOINTS_PER_SLICE_MAX),
+                _mirrored_endpoints(endpoints, family) if should_mirror else (),
+                [stored for stored in slices if stored["addressType"] == family],
+            )
         return Plan(steps)
 
 
-def _offers(item: Object, *, is_version_6: bool) -> Iterator[Offer]:
-    """Return the addresses of one family."""
-    for subset in item.get("subsets", ()):
-        ports = [{"name": "", **port} for port in subset.get("ports", ())]
-        for name, is_ready in (("addresses", True), ("notReadyAddresses", False)):
-            for address in subset.get(name, ()):
-                if (":" in address["ip"]) is is_version_6:
-                    yield Offer(_endpoint(address, is_ready=is_ready), ports)
-
-
-def _endpoint(address: Object, *, is_ready: bool) -> Object:
-    names = ("hostname", "targetRef", "nodeName")
-    return {
-        "addresses": [address["ip"]],
-        "conditions": {"ready": is_ready},
-        **{name: address[name] for name in names if address.get(name)},
-    }
+def _mirrored_endpoints(endpoints: Endpoints, family: str) -> Iterator[DesiredEndpoint]:
+    """Convert the addresses of one IP family, like `addressToEndpoint`."""
+    for subset in endpoints.get("subsets", ()):
+        ports: list[EndpointPort] = [{"name": "", **port} for port in subset.get("ports", ())]
+        ready, not_ready = subset.get("addresses", []), subset.get("notReadyAddresses", [])
+        for position, address in enumerate([*ready, *not_ready]):
+            if (":" in address["ip"]) == (family == "IPv6"):
+                endpoint: Endpoint = {
+                    "addresses": [address["ip"]],
+                    "conditions": {"ready": position < len(ready)},
+                    "hostname": address.get("hostname", ""),
+                    "targetRef": address.get("targetRef", {}),
+                    "nodeName": address.get("nodeName", ""),
+                }
+                yield DesiredEndpoint(omit_empty(endpoint), ports)

@@ -1,159 +1,172 @@
-"""Distributes endpoints over EndpointSlices, with as few changes of these as possible.
+"""Distributes endpoints over EndpointSlices with as few writes as possible.
 
-A slice has endpoints with the same ports. Endpoints stay in their slice, because each change of one
-is sent to every node.
+All endpoints of a slice have the same ports. An endpoint stays in its slice, because every change
+of a slice is sent to every node. Like upstream's `reconcileByPortMapping`.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 import msgspec
 
-from decube.parts.orchestrator.controllers.runtime.plan import Create, change_of, removal_of
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Step, delete, update
+from decube.parts.orchestrator.model.api import (
+    Endpoint,
+    EndpointPort,
+    Endpoints,
+    EndpointSlice,
+    Service,
+)
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES
-from decube.parts.orchestrator.model.metadata import controller_reference, name_of
+from decube.parts.orchestrator.model.metadata import (
+    controller_reference,
+    is_terminating,
+    labels_of,
+    name_of,
+    namespace_of,
+    with_annotations,
+    with_metadata,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Mapping
 
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
-    from decube.parts.orchestrator.model.metadata import Object
-
-MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
-Ports = list[dict[str, Any]]
+SLICE_MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
 
 
-class Offer(NamedTuple):
-    """An endpoint, and its ports."""
+class DesiredEndpoint(NamedTuple):
+    """An endpoint and the ports that it serves."""
 
-    endpoint: Object
-    ports: Ports
+    endpoint: Endpoint
+    ports: list[EndpointPort]
 
 
-class Owner(NamedTuple):
-    """Whose slices these are, with the labels and annotations of new ones.
+class SliceTemplate(NamedTuple):
+    """The owner, metadata, address type and capacity of the EndpointSlices to write."""
 
-    A slice has at most `size_max` endpoints.
-    """
-
-    item: Object
+    owner: Service | Endpoints
     labels: dict[str, str]
     annotations: dict[str, str]
     address_type: str = "IPv4"
-    size_max: int = 100
+    max_endpoints: int = 100
 
 
-class _Content(NamedTuple):
-    """The new content of a slice; None is one to be created."""
+class _PlannedSlice(NamedTuple):
+    """The desired content of a slice. `stored` is None for a slice that must be created."""
 
-    current: Object | None
-    ports: Ports
-    endpoints: list[Object]
+    stored: EndpointSlice | None
+    ports: list[EndpointPort]
+    endpoints: list[Endpoint]
 
     @property
-    def is_changed(self) -> bool:
-        """Whether the endpoints differ from the stored ones."""
-        return self.current is None or self.endpoints != (self.current["endpoints"] or [])
+    def has_changed_endpoints(self) -> bool:
+        """Whether the desired endpoints differ from the stored ones."""
+        return self.stored is None or self.endpoints != (self.stored["endpoints"] or [])
 
 
-def plan_slices(owner: Owner, offers: Iterable[Offer], slices: list[Object]) -> list[Step]:
-    """Return the steps after which the slices have exactly these endpoints."""
-    wanted: dict[bytes, list[Offer]] = {}
-    for offer in offers:
-        wanted.setdefault(_ports_key(offer.ports), []).append(offer)
-    contents: list[_Content] = []
-    unused = []
-    present: dict[bytes, list[Object]] = {}
-    for one in slices:
-        group = present if _ports_key(one["ports"]) in wanted else None
-        if group is None:
-            unused.append(one)
-        else:
-            group.setdefault(_ports_key(one["ports"]), []).append(one)
-    for key, group_offers in wanted.items():
-        contents += _distributed(group_offers, present.get(key, []), owner.size_max)
-    unused += [one.current for one in contents if one.current and not one.endpoints]
+def reconcile_slices(
+    template: SliceTemplate, desired: Iterable[DesiredEndpoint], slices: list[EndpointSlice]
+) -> list[Step]:
+    """Return the steps after which the slices contain exactly the desired endpoints."""
+    desired_by_ports: dict[bytes, list[DesiredEndpoint]] = {}
+    for endpoint in desired:
+        desired_by_ports.setdefault(_ports_key(endpoint.ports), []).append(endpoint)
+    slices_by_ports: dict[bytes, list[EndpointSlice]] = {key: [] for key in desired_by_ports}
+    unused: list[EndpointSlice] = []
+    for stored in slices:
+        slices_by_ports.get(_ports_key(stored["ports"]), unused).append(stored)
+    planned_slices = [
+        planned
+        for key, endpoints in desired_by_ports.items()
+        for planned in _distribute(endpoints, slices_by_ports[key], template.max_endpoints)
+    ]
+    unused += [
+        planned.stored for planned in planned_slices if planned.stored and not planned.endpoints
+    ]
     steps: list[Step] = []
-    for content in contents:
-        if content.endpoints:
-            # A slice that would be deleted is used again instead of a new one.
-            current = content.current or (unused.pop() if unused else None)
-            steps += _written(owner, content._replace(current=current))
-    return steps + [removal_of(one) for one in unused]
+    for planned in planned_slices:
+        if planned.endpoints:
+            # One update of an unused slice replaces a delete and a create.
+            target = planned.stored or (unused.pop() if unused else None)
+            steps += _write_slice(template, planned._replace(stored=target))
+    return [*steps, *map(delete, unused)]
 
 
-def placeholder(owner: Owner, slices: list[Object]) -> list[Step]:
-    """Return the steps after which there is one slice without endpoints."""
-    first = slices[0] if slices else None
-    return [*_written(owner, _Content(first, [], [])), *map(removal_of, slices[1:])]
+def reconcile_placeholder(template: SliceTemplate, slices: list[EndpointSlice]) -> list[Step]:
+    """Return the steps that leave one empty slice, for a Service without endpoints."""
+    placeholder = _PlannedSlice(slices[0] if slices else None, [], [])
+    return [*_write_slice(template, placeholder), *map(delete, slices[1:])]
 
 
-def _ports_key(ports: Ports | None) -> bytes:
+def _ports_key(ports: Iterable[Mapping[str, object]] | None) -> bytes:
     return b"".join(sorted(msgspec.json.encode(port, order="sorted") for port in ports or ()))
 
 
-def _identity(endpoint: Object) -> tuple[str, str]:
+def _endpoint_key(endpoint: Endpoint) -> tuple[str, str]:
     return endpoint["addresses"][0], endpoint.get("targetRef", {}).get("uid", "")
 
 
-def _distributed(offers: list[Offer], slices: list[Object], size_max: int) -> list[_Content]:
-    """Return the new contents of the slices with the same ports."""
-    left, ports = {_identity(one.endpoint): one.endpoint for one in offers}, offers[0].ports
-    contents = []
-    for one in sorted(slices, key=name_of):
-        kept = [left.pop(_identity(old), None) for old in one["endpoints"] or ()]
-        contents.append(_Content(one, ports, [endpoint for endpoint in kept if endpoint]))
-    rest = list(left.values())
+def _distribute(
+    desired: list[DesiredEndpoint], slices: list[EndpointSlice], max_endpoints: int
+) -> list[_PlannedSlice]:
+    """Assign endpoints with the same ports to existing slices, and to new ones if necessary."""
+    ports = desired[0].ports
+    by_key = {_endpoint_key(endpoint): endpoint for endpoint, _ in desired}
+    planned_slices = []
+    for stored in sorted(slices, key=name_of):
+        kept = [by_key.pop(_endpoint_key(old), None) for old in stored["endpoints"] or ()]
+        planned_slices.append(_PlannedSlice(stored, ports, [*filter(None, kept)]))
+    unassigned = list(by_key.values())
 
-    def fill(content: _Content) -> None:
-        room = size_max - len(content.endpoints)
-        content.endpoints.extend(rest[:room])
-        del rest[:room]
+    def fill(planned: _PlannedSlice) -> None:
+        capacity = max_endpoints - len(planned.endpoints)
+        planned.endpoints.extend(unassigned[:capacity])
+        del unassigned[:capacity]
 
-    by_size = sorted(contents, key=lambda one: -len(one.endpoints))
-    for content in by_size:
-        if content.is_changed and content.endpoints:
-            fill(content)
-    for content in by_size:
-        if rest and len(rest) + len(content.endpoints) <= size_max:
-            fill(content)
-    while rest:
-        contents.append(_Content(None, ports, []))
-        fill(contents[-1])
-    return contents
+    fullest_first = sorted(planned_slices, key=lambda planned: -len(planned.endpoints))
+    for planned in fullest_first:
+        if planned.has_changed_endpoints and planned.endpoints:
+            fill(planned)
+    for planned in fullest_first:
+        if unassigned and len(unassigned) + len(planned.endpoints) <= max_endpoints:
+            fill(planned)
+    while unassigned:
+        planned_slices.append(_PlannedSlice(None, ports, []))
+        fill(planned_slices[-1])
+    return planned_slices
 
 
-def _written(owner: Owner, content: _Content) -> list[Step]:
-    """Return the step that writes a slice, none if it is as wanted."""
-    fields = {"ports": content.ports or None, "endpoints": content.endpoints or None}
-    if content.current is None:
-        if owner.item["metadata"].get("deletionTimestamp"):
-            return []
-        metadata = {
-            "generateName": f"{name_of(owner.item)}-",
-            "namespace": owner.item["metadata"]["namespace"],
-            "labels": owner.labels,
-            "annotations": owner.annotations,
-            "ownerReferences": [controller_reference(owner.item)],
-        }
-        return [
-            Create(
-                ENDPOINT_SLICES, {"metadata": metadata, "addressType": owner.address_type, **fields}
-            )
-        ]
-    current = content.current
-    is_same = (
-        not content.is_changed
-        and _ports_key(current["ports"]) == _ports_key(content.ports)
-        and current["metadata"].get("labels") == owner.labels
+def _write_slice(template: SliceTemplate, planned: _PlannedSlice) -> list[Step]:
+    """Return the step that creates or updates a slice, or no step if it is up to date."""
+    # Go encodes both fields as null when they are empty.
+    content = cast(
+        EndpointSlice, {"ports": planned.ports or None, "endpoints": planned.endpoints or None}
     )
-    if is_same:
+    if planned.stored is None:
+        if is_terminating(template.owner):
+            return []
+        new: EndpointSlice = {
+            "metadata": {
+                "generateName": f"{name_of(template.owner)}-",
+                "namespace": namespace_of(template.owner),
+                "labels": template.labels,
+                "annotations": template.annotations,
+                "ownerReferences": [controller_reference(template.owner)],
+            },
+            "addressType": template.address_type,
+            **content,
+        }
+        return [Create(ENDPOINT_SLICES, new)]
+    if (
+        not planned.has_changed_endpoints
+        and _ports_key(planned.stored["ports"]) == _ports_key(planned.ports)
+        and labels_of(planned.stored) == template.labels
+    ):
         return []
 
-    def change(item: Object) -> Object:
-        annotations = {**item["metadata"].get("annotations", {}), **owner.annotations}
-        metadata = {**item["metadata"], "labels": owner.labels, "annotations": annotations}
-        return {**item, "metadata": metadata, **fields}
+    def mutate(current: EndpointSlice) -> EndpointSlice:
+        current = with_metadata(current, {"labels": template.labels})
+        return {**with_annotations(current, template.annotations), **content}
 
-    return [change_of(current, change)]
+    return [update(planned.stored, mutate)]

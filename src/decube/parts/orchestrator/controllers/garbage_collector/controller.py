@@ -1,120 +1,98 @@
-"""Runs the garbage collection: plans for objects when their owners or dependents change."""
+"""The garbage collector: watches the owner graph of all kinds, and deletes orphaned dependents."""
 
 from __future__ import annotations
 
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import Compacted, Denied
-from decube.parts.orchestrator.controllers.garbage_collector.dependents import owners_by_state, plan
-from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, Plan, apply
-from decube.reconcile.loop import ReconcileLoop
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.garbage_collector.dependents import (
+    classify_owners,
+    plan_collection,
+)
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    ControllerContext,
+    RawController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import apply
+from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
-    from decube.kit.clock import Clock
-    from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
-    from decube.parts.orchestrator.registry.service import Registry
-    from decube.reconcile.supervisor import ControllerStatus
+    from decube.reconcile.queue import WorkQueue
 
-_NAME: Final = "garbage-collector"
-_WORKERS: Final = 16
-_RETRY_S: Final = 0.1
+_CONFLICT_RETRY_S: Final = 0.1
 
 
-class GarbageCollection:
-    """The running collector."""
+class GarbageCollectorController(RawController[bytes]):
+    """Reconciles objects of any kind by their storage key, when an owner or dependent changes."""
 
-    def __init__(
-        self,
-        resources: Registry,
-        relations: OwnerGraph,
-        clock: Clock,
-        status: ControllerStatus | None = None,
-    ) -> None:
-        self._resources = resources
-        self._relations = relations
-        self._written: dict[bytes, int] = {}
-        self._controller: ReconcileLoop[bytes] = ReconcileLoop(
-            _NAME, self._reconcile, workers=_WORKERS, clock=clock, status=status
-        )
+    name = "garbage-collector-controller"
+    runs_on_full_store = True
 
-    async def run(self) -> None:
-        """Run until cancelled."""
-        await self._relations.wait_until(Revision(await self._resources.revision()))
+    def __init__(self, graph: OwnerGraph) -> None:
+        self._graph = graph
+        self._written_revisions: dict[bytes, int] = {}
+
+    @override
+    async def watch(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
+        def enqueue(changes: Iterable[EntryChange[GraphNode]]) -> None:
+            for old, new in changes:
+                for key in _affected_keys(old, new, self._graph):
+                    queue.add(key)
+
+        await self._graph.wait_until(Revision(await context.registry.revision()))
         async with asyncio.TaskGroup() as tasks:
-            for cache in self._relations.caches:
-                tasks.create_task(self._follow(cache), name=f"{_NAME}-changes")
-            tasks.create_task(self._controller.run(), name=_NAME)
+            for cache in self._graph.caches:
+                tasks.create_task(list_and_watch(cache, enqueue), name=f"{self.name}-graph")
 
-    async def _follow(self, cache: Cache[GraphNode]) -> None:
-        while True:
-            await cache.wait_until_loaded()
-            seen = cache.revision
-            for entry in list(cache.entries()):
-                self._add(concerned(None, entry, self._relations))
-            try:
-                async for events in cache.watch(seen):
-                    for event in events:
-                        self._add(concerned(event.before, event.after, self._relations))
-            except Compacted:
-                continue
-
-    def _add(self, keys: Iterator[bytes]) -> None:
-        for key in keys:
-            self._controller.add(key)
-
-    async def _reconcile(self, key: bytes) -> float | None:
-        await self._relations.wait_until(Revision(self._written.pop(key, 0)))
-        entry = self._relations.get(key)
-        if entry is None or not self._relations.is_served(key):
+    @override
+    async def reconcile(self, key: bytes, context: ControllerContext) -> float | None:
+        await self._graph.wait_until(Revision(self._written_revisions.pop(key, 0)))
+        entry = self._graph.get(key)
+        if entry is None or not self._graph.is_served(key):
             return None
-        # An owner was written before what refers to it: if it is missing now, it is gone.
-        await self._relations.wait_until(entry.row.mod_revision)
-        entry = self._relations.get(key)
+        # An owner is written before any reference to it. If it is missing now, it was deleted.
+        await self._graph.wait_until(entry.row.mod_revision)
+        entry = self._graph.get(key)
         if entry is None:
             return None
-        steps = plan(entry, self._relations)
-        outcome = await apply(self._resources, Plan(steps), MANAGER)
-        if outcome.written:
-            self._written[key] = max(outcome.written.values())
-        if outcome.error is not None:
-            raise outcome.error
-        if outcome.refusal is not None:
-            raise Denied(outcome.refusal.message)
-        # An object changed before a step. If its relatives are the same, nothing will report that.
-        return _RETRY_S if len(outcome.done) < len(steps) else None
+        steps = plan_collection(entry, self._graph)
+        result = await apply(context.registry, steps)
+        if result.revisions:
+            self._written_revisions[key] = max(result.revisions.values())
+        result.raise_for_failure()
+        # A conflicting write that leaves owners and finalizers unchanged does not enqueue the key.
+        return _CONFLICT_RETRY_S if len(result.succeeded) < len(steps) else None
 
 
-def concerned(
-    before: Entry[GraphNode] | None, after: Entry[GraphNode] | None, relations: OwnerGraph
+def _affected_keys(
+    old: Entry[GraphNode] | None, new: Entry[GraphNode] | None, graph: OwnerGraph
 ) -> Iterator[bytes]:
-    """Return the keys of the objects to plan for after a change."""
-    if before is not None and after is not None and before.view == after.view:
+    """Return the objects to reconcile after a change, like upstream's `processGraphChanges`."""
+    if old is not None and new is not None and old.view == new.view:
         return
-    if after is not None:
-        _, waiting, gone = owners_by_state(after.view, relations)
-        if after.view.is_terminating or waiting or gone:
-            yield after.row.key
-    if before is not None:
-        yield from _deleted_owners(before.view, relations)
-    if before is not None and before.view.is_unreadable:
-        for dependent in relations.dependents_by_key(before.row.key):
-            yield dependent.row.key
-    one = before or after
-    if one is not None and (after is None or after.view.is_terminating):
-        for dependent in relations.dependents(one.view.uid):
-            yield dependent.row.key
+    if new is not None:
+        owners = classify_owners(new.view, graph)
+        if new.view.is_terminating or owners.waiting or owners.dangling:
+            yield new.row.key
+    if old is not None:
+        yield from _terminating_owners(old.view, graph)
+        if old.view.is_unreadable:
+            yield from (dependent.row.key for dependent in graph.dependents_by_key(old.row.key))
+    changed = old or new
+    if changed is not None and (new is None or new.view.is_terminating):
+        yield from (dependent.row.key for dependent in graph.dependents(changed.view.uid))
 
 
-def _deleted_owners(dependent: GraphNode, relations: OwnerGraph) -> Iterator[bytes]:
-    """Return the keys of the owners that can be waiting for a change of their dependent."""
-    for owner in dependent.owners:
-        key = relations.owner_key(owner, dependent.namespace)
-        found = None if key is None else relations.get(key)
-        if key is not None and found is not None and found.view.is_terminating:
+def _terminating_owners(dependent: GraphNode, graph: OwnerGraph) -> Iterator[bytes]:
+    """Return the keys of the owners whose finalizers may be waiting for this dependent."""
+    for reference in dependent.owners:
+        key = graph.owner_key(reference, dependent.namespace)
+        if key is not None and (owner := graph.get(key)) is not None and owner.view.is_terminating:
             yield key

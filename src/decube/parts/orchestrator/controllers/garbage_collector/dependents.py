@@ -1,138 +1,149 @@
-"""Deletes objects whose owners are gone.
+"""Decides what the garbage collector does with one object, like upstream's `attemptToDeleteItem`.
 
-How a deleted object treats those that it owns depends on its finalizers:
+The finalizers of a terminating owner select the propagation policy:
 
-* without one (background), it goes at once, and then they do
-* `foregroundDeletion`: they go first, as far as they refer to it with `blockOwnerDeletion`
-* `orphan`: they lose the reference and stay
+* none (Background): the owner is deleted at once, and then its dependents
+* `foregroundDeletion`: the owner waits for its dependents with `blockOwnerDeletion`
+* `orphan`: the dependents lose their owner reference and stay
 
-An object with several owners stays while one of them does. A pod without containers always stays.
+An object with several owners stays while any of them exists. A pod without containers (a record of
+the flat pod API) is never collected.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from functools import partial
+from typing import TYPE_CHECKING, NamedTuple
 
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Remove, Step
+import msgspec
+
+from decube.parts.orchestrator.controllers.runtime.plan import Delete, Step, Update
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
+from decube.parts.orchestrator.model.metadata import (
+    Object,
+    metadata_of,
+    uid_of,
+    with_metadata,
+    without_finalizer,
+    without_owners,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection
+    from collections.abc import Callable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import OwnerReference
     from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
 
 
-def plan(entry: Entry[GraphNode], relations: OwnerGraph) -> list[Step]:
-    """Return what to do with an object. `relations` has everything up to its last change."""
-    one = entry.view
-    if one.is_terminating:
-        if ORPHAN in one.finalizers:
-            steps: list[Step] = [
-                _changed(dependent, relations, _without_owners({one.uid}))
-                for dependent in relations.dependents(one.uid)
-            ]
-            return steps or [_changed(entry, relations, _without_finalizer(ORPHAN))]
-        if FOREGROUND in one.finalizers and not _is_blocked(one, relations):
-            return [_changed(entry, relations, _without_finalizer(FOREGROUND))]
-        return []
-    present, waiting, gone = owners_by_state(one, relations)
-    if present:
-        lost = waiting | gone
-        return [_changed(entry, relations, _without_owners(lost))] if lost else []
-    if one.is_record or not (waiting or gone):
-        return []
-    return [_deletion(entry, relations, is_awaited=bool(waiting))]
+class OwnerStates(NamedTuple):
+    """The uids of an object's owners by state, as in upstream's `classifyReferences`.
 
-
-def owners_by_state(one: GraphNode, relations: OwnerGraph) -> tuple[set[str], set[str], set[str]]:
-    """Return the ids of the owners that exist, that wait for the object's end, and that are gone.
-
-    An owner that is unreadable or of an unknown kind counts as one that exists.
+    `solid` owners exist, `waiting` ones are in foreground deletion, and `dangling` ones are gone.
     """
-    present, waiting, gone = set(), set(), set()
-    for owner in one.owners:
-        key = relations.owner_key(owner, one.namespace)
-        found = None if key is None else relations.get(key)
-        if key is None or (found is not None and found.view.is_unreadable):
-            present.add(owner.uid)
-        elif found is None or found.view.uid != owner.uid:
-            gone.add(owner.uid)
-        elif found.view.is_terminating and FOREGROUND in found.view.finalizers:
-            waiting.add(owner.uid)
+
+    solid: set[str]
+    waiting: set[str]
+    dangling: set[str]
+
+
+def plan_collection(entry: Entry[GraphNode], graph: OwnerGraph) -> list[Step]:
+    """Return the steps for an object. The graph must have reached the object's revision."""
+    node = entry.view
+    if node.is_terminating:
+        return _plan_finalization(entry, graph)
+    owners = classify_owners(node, graph)
+    stale_uids = owners.waiting | owners.dangling
+    if not stale_uids:
+        return []
+    if owners.solid:
+        return [_update(entry, graph, partial(without_owners, uids=stale_uids))]
+    if node.is_record:
+        return []
+    return [_delete(entry, graph, has_waiting_owner=bool(owners.waiting))]
+
+
+def _plan_finalization(entry: Entry[GraphNode], graph: OwnerGraph) -> list[Step]:
+    """Carry out the `orphan` or `foregroundDeletion` finalizer of a terminating object."""
+    node = entry.view
+    if ORPHAN in node.finalizers:
+        orphan = partial(without_owners, uids={node.uid})
+        steps = [_update(dependent, graph, orphan) for dependent in graph.dependents(node.uid)]
+        return steps or [_update(entry, graph, partial(without_finalizer, finalizer=ORPHAN))]
+    if FOREGROUND in node.finalizers and not _has_blocking_dependents(node, graph):
+        return [_update(entry, graph, partial(without_finalizer, finalizer=FOREGROUND))]
+    return []
+
+
+def classify_owners(node: GraphNode, graph: OwnerGraph) -> OwnerStates:
+    """Look up the owners of an object. Corrupt owners and those of unknown kinds are solid."""
+    states = OwnerStates(set(), set(), set())
+    for reference in node.owners:
+        key = graph.owner_key(reference, node.namespace)
+        owner = None if key is None else graph.get(key)
+        if key is None or (owner is not None and owner.view.is_unreadable):
+            states.solid.add(reference.uid)
+        elif owner is None or owner.view.uid != reference.uid:
+            states.dangling.add(reference.uid)
+        elif _is_deleting_dependents(owner.view):
+            states.waiting.add(reference.uid)
         else:
-            present.add(owner.uid)
-    return present, waiting, gone
+            states.solid.add(reference.uid)
+    return states
 
 
-def _is_blocked(one: GraphNode, relations: OwnerGraph) -> bool:
+def delete_graph_entry(entry: Entry[GraphNode], graph: OwnerGraph) -> Delete:
+    """Return the step that deletes an object of any kind as part of a cascading deletion."""
+    kind = graph.kind_of_key(entry.row.key)
+    return Delete(kind, *kind.parse_key(entry.row.key), entry.view.uid, is_cleanup=True)
+
+
+def _is_deleting_dependents(node: GraphNode) -> bool:
+    return node.is_terminating and FOREGROUND in node.finalizers
+
+
+def _has_blocking_dependents(node: GraphNode, graph: OwnerGraph) -> bool:
     return any(
-        owner.uid == one.uid and owner.block_owner_deletion
-        for dependent in relations.dependents(one.uid)
+        reference.uid == node.uid and reference.block_owner_deletion
+        for dependent in graph.dependents(node.uid)
         if not dependent.view.is_record
-        for owner in dependent.view.owners
+        for reference in dependent.view.owners
     )
 
 
-def _deletion(entry: Entry[GraphNode], relations: OwnerGraph, *, is_awaited: bool) -> Step:
-    """Return the step that deletes an object, after its own dependents if its owner waits.
+def _delete(entry: Entry[GraphNode], graph: OwnerGraph, *, has_waiting_owner: bool) -> Step:
+    """Delete an object, in the foreground if its owner waits and it has dependents of its own.
 
-    Objects that own each other would wait forever: such a reference blocks no more.
+    In an ownership cycle all objects would wait forever, so `blockOwnerDeletion` is cleared first.
     """
-    one = entry.view
-    dependents = list(relations.dependents(one.uid)) if is_awaited else []
-    blocks = any(owner.block_owner_deletion for owner in one.owners)
-    if blocks and any(
-        other.view.is_terminating and FOREGROUND in other.view.finalizers for other in dependents
-    ):
-        return _changed(entry, relations, _unblock)
+    node = entry.view
+    dependents = list(graph.dependents(node.uid)) if has_waiting_owner else []
+    blocks_owner = any(reference.block_owner_deletion for reference in node.owners)
+    if blocks_owner and any(_is_deleting_dependents(dependent.view) for dependent in dependents):
+        return _update(entry, graph, _unblock_owners)
     policy = "Background"
-    if ORPHAN in one.finalizers:
+    if ORPHAN in node.finalizers:
         policy = "Orphan"
-    elif dependents or FOREGROUND in one.finalizers:
+    elif dependents or FOREGROUND in node.finalizers:
         policy = "Foreground"
-    kind = relations.kind_of_key(entry.row.key)
-    namespace, name = kind.parse_key(entry.row.key)
-    return Remove(kind, namespace, name, one.uid, policy, entry.row.mod_revision, is_cleanup=True)
+    return msgspec.structs.replace(
+        delete_graph_entry(entry, graph), propagation_policy=policy, revision=entry.row.mod_revision
+    )
 
 
-def _changed(
-    entry: Entry[GraphNode], relations: OwnerGraph, change: Callable[[Object], Object]
-) -> Change:
-    """Return the step that changes the metadata of an object, unless it was replaced."""
-    kind, uid = relations.kind_of_key(entry.row.key), entry.view.uid
+def _update(entry: Entry[GraphNode], graph: OwnerGraph, mutate: Callable[[Object], Object]) -> Step:
+    """Return a step that updates an object, unless it was recreated with another uid."""
+    kind, uid = graph.kind_of_key(entry.row.key), entry.view.uid
 
-    def change_same(item: Object) -> Object:
-        if item["metadata"]["uid"] != uid:
-            return item
-        return {**item, "metadata": change(item["metadata"])}
+    def mutate_if_same_uid(current: Object) -> Object:
+        return mutate(current) if uid_of(current) == uid else current
 
-    return Change(kind, *kind.parse_key(entry.row.key), change_same)
+    return Update(kind, *kind.parse_key(entry.row.key), mutate_if_same_uid)
 
 
-def _without_owners(uids: Collection[str]) -> Callable[[Object], Object]:
-    def change(metadata: Object) -> Object:
-        owners = metadata.get("ownerReferences", ())
-        return {
-            **metadata,
-            "ownerReferences": [owner for owner in owners if owner["uid"] not in uids],
-        }
-
-    return change
-
-
-def _without_finalizer(name: str) -> Callable[[Object], Object]:
-    def change(metadata: Object) -> Object:
-        finalizers = metadata.get("finalizers", ())
-        return {**metadata, "finalizers": [one for one in finalizers if one != name]}
-
-    return change
-
-
-def _unblock(metadata: Object) -> Object:
-    owners = metadata.get("ownerReferences", ())
-    return {
-        **metadata,
-        "ownerReferences": [{**owner, "blockOwnerDeletion": False} for owner in owners],
-    }
+def _unblock_owners(obj: Object) -> Object:
+    references: list[OwnerReference] = [
+        {**reference, "blockOwnerDeletion": False}
+        for reference in metadata_of(obj).get("ownerReferences", ())
+    ]
+    return with_metadata(obj, {"ownerReferences": references})

@@ -1,175 +1,254 @@
-"""Runs the pods of a Job until enough have succeeded, or too many have failed."""
+"""The Job controller: runs pods until enough have succeeded or too many have failed.
+
+A second controller removes the tracking finalizer from pods whose Job is finished or gone.
+"""
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.job.pods import Changes, plan_pods
-from decube.parts.orchestrator.controllers.job.tracking import FINALIZER, Counts
-from decube.parts.orchestrator.controllers.job_ends import (
-    COMPLETE,
-    FAILED,
-    REACHED,
-    End,
-    deadline_s,
-    decided,
-    early_end,
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.job.outcome import (
+    COMPLETIONS_REACHED,
+    JOB_COMPLETE,
+    JobOutcome,
+    active_deadline_in_s,
+    early_outcome,
+    finished_condition,
+    recorded_outcome,
 )
-from decube.parts.orchestrator.controllers.job_indexes import write_indexes
+from decube.parts.orchestrator.controllers.job.pods import PodActions, manage_pods
+from decube.parts.orchestrator.controllers.job.tracking import (
+    TRACKING_FINALIZER,
+    PodTracker,
+    format_indexes,
+)
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
+    Delete,
     Plan,
-    Remove,
-    change_of,
-    removal_of,
-    status_change,
+    earliest,
+    remove_finalizer,
+    update,
+    update_status,
+)
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.controllers.workloads.adoption import claim_objects, watch_orphans
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.controllers.workloads.pods import delete_pod
+from decube.parts.orchestrator.model.api import (
+    Job,
+    JobCondition,
+    JobSpec,
+    JobStatus,
+    Pod,
+    UncountedTerminatedPods,
+)
+from decube.parts.orchestrator.model.conditions import (
+    find_condition,
+    is_condition_true,
+    with_condition,
+)
+from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.kinds import JOBS, PODS
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    controller_of,
+    has_finalizer,
+    is_terminating,
+    key_of,
+    namespace_of,
+    uid_of,
     without_finalizer,
 )
-from decube.parts.orchestrator.controllers.workloads.adoption import OwnerPlanner, claim
-from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.kinds import JOBS, PODS
-from decube.parts.orchestrator.model.metadata import key_of, uid_of
 from decube.parts.orchestrator.model.pods import is_ready
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
+    from collections.abc import Iterator
 
-_OWN: Final = "kubernetes.io/job-controller"
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.registry.service import Registry
+
+_JOB_CONTROLLER_NAME: Final = "kubernetes.io/job-controller"
+_SUSPENDED: Final = "Suspended"
 
 
-class Jobs(OwnerPlanner):
-    """Creates and deletes pods, and counts how they end."""
+class JobController(Controller[Job]):
+    """Creates, deletes and counts the pods of a Job, like `syncJob`.
 
+    It also deletes a finished Job after `ttlSecondsAfterFinished`.
+    """
+
+    name = "job-controller"
     kind = JOBS
-    uses = (PODS,)
+    owns = (PODS,)
+    watches = (watch_orphans(PODS, JOBS),)
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the pods to create and delete, and the new status."""
-        if item["spec"].get("managedBy", _OWN) != _OWN:
+    @override
+    def plan(self, job: Job, snapshot: Snapshot) -> Plan:
+        if job["spec"].get("managedBy", _JOB_CONTROLLER_NAME) != _JOB_CONTROLLER_NAME:
             return Plan()
-        if finished := finish_of(item):
-            return _expiry(item, finished, world)
-        pods, steps = claim(item, PODS, world, finalizer=FINALIZER)
-        counts = Counts(item, pods)
-        end = early_end(counts, world.now)
-        changes = Changes()
-        if end is not None:
-            changes.removed = counts.active
-            steps += [removal_of(pod) for pod in counts.active]
-        elif not item["metadata"].get("deletionTimestamp"):
-            changes = plan_pods(counts, world.now)
-            steps += [*changes.steps]
-            if _is_complete(counts, changes):
-                end = REACHED
+        if finished := finished_condition(job):
+            return _delete_after_ttl(job, finished, snapshot)
+        pods, steps = claim_objects(job, PODS, snapshot, finalizer=TRACKING_FINALIZER)
+        tracker = PodTracker(job, pods)
+        outcome = early_outcome(tracker, snapshot.now)
+        actions = PodActions()
+        if outcome is not None:
+            actions = PodActions([*map(delete_pod, tracker.active)], deleted=tracker.active)
+        elif not is_terminating(job):
+            actions = manage_pods(tracker, snapshot.now)
+            if _has_reached_completions(tracker, actions):
+                outcome = COMPLETIONS_REACHED
+        steps += actions.steps
         steps += [
-            change_of(pod, without_finalizer(FINALIZER, uid_of(pod)))
-            for pod in counts.to_release(is_over=end is not None)
+            remove_finalizer(pod, TRACKING_FINALIZER)
+            for pod in tracker.pods_to_release(is_job_finishing=outcome is not None)
         ]
-        status = _status(counts, changes, end, world)
-        if status != item.get("status"):
-            steps.append(status_change(item, status))
-        waits = [changes.requeue_after_s, None if end else deadline_s(counts, world.now)]
-        return Plan(steps, min((wait for wait in waits if wait is not None), default=None))
+        status = _new_status(tracker, actions, outcome, snapshot)
+        if status != job.get("status"):
+            steps.append(update_status(job, status))
+        deadline_s = None if outcome else active_deadline_in_s(tracker, snapshot.now)
+        return Plan(steps, earliest([actions.requeue_after_s, deadline_s]))
 
 
-def finish_of(item: Object) -> dict[str, Any]:
-    """Return the condition that a Job is over, {} if it is not."""
-    found = item.get("status", {}).get("conditions", ())
-    ends = (one for one in found if one["type"] in (COMPLETE, FAILED) and one["status"] == "True")
-    return next(ends, {})
-
-
-def _expiry(item: Object, finished: dict[str, Any], world: Snapshot) -> Plan:
-    """Return the deletion of a Job some time after its end."""
-    ttl_s = item["spec"].get("ttlSecondsAfterFinished")
-    if ttl_s is None or item["metadata"].get("deletionTimestamp"):
+def _delete_after_ttl(job: Job, finished: JobCondition, snapshot: Snapshot) -> Plan:
+    ttl_s = job["spec"].get("ttlSecondsAfterFinished")
+    if ttl_s is None or is_terminating(job):
         return Plan()
-    ends = datetime.fromisoformat(finished["lastTransitionTime"]) + timedelta(seconds=ttl_s)
-    left_s = (ends - world.now).total_seconds()
-    if left_s > 0:
-        return Plan([], left_s)
-    return Plan([Remove(JOBS, *key_of(item), uid_of(item), "Foreground")])
+    expiry = datetime.fromisoformat(finished["lastTransitionTime"]) + timedelta(seconds=ttl_s)
+    if expiry > snapshot.now:
+        return Plan(requeue_after_s=(expiry - snapshot.now).total_seconds())
+    return Plan([Delete(JOBS, *key_of(job), uid_of(job), propagation_policy="Foreground")])
 
 
-def _is_complete(counts: Counts, changes: Changes) -> bool:
-    if counts.active or changes.created:
+def _has_reached_completions(tracker: PodTracker, actions: PodActions) -> bool:
+    if tracker.active or actions.created_count:
         return False
-    completions = counts.spec.get("completions")
-    return counts.succeeded >= (1 if completions is None else int(completions))
+    completions = tracker.spec.get("completions")
+    return tracker.succeeded >= (1 if completions is None else completions)
 
 
-def _status(counts: Counts, changes: Changes, end: End | None, world: Snapshot) -> dict[str, Any]:
-    """Return the status after the changes."""
-    before, removed = counts.status, {uid_of(pod) for pod in changes.removed}
-    kept = [pod for pod in counts.active if uid_of(pod) not in removed]
-    numbers = counts.numbers()
-    status = {
-        "conditions": _conditions(counts, end, numbers, world),
-        "active": len(kept) + changes.created,
-        "ready": sum(map(is_ready, kept)),
-        "terminating": len(counts.terminating) + len(removed),
-        **numbers,
+def _new_status(
+    tracker: PodTracker, actions: PodActions, outcome: JobOutcome | None, snapshot: Snapshot
+) -> JobStatus:
+    """Return the status that the Job has once the pod actions are applied."""
+    deleted_uids = {uid_of(pod) for pod in actions.deleted}
+    active = [pod for pod in tracker.active if uid_of(pod) not in deleted_uids]
+    counters = tracker.status_counters()
+    conditions = _conditions(tracker, outcome, counters["uncountedTerminatedPods"], snapshot)
+    optional: JobStatus = {
+        **counters,
+        "conditions": conditions,
+        "active": len(active) + actions.created_count,
+        "completedIndexes": format_indexes(tracker.completed_indexes),
+        "completionTime": find_condition(conditions, JOB_COMPLETE).get("lastTransitionTime")
+        or tracker.status.get("completionTime", ""),
     }
-    status["startTime"] = _start(counts, status["conditions"], world)
-    if counts.is_indexed:
-        status["completedIndexes"] = write_indexes(counts.done)
-        if counts.spec.get("backoffLimitPerIndex") is not None:
-            status["failedIndexes"] = write_indexes(counts.failed_indexes)
-    complete = conditions.find_condition(status["conditions"], COMPLETE)
-    status["completionTime"] = complete.get("lastTransitionTime") or before.get("completionTime")
-    always = ("ready", "terminating", "uncountedTerminatedPods", "failedIndexes")
-    return {name: value for name, value in status.items() if value or name in always}
+    status: JobStatus = {
+        **omit_empty(optional),
+        "ready": sum(map(is_ready, active)),
+        "terminating": len(tracker.terminating) + len(deleted_uids),
+        "uncountedTerminatedPods": counters["uncountedTerminatedPods"],
+    }
+    if not is_condition_true(conditions, _SUSPENDED):
+        status["startTime"] = tracker.status.get("startTime") or snapshot.timestamp
+    if tracker.has_backoff_limit_per_index:
+        status["failedIndexes"] = format_indexes(tracker.failed_indexes)
+    return status
 
 
 def _conditions(
-    counts: Counts, end: End | None, numbers: dict[str, Any], world: Snapshot
-) -> list[dict[str, Any]]:
-    found = list(counts.status.get("conditions", ()))
-    if end is None:
-        return _suspension(counts, found, world)
-    if decided(counts.status) is None:
-        return [*found, _condition(world, end.kind, "True", end.reason, end.message)]
-    is_over = not (
-        counts.active or counts.terminating or counts.tracked or numbers["uncountedTerminatedPods"]
-    )
-    if is_over:
-        found.append(_condition(world, end.final_kind, "True", end.reason, end.message))
-    return found
+    tracker: PodTracker,
+    outcome: JobOutcome | None,
+    uncounted: UncountedTerminatedPods,
+    snapshot: Snapshot,
+) -> list[JobCondition]:
+    conditions = list(tracker.status.get("conditions", ()))
+    if outcome is None:
+        return _with_suspended_condition(tracker.spec, conditions, snapshot)
+    if recorded_outcome(tracker.status) is None:
+        condition_type = outcome.interim_type
+    elif tracker.active or tracker.terminating or tracker.tracked or uncounted:
+        return conditions
+    else:
+        condition_type = outcome.final_type
+    new = _condition(snapshot, condition_type, "True", outcome.reason, outcome.message)
+    return [*conditions, new]
 
 
-def _suspension(
-    counts: Counts, found: list[dict[str, Any]], world: Snapshot
-) -> list[dict[str, Any]]:
-    is_suspended = conditions.find_condition(found, "Suspended").get("status") == "True"
-    if bool(counts.spec.get("suspend")) == is_suspended:
-        return found
-    status, reason, text = (
-        ("False", "JobResumed", "Job resumed")
-        if is_suspended
-        else ("True", "JobSuspended", "Job suspended")
-    )
-    new = _condition(world, "Suspended", status, reason, text)
-    places = [number for number, one in enumerate(found) if one["type"] == "Suspended"]
-    return [*found[: places[0]], new, *found[places[0] + 1 :]] if places else [*found, new]
+def _with_suspended_condition(
+    spec: JobSpec, conditions: list[JobCondition], snapshot: Snapshot
+) -> list[JobCondition]:
+    was_suspended = is_condition_true(conditions, _SUSPENDED)
+    if bool(spec.get("suspend")) == was_suspended:
+        return conditions
+    if was_suspended:
+        new = _condition(snapshot, _SUSPENDED, "False", "JobResumed", "Job resumed")
+    else:
+        new = _condition(snapshot, _SUSPENDED, "True", "JobSuspended", "Job suspended")
+    return with_condition(conditions, new)
 
 
 def _condition(
-    world: Snapshot, kind: str, status: str, reason: str, message: str
-) -> dict[str, Any]:
+    snapshot: Snapshot, condition_type: str, status: str, reason: str, message: str
+) -> JobCondition:
     return {
-        "type": kind,
+        "type": condition_type,
         "status": status,
-        "lastProbeTime": world.timestamp,
-        "lastTransitionTime": world.timestamp,
+        "lastProbeTime": snapshot.timestamp,
+        "lastTransitionTime": snapshot.timestamp,
         "reason": reason,
         "message": message,
     }
 
 
-def _start(counts: Counts, found: list[dict[str, Any]], world: Snapshot) -> str | None:
-    """Return since when a Job runs without a break."""
-    suspended = conditions.find_condition(found, "Suspended")
-    if suspended.get("status") == "True":
-        return None
-    return counts.status.get("startTime") or world.timestamp
+def _job_pod_or_orphan(pod: CachedObject[Pod], _: Snapshot) -> Iterator[ObjectKey]:
+    if pod.controller is None or pod.controller.kind == JOBS.kind:
+        yield pod.key
+
+
+def _pods_of_finished_job(changed: CachedObject[Job], snapshot: Snapshot) -> Iterator[ObjectKey]:
+    job = snapshot.get(JOBS, *changed.key)
+    if job is None or finished_condition(job):
+        for pod in snapshot.scan_owned(PODS, uid_of(snapshot.decode(changed))):
+            yield pod.key
+
+
+class JobPodFinalizerController(Controller[Pod]):
+    """Removes the tracking finalizer from pods that no running Job owns, like `syncOrphanPod`."""
+
+    name = "job-pod-finalizer-controller"
+    kind = PODS
+    watches = (Watch(PODS, _job_pod_or_orphan), Watch(JOBS, _pods_of_finished_job))
+    runs_on_full_store = True
+
+    @override
+    def plan(self, pod: Pod, snapshot: Snapshot) -> Plan:
+        if not has_finalizer(pod, TRACKING_FINALIZER):
+            return Plan()
+        owner = controller_of(pod)
+        if owner is None:
+            return Plan([update(pod, _release_unless_adopted)])
+        job_key = (namespace_of(pod), owner["name"])
+
+        def is_tracking(job: Job | None) -> bool:
+            return job is not None and uid_of(job) == owner["uid"] and not finished_condition(job)
+
+        async def is_untracked(registry: Registry) -> bool:
+            try:
+                return not is_tracking(await registry.get(JOBS, *job_key))
+            except StatusError as error:
+                if error.reason != "NotFound":
+                    raise
+                return True
+
+        if is_tracking(snapshot.get(JOBS, *job_key)):
+            return Plan()
+        return Plan([remove_finalizer(pod, TRACKING_FINALIZER, is_untracked)])
+
+
+def _release_unless_adopted(pod: Pod) -> Pod:
+    return pod if controller_of(pod) else without_finalizer(pod, TRACKING_FINALIZER)

@@ -1,99 +1,112 @@
-"""What the failure of a pod means for its Job: by the Job's policy, and for the next try.
-
-After each failure without a success in between, the next pod waits twice as long.
-"""
+"""Handles failed pods: `podFailurePolicy`, and the exponential backoff before a replacement."""
 
 from __future__ import annotations
 
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.model.metadata import is_terminating, key_of
+from decube.parts.orchestrator.model.pods import ready_condition
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator
+    from collections.abc import Iterable
 
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import (
+        ContainerStateTerminated,
+        ContainerStatus,
+        Pod,
+        PodFailurePolicy,
+        PodFailurePolicyRule,
+    )
 
-_FIRST_WAIT_S: Final = 10.0
-_WAIT_S_MAX: Final = 600.0
-_DOUBLED_MAX: Final = 10
+_BACKOFF_INITIAL_S: Final = 10.0
+_BACKOFF_S_MAX: Final = 600.0
+_DOUBLINGS_MAX: Final = 10
 
 
-class Verdict(NamedTuple):
-    """What the policy says: whether the failure counts, and what else fails with the pod."""
+class FailureAction(NamedTuple):
+    """The effect of a pod failure on its Job.
 
-    counts: bool = True
+    `is_counted`: it counts towards `backoffLimit`. `fails_index`: its index is not retried.
+    `fail_job_message` is set if the whole Job fails.
+    """
+
+    is_counted: bool = True
     fails_index: bool = False
-    job_message: str = ""
+    fail_job_message: str = ""
 
 
-def judge(policy: dict[str, Any] | None, pod: Object) -> Verdict:
-    """Return what the first rule that matches a failed pod says."""
-    for number, rule in enumerate((policy or {}).get("rules", ())):
-        fault = _match(rule, pod)
-        if fault:
+def match_pod_failure_policy(policy: PodFailurePolicy | None, pod: Pod) -> FailureAction:
+    """Return the action of the first rule that matches a pod, like `matchPodFailurePolicy`."""
+    for position, rule in enumerate((policy or {}).get("rules", ())):
+        if match := _describe_match(rule, pod):
             action = rule["action"]
             if action == "FailJob":
-                text = f"{fault} matching {action} rule at index {number}"
-                return Verdict(job_message=text)
-            return Verdict(action != "Ignore", action == "FailIndex")
-    return Verdict()
+                message = f"{match} matching {action} rule at index {position}"
+                return FailureAction(fail_job_message=message)
+            return FailureAction(is_counted=action != "Ignore", fails_index=action == "FailIndex")
+    return FailureAction()
 
 
-def _match(rule: dict[str, Any], pod: Object) -> str:
-    """Return what about a pod matches a rule, "" if nothing does."""
-    place = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
-    status = pod.get("status", {})
-    if (wanted := rule.get("onExitCodes")) is not None:
-        for one in _containers(status):
-            code = one.get("state", {}).get("terminated", {}).get("exitCode", 0)
-            named = wanted.get("containerName") in (None, one["name"])
-            if code and named and (code in wanted["values"]) == (wanted["operator"] == "In"):
-                return f"Container {one['name']} for pod {place} failed with exit code {code}"
+def _describe_match(rule: PodFailurePolicyRule, pod: Pod) -> str:
+    """Describe the exit code or pod condition that matches a rule. Returns "" if none does."""
+    pod_name = "/".join(key_of(pod))
+    if (on_exit_codes := rule.get("onExitCodes")) is not None:
+        for status in container_statuses_of(pod):
+            name, code = status["name"], _terminated_state(status).get("exitCode", 0)
+            if not code or on_exit_codes.get("containerName") not in (None, name):
+                continue
+            if (code in on_exit_codes["values"]) == (on_exit_codes["operator"] == "In"):
+                return f"Container {name} for pod {pod_name} failed with exit code {code}"
         return ""
-    patterns = {(one["type"], one["status"]) for one in rule.get("onPodConditions", ())}
-    for one in status.get("conditions", ()):
-        if (one["type"], one["status"]) in patterns:
-            return f"Pod {place} has condition {one['type']}"
+    patterns = {(pattern["type"], pattern["status"]) for pattern in rule.get("onPodConditions", ())}
+    for condition in pod.get("status", {}).get("conditions", ()):
+        if (condition["type"], condition["status"]) in patterns:
+            return f"Pod {pod_name} has condition {condition['type']}"
     return ""
 
 
-def _containers(status: dict[str, Any]) -> Iterator[dict[str, Any]]:
-    yield from status.get("containerStatuses", ())
-    yield from status.get("initContainerStatuses", ())
+def container_statuses_of(pod: Pod) -> list[ContainerStatus]:
+    """Return the `containerStatuses` of a pod, followed by its `initContainerStatuses`."""
+    status = pod.get("status", {})
+    return [*status.get("containerStatuses", ()), *status.get("initContainerStatuses", ())]
 
 
-def ended_at(pod: Object) -> datetime:
-    """Return when a pod ended, as exactly as its status says it."""
-    status, metadata = pod.get("status", {}), pod["metadata"]
-    ends = [
-        one.get("state", {}).get("terminated", {}).get("finishedAt")
-        for one in status.get("containerStatuses", ())
+def _terminated_state(status: ContainerStatus) -> ContainerStateTerminated:
+    return status.get("state", {}).get("terminated", {})
+
+
+def finish_time_of(pod: Pod) -> datetime:
+    """Return the best available estimate of when a pod finished, like `getFinishedTime`."""
+    metadata = pod["metadata"]
+    finish_times = [
+        _terminated_state(status).get("finishedAt") or ""
+        for status in pod.get("status", {}).get("containerStatuses", ())
     ]
-    if ends and all(ends):
-        return max(map(datetime.fromisoformat, ends))
-    ready = conditions.find_condition(status.get("conditions"), "Ready")
+    if finish_times and all(finish_times):
+        return max(map(datetime.fromisoformat, finish_times))
+    ready = ready_condition(pod)
     if ready.get("status") == "False" and ready.get("lastTransitionTime"):
         return datetime.fromisoformat(ready["lastTransitionTime"])
-    if metadata.get("deletionTimestamp"):
-        grace = timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
-        return datetime.fromisoformat(metadata["deletionTimestamp"]) - grace
+    if is_terminating(pod):
+        grace_period = timedelta(seconds=metadata.get("deletionGracePeriodSeconds", 0))
+        return datetime.fromisoformat(metadata["deletionTimestamp"]) - grace_period
     return datetime.fromisoformat(metadata["creationTimestamp"])
 
 
-def wait_s(succeeded: Iterable[Object], failed: Iterable[Object], now: datetime) -> float:
-    """Return how long the next pod has to wait."""
-    last_success = max(map(ended_at, succeeded), default=None)
-    failures = [
-        moment for moment in map(ended_at, failed) if last_success is None or moment > last_success
+def job_backoff_s(succeeded: Iterable[Pod], failed: Iterable[Pod], now: datetime) -> float:
+    """Return the remaining backoff of a Job, from its pod failures since the last success."""
+    last_success = max(map(finish_time_of, succeeded), default=None)
+    failure_times = [
+        time for time in map(finish_time_of, failed) if last_success is None or time > last_success
     ]
-    return wait_after_s(len(failures), max(failures, default=now), now)
+    return remaining_backoff_s(len(failure_times), max(failure_times, default=now), now)
 
 
-def wait_after_s(failures: int, last: datetime, now: datetime) -> float:
-    """Return the rest of the time to wait after a number of failures."""
-    if not failures:
+def remaining_backoff_s(failure_count: int, last_failure: datetime, now: datetime) -> float:
+    """Return the remainder of a backoff of 10 seconds that doubles with each further failure."""
+    if not failure_count:
         return 0.0
-    whole: float = min(_FIRST_WAIT_S * 2 ** min(failures - 1, _DOUBLED_MAX), _WAIT_S_MAX)
-    return max(0.0, whole - (now - last).total_seconds())
+    factor: int = 2 ** min(failure_count - 1, _DOUBLINGS_MAX)
+    backoff_s = min(_BACKOFF_INITIAL_S * factor, _BACKOFF_S_MAX)
+    return max(0.0, backoff_s - (now - last_failure).total_seconds())

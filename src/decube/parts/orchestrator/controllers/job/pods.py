@@ -1,174 +1,167 @@
-"""Which pods a Job needs now."""
+"""Decides which pods of a running Job to create and delete, like upstream's `manageJob`."""
 
 from __future__ import annotations
 
-import copy
-from typing import TYPE_CHECKING, Any, Final
+from itertools import islice
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-import msgspec
-
-from decube.parts.orchestrator.controllers.job.failure_policy import ended_at, wait_after_s, wait_s
-from decube.parts.orchestrator.controllers.job.tracking import FAILURES, FINALIZER, IGNORED, Counts
-from decube.parts.orchestrator.controllers.job_indexes import INDEX, first_missing, index_of
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Remove, Step
-from decube.parts.orchestrator.controllers.workloads.pods import by_worth, pod_of
-from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.metadata import Object, key_of, name_of, uid_of
+from decube.parts.orchestrator.controllers.job.failure_policy import (
+    finish_time_of,
+    job_backoff_s,
+    remaining_backoff_s,
+)
+from decube.parts.orchestrator.controllers.job.tracking import (
+    COMPLETION_INDEX,
+    INDEX_FAILURE_COUNT,
+    INDEX_IGNORED_FAILURE_COUNT,
+    TRACKING_FINALIZER,
+    PodTracker,
+    completion_index_of,
+    index_failure_count,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import Step, earliest
+from decube.parts.orchestrator.controllers.workloads.pods import (
+    BURST_REPLICAS,
+    create_pods,
+    delete_pod,
+    pod_from_template,
+    sort_for_scale_down,
+)
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.pods import phase_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Sequence
     from datetime import datetime
 
-_BURST: Final = 500
-_NAME_LENGTH_MAX: Final = 58
-_VARIABLE: Final = "JOB_COMPLETION_INDEX"
+    from decube.parts.orchestrator.model.api import Container, EnvVarSource, Job, Pod
+
+_GENERATE_NAME_LENGTH_MAX: Final = 58
+_INDEX_ENV_NAME: Final = "JOB_COMPLETION_INDEX"
 
 
-class Changes(msgspec.Struct):
-    """Steps, how many pods they create, which they delete, and when to plan again."""
+class PodActions(NamedTuple):
+    """The steps that create or delete a Job's pods, and their effect for the Job's status."""
 
-    steps: list[Step] = msgspec.field(default_factory=list)
-    created: int = 0
-    removed: list[Object] = msgspec.field(default_factory=list)
+    steps: Sequence[Step] = ()
+    created_count: int = 0
+    deleted: Sequence[Pod] = ()
     requeue_after_s: float | None = None
 
 
-def plan_pods(counts: Counts, now: datetime) -> Changes:
-    """Return the pods to create or delete."""
-    active, wanted = len(counts.active), _wanted(counts)
-    surplus = _surplus(counts, active - wanted)
-    if surplus:
-        return Changes([_removal(pod) for pod in surplus], removed=surplus)
-    missing = wanted - active - (len(counts.terminating) if counts.replaces_late else 0)
-    if missing <= 0 or counts.spec.get("suspend"):
-        return Changes()
-    if counts.is_indexed and counts.spec.get("backoffLimitPerIndex") is not None:
-        return _with_own_waits(counts, missing, now)
-    succeeded = (pod for pod in counts.pods if phase_of(pod) == "Succeeded")
-    left_s = wait_s(succeeded, filter(counts.has_failed, counts.pods), now)
-    if left_s > 0:
-        return Changes(requeue_after_s=left_s)
-    missing = min(missing, _BURST)
-    if counts.is_indexed:
-        return _created(counts, _pending(counts, missing), {})
-    pod = _pod(counts.job)
-    return Changes([Create(PODS, pod, copies=missing)], missing)
+def manage_pods(tracker: PodTracker, now: datetime) -> PodActions:
+    """Delete excess pods, or else create the missing ones unless a backoff is pending."""
+    missing = _desired_active_count(tracker) - len(tracker.active)
+    if excess := _pods_to_delete(tracker, -missing):
+        # Without the finalizer, these pods are not counted as failed.
+        steps = [delete_pod(pod, finalizer=TRACKING_FINALIZER) for pod in excess]
+        return PodActions(steps, deleted=excess)
+    if tracker.replaces_only_failed:
+        missing -= len(tracker.terminating)
+    if missing <= 0 or tracker.spec.get("suspend"):
+        return PodActions()
+    missing = min(missing, BURST_REPLICAS)
+    if tracker.has_backoff_limit_per_index:
+        return _create_with_backoff_per_index(tracker, missing, now)
+    succeeded = (pod for pod in tracker.pods if phase_of(pod) == "Succeeded")
+    if backoff_s := job_backoff_s(succeeded, filter(tracker.is_pod_failed, tracker.pods), now):
+        return PodActions(requeue_after_s=backoff_s)
+    if not tracker.is_indexed:
+        return PodActions([create_pods(_new_pod(tracker.job), missing)], missing)
+    indexes = _pending_indexes(tracker, missing)
+    return PodActions(
+        [create_pods(_new_indexed_pod(tracker.job, index)) for index in indexes], len(indexes)
+    )
 
 
-def _wanted(counts: Counts) -> int:
-    """Return how many pods run at once."""
-    spec = counts.spec
+def _desired_active_count(tracker: PodTracker) -> int:
+    spec = tracker.spec
     if spec.get("suspend"):
         return 0
-    completions, parallelism = spec.get("completions"), int(spec["parallelism"])
+    completions, parallelism = spec.get("completions"), spec["parallelism"]
     if completions is None:
-        return len(counts.active) if counts.succeeded else parallelism
-    return max(0, min(int(completions) - counts.succeeded, parallelism))
+        return len(tracker.active) if tracker.succeeded else parallelism
+    return max(0, min(completions - tracker.succeeded, parallelism))
 
 
-def _surplus(counts: Counts, number: int) -> list[Object]:
-    """Return the pods to delete: second ones of an index first."""
-    ranked = by_worth(counts.active)
-    if not counts.is_indexed:
-        return ranked[: max(0, min(number, _BURST))]
-    taken: set[int | None] = {None}
-    doubled: list[Object] = []
-    for pod in reversed(ranked):
-        index = index_of(pod)
-        if index in taken or (index or 0) >= counts.spec["completions"]:
-            doubled.append(pod)
-        taken.add(index)
-    removed = {uid_of(pod) for pod in doubled}
-    others = [pod for pod in ranked if uid_of(pod) not in removed]
-    return [*doubled, *others[: max(0, number - len(doubled))]][:_BURST]
+def _pods_to_delete(tracker: PodTracker, count: int) -> list[Pod]:
+    """Return at least `count` active pods, and all with a duplicate or invalid index.
+
+    Like `activePodsForRemoval`.
+    """
+    ranked = sort_for_scale_down(tracker.active)
+    invalid: dict[str, Pod] = {}
+    if tracker.is_indexed:
+        seen: set[int | None] = set()
+        for pod in reversed(ranked):
+            index = completion_index_of(pod)
+            if index is None or index in seen or index >= tracker.spec["completions"]:
+                invalid[uid_of(pod)] = pod
+            seen.add(index)
+    valid = [pod for pod in ranked if uid_of(pod) not in invalid]
+    return [*invalid.values(), *valid[: max(0, count - len(invalid))]][:BURST_REPLICAS]
 
 
-def _removal(pod: Object) -> Remove:
-    """Return the deletion of a pod that does not count as failed."""
-    return Remove(PODS, *key_of(pod), uid_of(pod), finalizer=FINALIZER)
-
-
-def _pending(counts: Counts, number: int) -> list[int]:
-    """Return the next indexes that need a pod."""
-    taken = counts.done | counts.failed_indexes
-    running = [*counts.active, *(counts.terminating if counts.replaces_late else ())]
-    taken |= {index for pod in running if (index := index_of(pod)) is not None}
-    return first_missing(taken, number, counts.spec["completions"])
-
-
-def _with_own_waits(counts: Counts, missing: int, now: datetime) -> Changes:
-    """Return the pods of the indexes that do not wait after a failure."""
-    before = counts.awaited()
-    waits = {
-        index: wait_after_s(1 + _absolute(pod), ended_at(pod), now) for index, pod in before.items()
+def _pending_indexes(tracker: PodTracker, count: int) -> list[int]:
+    """Return the lowest indexes neither finished nor running, like `firstPendingIndexes`."""
+    running = [*tracker.active, *(tracker.terminating if tracker.replaces_only_failed else ())]
+    taken = {
+        *tracker.completed_indexes,
+        *tracker.failed_indexes,
+        *map(completion_index_of, running),
     }
-    pending = _pending(counts, min(missing, _BURST))
-    ready = [index for index in pending if not waits.get(index)]
-    if pending and not ready:
-        return Changes(requeue_after_s=min(waits[index] for index in pending))
-    changes = _created(counts, ready, before)
-    changes.requeue_after_s = min(
-        (waits[index] for index in pending if waits.get(index)), default=None
-    )
-    return changes
+    pending = (index for index in range(tracker.spec["completions"]) if index not in taken)
+    return list(islice(pending, count))
 
 
-def _created(counts: Counts, indexes: Iterable[int], before: dict[int, Object]) -> Changes:
-    steps: list[Step] = [
-        Create(PODS, _indexed_pod(counts, index, before.get(index))) for index in indexes
-    ]
-    return Changes(steps, len(steps))
+def _create_with_backoff_per_index(tracker: PodTracker, count: int, now: datetime) -> PodActions:
+    """Create pods for the pending indexes whose own backoff has expired."""
+    predecessors = tracker.pods_awaiting_replacement()
+    steps: list[Step] = []
+    backoffs_s = []
+    for index in _pending_indexes(tracker, count):
+        counted = ignored = 0
+        if (predecessor := predecessors.get(index)) is not None:
+            is_counted = tracker.failure_action(predecessor).is_counted
+            counted = index_failure_count(predecessor) + is_counted
+            ignored = index_failure_count(predecessor, INDEX_IGNORED_FAILURE_COUNT) + (
+                not is_counted
+            )
+            if backoff_s := remaining_backoff_s(
+                counted + ignored, finish_time_of(predecessor), now
+            ):
+                backoffs_s.append(backoff_s)
+                continue
+        pod = _new_indexed_pod(tracker.job, index)
+        pod["metadata"]["annotations"][INDEX_FAILURE_COUNT] = f"{counted}"
+        if ignored:
+            pod["metadata"]["annotations"][INDEX_IGNORED_FAILURE_COUNT] = f"{ignored}"
+        steps.append(create_pods(pod))
+    return PodActions(steps, len(steps), requeue_after_s=earliest(backoffs_s))
 
 
-def _pod(job: Object) -> Object:
-    pod = pod_of(job, job["spec"]["template"])
-    metadata = pod["metadata"]
-    metadata["finalizers"] = [*metadata["finalizers"], FINALIZER]
+def _new_pod(job: Job) -> Pod:
+    pod = pod_from_template(job, job["spec"]["template"])
+    pod["metadata"]["finalizers"].append(TRACKING_FINALIZER)
     return pod
 
 
-def _indexed_pod(counts: Counts, index: int, before: Object | None) -> Object:
-    """Return the pod of an index, which it knows as a label and a variable."""
-    pod, name = _pod(counts.job), name_of(counts.job)
-    metadata, end = pod["metadata"], f"-{index}-"
-    metadata["generateName"] = f"{name[: _NAME_LENGTH_MAX - len(end)]}{end}"
-    metadata["labels"] = {**metadata["labels"], INDEX: f"{index}"}
-    notes = {**metadata["annotations"], INDEX: f"{index}"}
-    if counts.spec.get("backoffLimitPerIndex") is not None:
-        notes |= _failures(counts, before)
-    metadata["annotations"] = notes
-    pod["spec"]["hostname"] = f"{name}-{index}"
-    for title in ("initContainers", "containers"):
-        for container in pod["spec"].get(title, ()):
-            _add_variable(container)
+def _new_indexed_pod(job: Job, index: int) -> Pod:
+    """Return a pod with its completion index in its name, hostname, metadata and environment."""
+    pod, job_name, suffix = _new_pod(job), name_of(job), f"-{index}-"
+    metadata, spec = pod["metadata"], pod["spec"]
+    metadata["generateName"] = f"{job_name[: _GENERATE_NAME_LENGTH_MAX - len(suffix)]}{suffix}"
+    metadata["labels"][COMPLETION_INDEX] = f"{index}"
+    metadata["annotations"][COMPLETION_INDEX] = f"{index}"
+    spec["hostname"] = f"{job_name}-{index}"
+    for container in (*spec.get("initContainers", ()), *spec.get("containers", ())):
+        _add_index_env(container)
     return pod
 
 
-def _failures(counts: Counts, before: Object | None) -> dict[str, str]:
-    """Return how often the pods of an index failed before this one."""
-    if before is None:
-        return {FAILURES: "0"}
-    counted, ignored = (_number(before, name) for name in (FAILURES, IGNORED))
-    if counts.judge(before).counts:
-        counted += 1
-    else:
-        ignored += 1
-    return {FAILURES: f"{counted}", **({IGNORED: f"{ignored}"} if ignored else {})}
-
-
-def _number(pod: Object, name: str) -> int:
-    text = pod["metadata"].get("annotations", {}).get(name, "")
-    return int(text) if text.isascii() and text.isdecimal() else 0
-
-
-def _absolute(pod: Object) -> int:
-    return _number(pod, FAILURES) + _number(pod, IGNORED)
-
-
-def _add_variable(container: dict[str, Any]) -> None:
-    variables = copy.copy(container.get("env", []))
-    if all(one["name"] != _VARIABLE for one in variables):
-        path = f"metadata.labels['{INDEX}']"
-        source = {"fieldRef": {"apiVersion": "v1", "fieldPath": path}}
-        container["env"] = [*variables, {"name": _VARIABLE, "valueFrom": source}]
+def _add_index_env(container: Container) -> None:
+    env = container.setdefault("env", [])
+    if all(variable["name"] != _INDEX_ENV_NAME for variable in env):
+        path = f"metadata.labels['{COMPLETION_INDEX}']"
+        source: EnvVarSource = {"fieldRef": {"apiVersion": "v1", "fieldPath": path}}
+        env.append({"name": _INDEX_ENV_NAME, "valueFrom": source})

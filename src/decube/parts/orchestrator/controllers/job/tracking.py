@@ -1,161 +1,227 @@
-"""Counts each pod of a Job once, also if it is deleted or the server restarts.
+"""Counts each pod of a Job exactly once, even if the pod is deleted or the server restarts.
 
-Pods have a finalizer until they are counted. The status lists those that have ended
-(`uncountedTerminatedPods`), then they lose the finalizer, and then the number replaces the list:
+A pod keeps the tracking finalizer until it is accounted for, as in upstream's
+`trackJobStatusAndRemoveFinalizers`:
 
-    pod ends -> listed in the status -> finalizer removed -> counted in the status
+    pod terminates -> uid in `uncountedTerminatedPods` -> finalizer removed -> `succeeded`/`failed`
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.job.failure_policy import Verdict, ended_at, judge
-from decube.parts.orchestrator.controllers.job_ends import FAILS, decided
-from decube.parts.orchestrator.controllers.job_indexes import index_of
-from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
+from decube.parts.orchestrator.controllers.job.failure_policy import (
+    FailureAction,
+    finish_time_of,
+    match_pod_failure_policy,
+)
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty, parse_count
+from decube.parts.orchestrator.model.conditions import is_condition_true
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    has_finalizer,
+    is_terminating,
+    uid_of,
+)
 from decube.parts.orchestrator.model.pods import is_active, is_terminal, phase_of
 from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from collections.abc import Collection
 
-FINALIZER: Final = "batch.kubernetes.io/job-tracking"
-FAILURES: Final = "batch.kubernetes.io/job-index-failure-count"
-IGNORED: Final = "batch.kubernetes.io/job-index-ignored-failure-count"
-_LISTED_MAX: Final = 500
+    from decube.parts.orchestrator.model.api import Job, JobStatus, Pod, UncountedTerminatedPods
+
+TRACKING_FINALIZER: Final = "batch.kubernetes.io/job-tracking"
+COMPLETION_INDEX: Final = "batch.kubernetes.io/job-completion-index"
+INDEX_FAILURE_COUNT: Final = "batch.kubernetes.io/job-index-failure-count"
+INDEX_IGNORED_FAILURE_COUNT: Final = "batch.kubernetes.io/job-index-ignored-failure-count"
+SUCCESS_CRITERIA_MET: Final = "SuccessCriteriaMet"
+FAILURE_TARGET: Final = "FailureTarget"
+_UNCOUNTED_PODS_MAX: Final = 500
 
 
-class Counts:
-    """The pods of a Job, and how many have succeeded and failed so far."""
+class PodTracker:
+    """The pods of a Job by state, and the totals of succeeded and failed pods.
 
-    def __init__(self, job: Object, pods: list[Object]) -> None:
+    `tracked` has the pods with the tracking finalizer by uid. `succeeded` and `failed` include pods
+    that the status does not count yet. For an Indexed Job, `succeeded` counts completed indexes.
+    """
+
+    def __init__(self, job: Job, pods: list[Pod]) -> None:
         self.job, self.pods = job, pods
-        self.spec: dict[str, Any] = job["spec"]
-        self.status: dict[str, Any] = job.get("status", {})
+        self.spec, self.status = job["spec"], job.get("status", {})
         self.is_indexed = self.spec.get("completionMode") == "Indexed"
-        self.end = decided(self.status)
-        self.replaces_late = self.spec.get("podReplacementPolicy") == "Failed"
+        self.has_backoff_limit_per_index = (
+            self.is_indexed and self.spec.get("backoffLimitPerIndex") is not None
+        )
+        self.replaces_only_failed = self.spec.get("podReplacementPolicy") == "Failed"
         self.active = [pod for pod in pods if is_active(pod)]
         self.terminating = [pod for pod in pods if is_terminating(pod) and not is_terminal(pod)]
-        listed = self.status.get("uncountedTerminatedPods", {})
-        self.listed = {name: set(listed.get(name, ())) for name in ("succeeded", "failed")}
-        self.tracked = {
-            uid_of(pod): pod for pod in pods if FINALIZER in pod["metadata"].get("finalizers", ())
-        }
-        known = self.listed["succeeded"] | self.listed["failed"]
-        fresh = [pod for uid, pod in self.tracked.items() if uid not in known and self._fits(pod)]
-        self.new_succeeded = [pod for pod in fresh if phase_of(pod) == "Succeeded"]
-        self.new_failed = [pod for pod in fresh if self.has_failed(pod)]
-        self.counted_failed = [pod for pod in self.new_failed if self.judge(pod).counts]
-        self.failed: int = (
-            self.status.get("failed", 0) + len(self.listed["failed"]) + len(self.counted_failed)
-        )
-        self.succeeded: int = (
-            self.status.get("succeeded", 0)
-            + len(self.listed["succeeded"])
-            + len(self.new_succeeded)
-        )
-        if self.is_indexed:
-            self._count_indexes()
+        self.tracked = {uid_of(pod): pod for pod in pods if has_finalizer(pod, TRACKING_FINALIZER)}
+        conditions = self.status.get("conditions")
+        self._is_succeeding = is_condition_true(conditions, SUCCESS_CRITERIA_MET)
+        self._is_failing = not self._is_succeeding and is_condition_true(conditions, FAILURE_TARGET)
 
-    def _count_indexes(self) -> None:
+        uncounted = self.status.get("uncountedTerminatedPods", {})
+        self._uncounted_succeeded = set(uncounted.get("succeeded", ()))
+        self._uncounted_failed = set(uncounted.get("failed", ()))
+        self._uncounted = self._uncounted_succeeded | self._uncounted_failed
+        unrecorded = [
+            pod
+            for uid, pod in self.tracked.items()
+            if uid not in self._uncounted and self._has_valid_index(pod)
+        ]
+        newly_failed = [pod for pod in unrecorded if self.is_pod_failed(pod)]
+        self._new_successes = [pod for pod in unrecorded if phase_of(pod) == "Succeeded"]
+        self._new_failures = [pod for pod in newly_failed if self.failure_action(pod).is_counted]
+        self.succeeded = (
+            self.status.get("succeeded", 0)
+            + len(self._uncounted_succeeded)
+            + len(self._new_successes)
+        )
+        self.failed = (
+            self.status.get("failed", 0) + len(self._uncounted_failed) + len(self._new_failures)
+        )
+        self.completed_indexes: set[int] = set()
+        self.failed_indexes: set[int] = set()
+        if self.is_indexed:
+            self._count_indexes(newly_failed)
+
+    def _count_indexes(self, newly_failed: list[Pod]) -> None:
         completions = self.spec["completions"]
-        self.done_before = parse_completion_indexes(
+        self._recorded_indexes = parse_completion_indexes(
             self.status.get("completedIndexes", ""), completions
         )
-        self.done = self.done_before | {_index(pod) for pod in self.new_succeeded}
-        self.succeeded = len(self.done)
-        self.failed_indexes: set[int] = set()
-        limit = self.spec.get("backoffLimitPerIndex")
-        if limit is not None:
-            self.failed_indexes = parse_completion_indexes(
-                self.status.get("failedIndexes", ""), completions
-            )
-            for pod in self.new_failed:
-                verdict = self.judge(pod)
-                if verdict.fails_index or (verdict.counts and failures_of(pod) >= limit):
-                    self.failed_indexes.add(_index(pod))
+        self.completed_indexes = self._recorded_indexes | set(map(_index, self._new_successes))
+        self.succeeded = len(self.completed_indexes)
+        if not self.has_backoff_limit_per_index:
+            return
+        self.failed_indexes = parse_completion_indexes(
+            self.status.get("failedIndexes", ""), completions
+        )
+        for pod in newly_failed:
+            action = self.failure_action(pod)
+            is_last_attempt = index_failure_count(pod) >= self.spec["backoffLimitPerIndex"]
+            if action.fails_index or (action.is_counted and is_last_attempt):
+                self.failed_indexes.add(_index(pod))
 
-    def _fits(self, pod: Object) -> bool:
-        """Return whether a pod has an index that the Job needs."""
+    def _has_valid_index(self, pod: Pod) -> bool:
+        """Return whether a pod's completion index is in range. Always true for NonIndexed Jobs."""
         if not self.is_indexed:
             return True
-        index = index_of(pod)
+        index = completion_index_of(pod)
         return index is not None and index < self.spec["completions"]
 
-    def has_failed(self, pod: Object) -> bool:
-        """Return whether a pod failed. One that is deleted may never report it."""
-        phase, fails = phase_of(pod), self.end is not None and self.end.kind == FAILS
+    def is_pod_failed(self, pod: Pod) -> bool:
+        """Return whether a pod counts as failed, like `isPodFailed`.
+
+        A terminating pod does too, because it may never reach the phase Failed, unless
+        `podReplacementPolicy` is Failed and the Job is still running.
+        """
+        phase = phase_of(pod)
+        counts_terminating = self._is_failing or not self.replaces_only_failed
         return phase == "Failed" or (
-            is_terminating(pod) and phase != "Succeeded" and (fails or not self.replaces_late)
+            counts_terminating and is_terminating(pod) and phase != "Succeeded"
         )
 
-    def judge(self, pod: Object) -> Verdict:
-        """Return what the failure of a pod means."""
-        return judge(self.spec.get("podFailurePolicy"), pod)
+    def failure_action(self, pod: Pod) -> FailureAction:
+        """Match a failed pod against the Job's `podFailurePolicy`."""
+        return match_pod_failure_policy(self.spec.get("podFailurePolicy"), pod)
 
-    def awaited(self) -> dict[int, Object]:
-        """Return the last failed pod of each index that needs another one.
+    def pods_awaiting_replacement(self) -> dict[int, Pod]:
+        """Return the last failed pod of each index that will be retried, by index.
 
-        It keeps its finalizer until then, because the next pod continues its number of failures.
+        With `backoffLimitPerIndex`, such a pod keeps its finalizer until it is replaced, because
+        the replacement continues its failure count. Like `getPodsWithDelayedDeletionPerIndex`.
         """
-        if not self.is_indexed or self.spec.get("backoffLimitPerIndex") is None:
+        if not self.has_backoff_limit_per_index:
             return {}
-        over = self.done | self.failed_indexes | {index_of(pod) for pod in self.active}
-        found: dict[int, Object] = {}
-        for pod in sorted(self.tracked.values(), key=lambda one: (failures_of(one), ended_at(one))):
-            if self._fits(pod) and self.has_failed(pod) and _index(pod) not in over:
-                found[_index(pod)] = pod
-        return found
+        running = {completion_index_of(pod) for pod in self.active}
+        not_retried = self.completed_indexes | self.failed_indexes | running
+        in_order = sorted(
+            self.tracked.values(), key=lambda pod: (index_failure_count(pod), finish_time_of(pod))
+        )
+        return {
+            _index(pod): pod
+            for pod in in_order
+            if self._has_valid_index(pod)
+            and self.is_pod_failed(pod)
+            and _index(pod) not in not_retried
+        }
 
-    def to_release(self, *, is_over: bool) -> list[Object]:
-        """Return the pods that can lose their finalizer: the status has them, or need not."""
-        if self.job["metadata"].get("deletionTimestamp"):
+    def pods_to_release(self, *, is_job_finishing: bool) -> list[Pod]:
+        """Return the pods whose tracking finalizer can be removed."""
+        if is_terminating(self.job):
             return list(self.tracked.values())
-        awaited = {} if is_over else {uid_of(pod): pod for pod in self.awaited().values()}
+        delayed = () if is_job_finishing else self.pods_awaiting_replacement().values()
+        delayed_uids = {uid_of(pod) for pod in delayed}
         return [
             pod
             for uid, pod in self.tracked.items()
-            if uid not in awaited and self._is_settled(uid, pod)
+            if uid not in delayed_uids and self._is_accounted_for(pod)
         ]
 
-    def _is_settled(self, uid: str, pod: Object) -> bool:
-        if uid in self.listed["succeeded"] or uid in self.listed["failed"]:
+    def _is_accounted_for(self, pod: Pod) -> bool:
+        """Return whether the stored status records a pod, or the pod will never be counted."""
+        if uid_of(pod) in self._uncounted:
             return True
         if phase_of(pod) == "Succeeded":
-            fits = self._fits(pod)
-            return self.is_indexed and (not fits or _index(pod) in self.done_before)
-        if not self.has_failed(pod):
-            return self.end is not None and is_terminating(pod)
-        return not (self._fits(pod) and self.judge(pod).counts)
+            return self.is_indexed and (
+                not self._has_valid_index(pod) or _index(pod) in self._recorded_indexes
+            )
+        if not self.is_pod_failed(pod):
+            return (self._is_succeeding or self._is_failing) and is_terminating(pod)
+        return not (self._has_valid_index(pod) and self.failure_action(pod).is_counted)
 
-    def numbers(self) -> dict[str, Any]:
-        """Return the numbers and the list of a new status."""
-        found: dict[str, Any] = {}
-        uncounted: dict[str, list[str]] = {}
-        new = {
-            "succeeded": [] if self.is_indexed else self.new_succeeded,
-            "failed": self.counted_failed,
+    def status_counters(self) -> JobStatus:
+        """Return the new `succeeded`, `failed` and `uncountedTerminatedPods` of the status."""
+        new_successes = [] if self.is_indexed else self._new_successes
+        succeeded = self._uncounted_uids(
+            self._uncounted_succeeded, new_successes, _UNCOUNTED_PODS_MAX
+        )
+        failed = self._uncounted_uids(
+            self._uncounted_failed, self._new_failures, _UNCOUNTED_PODS_MAX - len(succeeded)
+        )
+        uncounted: UncountedTerminatedPods = {"succeeded": succeeded, "failed": failed}
+        released_successes = len(self._uncounted_succeeded - self.tracked.keys())
+        released_failures = len(self._uncounted_failed - self.tracked.keys())
+        return {
+            "succeeded": self.succeeded
+            if self.is_indexed
+            else self.status.get("succeeded", 0) + released_successes,
+            "failed": self.status.get("failed", 0) + released_failures,
+            "uncountedTerminatedPods": omit_empty(uncounted),
         }
-        left = _LISTED_MAX
-        for name, uids in self.listed.items():
-            kept = sorted(uids & self.tracked.keys())
-            fresh = [uid_of(pod) for pod in new[name]][: max(0, left - len(kept))]
-            left -= len(kept) + len(fresh)
-            if kept or fresh:
-                uncounted[name] = [*kept, *fresh]
-            found[name] = self.status.get(name, 0) + len(uids - self.tracked.keys())
-        if self.is_indexed:
-            found["succeeded"] = self.succeeded
-        return {**found, "uncountedTerminatedPods": uncounted}
+
+    def _uncounted_uids(self, listed: set[str], new_pods: list[Pod], limit: int) -> list[str]:
+        """Return the listed uids that still have the finalizer, plus new ones up to the limit."""
+        uids = sorted(listed & self.tracked.keys())
+        return uids + [uid_of(pod) for pod in new_pods[: max(0, limit - len(uids))]]
 
 
-def failures_of(pod: Object) -> int:
-    """Return how many pods of the same index failed before, and counted."""
-    text = pod["metadata"].get("annotations", {}).get(FAILURES, "")
-    return int(text) if text.isascii() and text.isdecimal() else 0
+def completion_index_of(pod: Pod) -> int | None:
+    """Return the completion index of an Indexed Job's pod, or None if it has none."""
+    return parse_count(annotations_of(pod).get(COMPLETION_INDEX))
 
 
-def _index(pod: Object) -> int:
-    return index_of(pod) or 0
+def index_failure_count(pod: Pod, annotation: str = INDEX_FAILURE_COUNT) -> int:
+    """Return how many earlier pods with the same completion index have failed."""
+    return parse_count(annotations_of(pod).get(annotation)) or 0
+
+
+def _index(pod: Pod) -> int:
+    return completion_index_of(pod) or 0
+
+
+def format_indexes(indexes: Collection[int]) -> str:
+    """Format indexes as in `status.completedIndexes`: {1, 3, 4, 5, 7, 8} is `1,3-5,7,8`."""
+    intervals: list[list[int]] = []
+    for index in sorted(indexes):
+        if intervals and index == intervals[-1][1] + 1:
+            intervals[-1][1] = index
+        else:
+            intervals.append([index, index])
+    return ",".join(
+        f"{first}" if first == last else f"{first}{',' if last == first + 1 else '-'}{last}"
+        for first, last in intervals
+    )

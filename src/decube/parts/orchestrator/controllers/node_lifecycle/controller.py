@@ -1,136 +1,166 @@
-"""Keeps the taints of nodes as their conditions demand, and evicts pods that do not tolerate them.
+"""Taints nodes by condition, and evicts the pods that do not tolerate a `NoExecute` taint.
 
-A pod has its full time from when this server first saw the taint. So after a restart, nobody is
-evicted for what happened while the server was down.
+`tolerationSeconds` counts from when this server first saw the taint. So after a restart, no pod is
+evicted for time that passed while the server was down.
 """
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING
 
 import msgspec
+from typing_extensions import override
 
-from decube.parts.orchestrator.controllers.node_lifecycle.taints import (
-    evicts,
-    is_out_of_service,
-    with_taints,
+from decube.parts.orchestrator.controllers.node_lifecycle.taints import with_condition_taints
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    Plan,
+    PlanEvent,
+    Step,
+    delete,
+    earliest,
+    update,
+    with_events,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import Plan, change_of, removal_of
-from decube.parts.orchestrator.controllers.taint_evictions import stay_s
-from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.model.api import Node, Pod, PodCondition, Taint
+from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.kinds import NODES, PODS
-from decube.parts.orchestrator.model.metadata import is_terminating, name_of, uid_of
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    is_terminating,
+    key_of,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.nodes import ready_status
-from decube.parts.orchestrator.model.pods import is_ready, is_terminal
+from decube.parts.orchestrator.model.pods import is_ready, is_record, is_terminal
+from decube.parts.orchestrator.model.taints import find_toleration, is_out_of_service, taints_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterator
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
-
-_EVICTED: Final = {
-    "type": "DisruptionTarget",
-    "status": "True",
-    "reason": "DeletionByTaintManager",
-    "message": "Taint manager: deleting due to NoExecute taint",
-}
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
 
-class _Problem(msgspec.Struct):
-    """What is known about a node that loses pods, by the ids of these.
+class _TroubledNode(msgspec.Struct):
+    """The in-memory state of a node that is unreachable or has a `NoExecute` taint, by pod uid.
 
-    `since` has the times from which they tolerate the taints. `silenced` are the pods that were
-    marked as not ready, once: an agent that still works may know better.
+    `tolerating_since` is the start of each pod's `tolerationSeconds`. Pods in `marked_not_ready`
+    are not marked again, so that a kubelet that still works can report them as ready.
     """
 
-    since: dict[str, datetime] = msgspec.field(default_factory=dict)
-    silenced: set[str] = msgspec.field(default_factory=set)
+    tolerating_since: dict[str, datetime] = msgspec.field(default_factory=dict)
+    marked_not_ready: set[str] = msgspec.field(default_factory=set)
 
 
-class Nodes:
-    """Plans for each node."""
+class NodeLifecycleController(Controller[Node]):
+    """Combines upstream's taint-by-condition pass, `MarkPodsNotReady` and taint eviction."""
 
+    name = "node-lifecycle-controller"
+    event_source = "taint-eviction-controller"
     kind = NODES
-    uses = (PODS,)
-    specs_only: tuple[ResourceKind, ...] = ()
 
     def __init__(self) -> None:
-        self._problems: dict[str, _Problem] = {}
+        self._troubled: dict[str, _TroubledNode] = {}
+        self.watches = (Watch(PODS, self._troubled_node_of),)
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return a node. Its pods only matter while it has a problem."""
-        if kind is NODES:
-            yield kind.parse_key(entry.row.key)
-        elif entry.view.spec.node_name in self._problems:
-            yield "", entry.view.spec.node_name
+    def _troubled_node_of(self, pod: CachedObject[Pod], _: Snapshot) -> Iterator[ObjectKey]:
+        if pod.node_name in self._troubled:
+            yield "", pod.node_name
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return new taints, and the evictions that are due."""
-        plan, now = Plan(), world.timestamp
-        item_after = with_taints(item, now)
-        if item_after is not item:
-            plan.steps.append(change_of(item, lambda node: with_taints(node, now)))
-        taints = [taint for taint in item_after["spec"].get("taints", ()) if evicts(taint)]
-        is_silent = ready_status(item) == "Unknown"
-        if not taints and not is_silent:
-            self._problems.pop(name_of(item), None)
+    @override
+    def forget(self, key: ObjectKey) -> None:
+        self._troubled.pop(key[1], None)
+
+    @override
+    def plan(self, node: Node, snapshot: Snapshot) -> Plan:
+        plan, now = Plan(), snapshot.timestamp
+        tainted = with_condition_taints(node, now)
+        if tainted is not node:
+            plan.steps.append(update(node, partial(with_condition_taints, now=now)))
+        taints = [taint for taint in taints_of(tainted) if taint["effect"] == "NoExecute"]
+        is_unreachable = ready_status(node) == "Unknown"
+        if not taints and not is_unreachable:
+            self.forget(key_of(node))
             return plan
-        problem = self._problems.setdefault(name_of(item), _Problem())
-        # A pod without containers is only a record.
-        found = [pod for pod in world.pods_on(name_of(item)) if pod["spec"].get("containers")]
-        pods = [pod for pod in found if not is_terminating(pod)]
-        if is_out_of_service(item) and ready_status(item) != "True":
-            # No agent will confirm that they have stopped.
-            plan.steps += [removal_of(pod, grace_s=0) for pod in found if is_terminating(pod)]
-        if is_silent:
-            plan.steps += _silencing(pods, problem, now)
+        state = self._troubled.setdefault(name_of(node), _TroubledNode())
+        bound_pods = [pod for pod in snapshot.pods_on(name_of(node)) if not is_record(pod)]
+        pods = [pod for pod in bound_pods if not is_terminating(pod)]
+        if is_out_of_service(node) and ready_status(node) != "True":
+            # No kubelet will confirm that these pods have stopped.
+            plan.steps += [
+                delete(pod, grace_period_s=0) for pod in bound_pods if is_terminating(pod)
+            ]
+        if is_unreachable:
+            plan.steps += _mark_pods_not_ready(pods, state, now)
         if taints:
-            _evict(plan, pods, taints, problem, world)
+            _add_evictions(plan, pods, taints, state, snapshot)
         else:
-            problem.since = {}
+            state.tolerating_since = {}
         return plan
 
 
-def _silencing(pods: list[Object], problem: _Problem, now: str) -> Iterable[Step]:
-    """Yield the steps by which services send no more requests to the pods of a silent node."""
+def _mark_pods_not_ready(pods: list[Pod], state: _TroubledNode, now: str) -> Iterator[Step]:
+    """Set `Ready` to False on the pods of an unreachable node, so that Services drop them."""
     for pod in pods:
-        if uid_of(pod) not in problem.silenced and is_ready(pod):
-            problem.silenced.add(uid_of(pod))
-            ready = {"type": "Ready", "status": "False", "lastTransitionTime": now}
-            yield change_of(pod, partial(_with_condition, new=ready), "status")
+        if uid_of(pod) not in state.marked_not_ready and is_ready(pod):
+            state.marked_not_ready.add(uid_of(pod))
+            yield _set_condition(
+                pod, {"type": "Ready", "status": "False", "lastTransitionTime": now}
+            )
 
 
-def _evict(
-    plan: Plan, pods: list[Object], taints: list[Any], problem: _Problem, world: Snapshot
+def _add_evictions(
+    plan: Plan, pods: list[Pod], taints: list[Taint], state: _TroubledNode, snapshot: Snapshot
 ) -> None:
-    """Add the evictions that are due, and when to look again."""
-    problem.since = {uid_of(pod): problem.since.get(uid_of(pod), world.now) for pod in pods}
-    waits = []
+    """Add the evictions that are due to a plan, and requeue it for the next one."""
+    now, since = snapshot.now, state.tolerating_since
+    state.tolerating_since = {uid_of(pod): since.get(uid_of(pod), now) for pod in pods}
     for pod in pods:
-        tolerated_s = stay_s(pod, taints)
-        if tolerated_s is None:
+        toleration_s = _min_toleration_s(pod, taints)
+        if toleration_s is None:
             continue
-        ends = problem.since[uid_of(pod)] + timedelta(seconds=tolerated_s)
-        if ends > world.now:
-            waits.append((ends - world.now).total_seconds())
-            continue
-        if not is_terminal(pod):
-            new = {**_EVICTED, "lastTransitionTime": world.timestamp}
-            plan.steps.append(change_of(pod, partial(_with_condition, new=new), "status"))
-        plan.steps.append(removal_of(pod))
-    plan.requeue_after_s = min(waits, default=None)
+        remaining_s = toleration_s - (now - state.tolerating_since[uid_of(pod)]).total_seconds()
+        if remaining_s > 0:
+            plan.requeue_after_s = earliest([plan.requeue_after_s, remaining_s])
+        else:
+            plan.steps += _evict(pod, snapshot.timestamp)
 
 
-def _with_condition(pod: Object, new: dict[str, Any]) -> Object:
-    status = pod.get("status", {})
-    known = status.get("conditions") or []
-    return {**pod, "status": {**status, "conditions": conditions.with_condition(known, new)}}
+def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
+    """Return for how many seconds a pod tolerates all the taints, or None for no limit."""
+    limits_s = []
+    for taint in taints:
+        toleration = find_toleration(pod["spec"].get("tolerations", ()), taint)
+        if toleration is None:
+            return 0.0
+        limits_s.append(toleration.get("tolerationSeconds"))
+    return earliest(limits_s)
+
+
+def _evict(pod: Pod, now: str) -> Iterator[Step]:
+    if not is_terminal(pod):
+        disruption: PodCondition = {
+            "type": "DisruptionTarget",
+            "status": "True",
+            "reason": "DeletionByTaintManager",
+            "message": "Taint manager: deleting due to NoExecute taint",
+            "lastTransitionTime": now,
+        }
+        yield _set_condition(pod, disruption)
+    message = f"Marking for deletion Pod {namespace_of(pod)}/{name_of(pod)}"
+    evicted = PlanEvent("TaintManagerEviction", message, involved_object=pod)
+    yield with_events(delete(pod), on_success=evicted)
+
+
+def _set_condition(pod: Pod, condition: PodCondition) -> Step:
+    def mutate(current: Pod) -> Pod:
+        status = current.get("status", {})
+        conditions = with_condition(status.get("conditions"), condition)
+        return {**current, "status": {**status, "conditions": conditions}}
+
+    return update(pod, mutate, "status")

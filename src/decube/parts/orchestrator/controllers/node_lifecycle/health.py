@@ -1,7 +1,11 @@
-"""Finds nodes that have stopped to report, and lets failed ones evict their pods.
+"""Detects nodes whose heartbeats have stopped, and rate-limits the eviction of their pods.
 
-A node is alive while it renews its lease or reports its status. The times are those at which this
-server heard of it, so clocks may differ, and after a restart each node has its full time.
+A heartbeat is a renewal of the node's Lease, or a status update. It is timed when this server sees
+it, so clock skew does not matter, and after a restart each node gets the full grace period.
+
+If many nodes fail at once, the cause is more likely the network. So in each zone only one node in
+10 seconds gets the `NoExecute` taint. If 55 % of a zone have failed, it is one in 100 seconds, or
+none in a small zone. If no node at all is ready, the taints are removed.
 """
 
 from __future__ import annotations
@@ -11,176 +15,238 @@ from functools import partial
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.controllers.node_lifecycle.taints import (
-    is_failure,
-    with_eviction,
-    without_eviction,
+    is_eviction_taint,
+    with_eviction_taint,
+    without_eviction_taint,
 )
-from decube.parts.orchestrator.controllers.node_zones import Health, Zones
-from decube.parts.orchestrator.controllers.runtime.plan import change_of
-from decube.parts.orchestrator.model import conditions
+from decube.parts.orchestrator.controllers.runtime.plan import Step, update
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import LEASES, NODES
-from decube.parts.orchestrator.model.metadata import name_of, uid_of
-from decube.parts.orchestrator.model.nodes import ready_status
+from decube.parts.orchestrator.model.metadata import labels_of, name_of, uid_of
+from decube.parts.orchestrator.model.taints import taints_of
 from decube.parts.orchestrator.registry.storage.node_leases import NODE_LEASE_NAMESPACE
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, KeysView
+    from collections.abc import Callable, Iterator, KeysView, Sequence
 
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Node
 
-GRACE_S: Final = 40.0
-_FIRST_GRACE_S: Final = 60.0
-"""The time for a new node until its first status."""
-_TOGETHER: Final = 200
-_REPORTED: Final = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
-_EXCLUDED: Final = "node.kubernetes.io/exclude-disruption"
-_BETA: Final = "failure-domain.beta.kubernetes.io/"
-_TOPOLOGY: Final = "topology.kubernetes.io/"
+NODE_MONITOR_GRACE_S: Final = 40.0
+_NODE_STARTUP_GRACE_S: Final = 60.0
+_NODES_PER_BATCH: Final = 200
+_KUBELET_CONDITIONS: Final = ("Ready", "MemoryPressure", "DiskPressure", "PIDPressure")
+_EXCLUDE_DISRUPTION_LABEL: Final = "node.kubernetes.io/exclude-disruption"
+_EVICTION_RATE: Final = 0.1
+_SECONDARY_EVICTION_RATE: Final = 0.01
+_UNHEALTHY_NODES_MIN: Final = 3
+_UNHEALTHY_ZONE_THRESHOLD: Final = 0.55
+_LARGE_ZONE_THRESHOLD: Final = 50
 
 
-class _Seen(NamedTuple):
-    """What was read of a node at a revision, and when it was heard of."""
+class NodeHealth(NamedTuple):
+    """The readiness of a node.
 
-    revision: int
-    lease: int
+    `is_unreachable`: `Ready` is Unknown. `needs_taint`: `Ready` is False or Unknown, but the node
+    has no `NoExecute` taint for it yet.
+    """
+
+    name: str
+    zone: str
+    is_ready: bool
+    is_unreachable: bool
+    needs_taint: bool
+
+
+class _Observation(NamedTuple):
+    """The last seen state of a node and its Lease, with the time of its last heartbeat."""
+
+    node_revision: int
+    lease_revision: int
     uid: str
-    reported: str
-    heard_s: float
-    health: Health
+    last_heartbeat_time: str
+    heartbeat_seen_s: float
+    health: NodeHealth
     is_excluded: bool
 
 
-class NodeHealth:
-    """Plans for all nodes together. `renewed_s` returns when a lease was renewed in memory.
+class NodeHealthTracker:
+    """Tracks the heartbeats of all nodes, like upstream's `monitorNodeHealth`.
 
-    `due_s` is when the next node is silent for too long if it stays so.
+    `next_expiry_s` is the monotonic time at which the next grace period ends without a heartbeat.
     """
 
-    def __init__(self, renewed_s: Callable[[str], float], grace_s: float = GRACE_S) -> None:
-        self.due_s = math.inf
-        self._renewed_s = renewed_s
+    def __init__(self, grace_s: float = NODE_MONITOR_GRACE_S) -> None:
+        self.next_expiry_s = math.inf
         self._grace_s = grace_s
-        self._seen: dict[str, _Seen] = {}
-        self._zones = Zones()
+        self._observations: dict[str, _Observation] = {}
+        self._limiter = ZoneEvictionLimiter()
 
     @property
-    def names(self) -> KeysView[str]:
-        """The nodes that existed at the last plan."""
-        return self._seen.keys()
+    def node_names(self) -> KeysView[str]:
+        """The names of the nodes that the last `plan` saw."""
+        return self._observations.keys()
 
-    def plan(self, world: Snapshot, now_s: float) -> Iterator[list[Step]]:
-        """Return what changes now, in parts between which others can work.
+    def plan(
+        self, snapshot: Snapshot, now_s: float, lease_renewed_s: Callable[[str], float]
+    ) -> Iterator[list[Step]]:
+        """Yield node updates in batches, so that the caller can let other tasks run in between.
 
-        Call it every few seconds, and when a node is due.
+        `lease_renewed_s` returns when a node last renewed its Lease in memory, without a write.
         """
-        due_s = math.inf
-        seen: dict[str, _Seen] = {}
+        next_expiry_s = math.inf
+        observations: dict[str, _Observation] = {}
         steps: list[Step] = []
-        for number, entry in enumerate(list(world.entries(NODES)), 1):
-            if number % _TOGETHER == 0:
+        for count, cached in enumerate(snapshot.scan(NODES), 1):
+            if count % _NODES_PER_BATCH == 0:
                 yield steps
                 steps = []
-            _, name = NODES.parse_key(entry.row.key)
-            if world.is_unreadable(NODES, "", name) or world.is_unreadable(
-                LEASES, NODE_LEASE_NAMESPACE, name
+            name = cached.name
+            lease_key = (NODE_LEASE_NAMESPACE, name)
+            if snapshot.is_unreadable(NODES, "", name) or snapshot.is_unreadable(
+                LEASES, *lease_key
             ):
-                continue  # its agent cannot report, which is not a reason to evict pods
-            lease = world.revision_of(LEASES, NODE_LEASE_NAMESPACE, name)
-            known = self._seen.get(name)
-            if known is None or (known.revision, known.lease) != (entry.row.mod_revision, lease):
-                node = world.read(NODES, entry)
-                known = _read(node, known, lease, now_s)
-            seen[name] = known
-            if known.health.is_silent:
+                continue  # the kubelet cannot write its heartbeat, which is no reason to evict
+            revisions = (cached.revision, snapshot.revision_of(LEASES, *lease_key))
+            seen = self._observations.get(name)
+            if seen is None or (seen.node_revision, seen.lease_revision) != revisions:
+                seen = _observe(snapshot.decode(cached), seen, revisions[1], now_s)
+            observations[name] = seen
+            if seen.health.is_unreachable:
                 continue
-            grace_s = self._grace_s if known.reported else _FIRST_GRACE_S
-            end_s = max(known.heard_s, self._renewed_s(name)) + grace_s
-            if now_s <= end_s:
-                due_s = min(due_s, end_s)
+            grace_s = self._grace_s if seen.last_heartbeat_time else _NODE_STARTUP_GRACE_S
+            expiry_s = max(seen.heartbeat_seen_s, lease_renewed_s(name)) + grace_s
+            if now_s <= expiry_s:
+                next_expiry_s = min(next_expiry_s, expiry_s)
             else:
-                silent = world.read(NODES, entry)
-                now = world.timestamp
-                steps.append(change_of(silent, partial(with_silence, now=now), "status"))
-        self._seen, self.due_s = seen, due_s
-        yield steps + self._evictions(world, now_s)
+                mutate = partial(_with_unknown_conditions, now=snapshot.timestamp)
+                steps.append(update(snapshot.decode(cached), mutate, "status"))
+        self._observations, self.next_expiry_s = observations, next_expiry_s
+        yield [*steps, *self._eviction_taint_updates(snapshot, now_s)]
 
-    def _evictions(self, world: Snapshot, now_s: float) -> list[Step]:
-        """Return the changes of the taints that evict pods."""
-        counted = [one.health for one in self._seen.values() if not one.is_excluded]
-        decision, now = self._zones.decide(counted, now_s), world.timestamp
-        if decision.spares_all:
-            names = [one.name for one in counted if not one.is_waiting]
-            return [
-                change_of(node, without_eviction)
-                for name in names
-                if (node := world.get(NODES, "", name)) is not None
-                and without_eviction(node) is not node
-            ]
-        return [
-            change_of(node, partial(with_eviction, now=now))
-            for name in decision.taint
-            if (node := world.get(NODES, "", name)) is not None
-        ]
+    def _eviction_taint_updates(self, snapshot: Snapshot, now_s: float) -> Iterator[Step]:
+        nodes = [seen.health for seen in self._observations.values() if not seen.is_excluded]
+        decision = self._limiter.decide(nodes, now_s)
+        for name in decision.nodes_to_taint:
+            if (node := snapshot.get(NODES, "", name)) is not None:
+                yield update(node, partial(with_eviction_taint, now=snapshot.timestamp))
+        if decision.is_full_disruption:
+            for health in nodes:
+                node = None if health.needs_taint else snapshot.get(NODES, "", health.name)
+                if node is not None and any(map(is_eviction_taint, taints_of(node))):
+                    yield update(node, without_eviction_taint)
 
 
-def _read(node: Object, known: _Seen | None, lease: int, now_s: float) -> _Seen:
-    """Return what matters of a changed node. Only its own reports show that it is alive."""
-    ready = ready_status(node)
-    condition = conditions.find_condition(node.get("status", {}).get("conditions"), "Ready")
-    reported = str(condition.get("lastHeartbeatTime", "")) if ready else ""
-    is_same = known is not None and known.uid == uid_of(node)
-    is_alive = not is_same or known is None or known.lease != lease or known.reported != reported
-    taints = node["spec"].get("taints", ())
-    health = Health(
-        name=name_of(node),
-        zone=_zone(node),
-        is_ready=ready == "True",
-        is_silent=ready == "Unknown",
-        is_waiting=ready in ("False", "Unknown") and not any(map(is_failure, taints)),
-    )
-    return _Seen(
-        revision=int(node["metadata"]["resourceVersion"]),
-        lease=lease,
+def _observe(
+    node: Node, previous: _Observation | None, lease_revision: int, now_s: float
+) -> _Observation:
+    """Read a changed node. Only a new Lease or `lastHeartbeatTime` counts as a heartbeat."""
+    ready = find_condition(node.get("status", {}).get("conditions"), "Ready")
+    status = ready.get("status", "")
+    heartbeat_time = str(ready.get("lastHeartbeatTime", "")) if status else ""
+    heartbeat_seen_s = now_s
+    if previous is not None and (
+        previous.uid == uid_of(node)
+        and previous.lease_revision == lease_revision
+        and previous.last_heartbeat_time == heartbeat_time
+    ):
+        heartbeat_seen_s = previous.heartbeat_seen_s
+    is_tainted = any(map(is_eviction_taint, taints_of(node)))
+    return _Observation(
+        node_revision=int(node["metadata"]["resourceVersion"]),
+        lease_revision=lease_revision,
         uid=uid_of(node),
-        reported=reported,
-        heard_s=now_s if is_alive or known is None else known.heard_s,
-        health=health,
-        is_excluded=_EXCLUDED in node["metadata"].get("labels", {}),
+        last_heartbeat_time=heartbeat_time,
+        heartbeat_seen_s=heartbeat_seen_s,
+        health=NodeHealth(
+            name=name_of(node),
+            zone=_zone_key(node),
+            is_ready=status == "True",
+            is_unreachable=status == "Unknown",
+            needs_taint=status in ("False", "Unknown") and not is_tainted,
+        ),
+        is_excluded=_EXCLUDE_DISRUPTION_LABEL in labels_of(node),
     )
 
 
-def _zone(node: Object) -> str:
-    labels = node["metadata"].get("labels", {})
-    parts = [
-        labels.get(f"{_BETA}{name}", labels.get(f"{_TOPOLOGY}{name}", ""))
-        for name in ("region", "zone")
+def _zone_key(node: Node) -> str:
+    """Return the region and zone of a node, like `GetZoneKey`. The beta labels take precedence."""
+    labels = labels_of(node)
+    region_and_zone = [
+        labels.get(
+            f"failure-domain.beta.kubernetes.io/{level}",
+            labels.get(f"topology.kubernetes.io/{level}", ""),
+        )
+        for level in ("region", "zone")
     ]
-    return "/".join(parts) if any(parts) else ""
+    return "/".join(region_and_zone) if any(region_and_zone) else ""
 
 
-def with_silence(node: Object, now: str) -> Object:
-    """Return a node whose conditions are unknown."""
+def _with_unknown_conditions(node: Node, now: str) -> Node:
+    """Set the conditions that the kubelet reports to Unknown, like `tryUpdateNodeHealth`."""
     status = node.get("status", {})
-    found = {one["type"]: one for one in status.get("conditions") or ()}
-    for kind in _REPORTED:
-        known = found.get(kind)
-        if known is None:
-            found[kind] = {
-                "type": kind,
+    conditions = {condition["type"]: condition for condition in status.get("conditions") or ()}
+    for condition_type in _KUBELET_CONDITIONS:
+        old = conditions.get(condition_type)
+        if old is None:
+            conditions[condition_type] = {
+                "type": condition_type,
                 "status": "Unknown",
                 "lastHeartbeatTime": node["metadata"]["creationTimestamp"],
                 "lastTransitionTime": now,
                 "reason": "NodeStatusNeverUpdated",
                 "message": "Kubelet never posted node status.",
             }
-        elif known["status"] != "Unknown":
-            found[kind] = {
-                **known,
+        elif old["status"] != "Unknown":
+            conditions[condition_type] = {
+                **old,
                 "status": "Unknown",
                 "lastTransitionTime": now,
                 "reason": "NodeStatusUnknown",
                 "message": "Kubelet stopped posting node status.",
             }
-    return {**node, "status": {**status, "conditions": list(found.values())}}
+    return {**node, "status": {**status, "conditions": list(conditions.values())}}
+
+
+class TaintDecision(NamedTuple):
+    """The nodes that get the `NoExecute` taint now. In a full disruption, all nodes lose it."""
+
+    nodes_to_taint: tuple[str, ...] = ()
+    is_full_disruption: bool = False
+
+
+class ZoneEvictionLimiter:
+    """Limits how fast the failed nodes of each zone are tainted, like `handleDisruption`."""
+
+    def __init__(self) -> None:
+        self._last_taint_s: dict[str, float] = {}
+
+    def decide(self, nodes: Sequence[NodeHealth], now_s: float) -> TaintDecision:
+        """Choose at most one node in each zone to taint. Call it periodically with all nodes."""
+        if nodes and not any(node.is_ready for node in nodes):
+            return TaintDecision(is_full_disruption=True)
+        zones: dict[str, list[NodeHealth]] = {}
+        for node in nodes:
+            zones.setdefault(node.zone, []).append(node)
+        for deleted_zone in self._last_taint_s.keys() - zones.keys():
+            del self._last_taint_s[deleted_zone]
+        names = []
+        for zone, members in zones.items():
+            rate = _eviction_rate(members)
+            name = next((node.name for node in members if node.needs_taint), None)
+            if name and rate and now_s - self._last_taint_s.get(zone, -math.inf) >= 1 / rate:
+                self._last_taint_s[zone] = now_s
+                names.append(name)
+        return TaintDecision(tuple(names))
+
+
+def _eviction_rate(zone: list[NodeHealth]) -> float:
+    """Return how many nodes of a zone may be tainted per second, like `ComputeZoneState`."""
+    unhealthy = sum(not node.is_ready for node in zone)
+    is_partial_disruption = (
+        _UNHEALTHY_NODES_MIN <= unhealthy < len(zone)
+        and unhealthy / len(zone) >= _UNHEALTHY_ZONE_THRESHOLD
+    )
+    if not is_partial_disruption:
+        return _EVICTION_RATE
+    return _SECONDARY_EVICTION_RATE if len(zone) > _LARGE_ZONE_THRESHOLD else 0.0

@@ -1,88 +1,151 @@
-"""Looks at all nodes every few seconds: which are silent, and which may evict their pods."""
+"""The node monitor: checks the heartbeats of all nodes, and deletes the pods of deleted nodes."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 import structlog
+from typing_extensions import override
 
 from decube.kit.errors import DecubeError
-from decube.parts.orchestrator.controllers.node_lifecycle.health import GRACE_S, NodeHealth
-from decube.parts.orchestrator.controllers.node_lifecycle.orphaned_pods import LostPods
-from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, Plan, apply
-from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+from decube.parts.orchestrator.controllers.node_lifecycle.health import NodeHealthTracker
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    ControllerContext,
+    RawController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    Step,
+    apply,
+    delete,
+    is_deleted,
+    update,
+)
+from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import LEASES, NODES, PODS
+from decube.parts.orchestrator.model.pods import is_record, is_terminal
 
 if TYPE_CHECKING:
-    from decube.kit.clock import Clock
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
-    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.model.api import Pod, PodCondition
     from decube.parts.orchestrator.registry.service import Registry
+    from decube.reconcile.queue import WorkQueue
 
-_INTERVAL_S: Final = 5.0
-_SOON_S: Final = 0.5
+ORPHAN_QUARANTINE_S: Final = 40.0
+"""How long a deleted node has to register again before its pods are deleted."""
+_MONITOR_PERIOD_S: Final = 5.0
+_MONITOR_PERIOD_S_MIN: Final = 0.5
 _log = structlog.get_logger("decube.nodes")
 
 
-class NodeMonitor:
-    """The running monitor."""
+class NodeMonitorController(RawController[str]):
+    """Checks all nodes in one periodic pass, because eviction limits depend on whole zones."""
 
-    def __init__(
-        self, resources: Registry, feeds: WatchCaches, clock: Clock, grace_s: float = GRACE_S
-    ) -> None:
-        self._resources = resources
-        self._feeds = feeds
-        self._clock = clock
-        self._health = NodeHealth(resources.last_renewal_s, grace_s)
-        self._lost = LostPods()
+    name = "node-monitor-controller"
+    workers = 1
 
-    async def run(self) -> None:
-        """Run until cancelled."""
-        while True:
-            for kind in (NODES, LEASES, PODS):
-                await self._feeds.of(kind).cache.wait_until_loaded()
-            pause_s = _INTERVAL_S
-            try:
-                has_changed = await self._look()
-                left_s = self._health.due_s - self._clock.monotonic_s()
-                pause_s = _SOON_S if has_changed else min(pause_s, max(left_s, _SOON_S))
-            except (StatusError, DecubeError) as error:
-                _log.warning("cannot look at the nodes now", error=str(error))
-            await self._clock.sleep(pause_s)
+    def __init__(self, grace_s: float) -> None:
+        self._health = NodeHealthTracker(grace_s)
+        self._orphans = OrphanedPodCollector()
 
-    async def _look(self) -> bool:
-        """Do what is due now, and return whether that was something about nodes."""
-        now_s = self._clock.monotonic_s()
-        world = Snapshot(lambda kind: self._feeds.of(kind).cache, self._clock.now())
+    @override
+    async def watch(self, context: ControllerContext, queue: WorkQueue[str]) -> None:
+        queue.add("nodes")
+
+    @override
+    async def reconcile(self, key: str, context: ControllerContext) -> float:
+        for kind in (NODES, LEASES, PODS):
+            await context.cache_of(kind).wait_until_loaded()
+        try:
+            has_updated_nodes = await self._monitor(context)
+        except (StatusError, DecubeError) as error:
+            _log.warning("cannot monitor nodes", error=str(error))
+            return _MONITOR_PERIOD_S
+        if has_updated_nodes:
+            return _MONITOR_PERIOD_S_MIN
+        expiry_s = self._health.next_expiry_s - context.clock.monotonic_s()
+        return min(_MONITOR_PERIOD_S, max(expiry_s, _MONITOR_PERIOD_S_MIN))
+
+    async def _monitor(self, context: ControllerContext) -> bool:
+        """Run one pass, and return whether it tried to update a node."""
+        registry, snapshot, now_s = (
+            context.registry,
+            context.snapshot(),
+            context.clock.monotonic_s(),
+        )
         steps: list[Step] = []
-        for found in self._health.plan(world, now_s):
-            steps += found
+        for batch in self._health.plan(snapshot, now_s, registry.last_renewal_s):
+            steps += batch
             await asyncio.sleep(0)
-        is_complete = self._feeds.of(PODS).cache.values("node") <= self._health.names
-        await self._apply(steps)
-        if is_complete:
-            # Usually no node is missing, and a look at all pods would delay each request.
-            self._lost = LostPods()
+        all_nodes_exist = context.cache_of(PODS).values("node") <= self._health.node_names
+        await _apply_and_log(registry, steps)
+        if all_nodes_exist:
+            # The usual case. Scanning all pods would delay API requests.
+            self._orphans = OrphanedPodCollector()
             return bool(steps)
-        for node, ending in self._lost.plan(world, now_s).items():
-            if await self._is_gone(node):
-                await self._apply(ending.failures)
-                await self._apply(ending.removals)
+        for node_name, cleanup in self._orphans.plan(snapshot, now_s).items():
+            if await is_deleted(registry, NODES, ("", node_name)):
+                await _apply_and_log(registry, cleanup.status_updates)
+                await _apply_and_log(registry, cleanup.deletions)
         return bool(steps)
 
-    async def _apply(self, steps: list[Step]) -> None:
-        """Do steps. What fails is planned again."""
-        outcome = await apply(self._resources, Plan(steps), MANAGER)
-        problem = outcome.error or outcome.refusal
-        if problem is not None:
-            _log.warning("a node or its pods could not be changed", error=str(problem))
 
-    async def _is_gone(self, node: str) -> bool:
-        """Return whether the store does not have a node either."""
-        try:
-            await self._resources.get(NODES, "", node)
-        except StatusError as error:
-            return error.reason == "NotFound"
-        return False
+async def _apply_and_log(registry: Registry, steps: list[Step]) -> None:
+    """Apply steps. A failure is only logged, because the next pass plans the step again."""
+    result = await apply(registry, steps)
+    if (error := result.error or result.rejection) is not None:
+        _log.warning("cannot update a node or its pods", error=str(error))
+
+
+class OrphanCleanup(NamedTuple):
+    """The steps for the pods of a deleted node: first set the phase Failed, then force-delete."""
+
+    status_updates: list[Step]
+    deletions: list[Step]
+
+
+class OrphanedPodCollector:
+    """Finds pods that are bound to a node that no longer exists, like the pod GC's `gcOrphaned`."""
+
+    def __init__(self) -> None:
+        self._missing_since_s: dict[str, float] = {}
+
+    def plan(self, snapshot: Snapshot, now_s: float) -> dict[str, OrphanCleanup]:
+        """Return the cleanup for each node that has been missing for `ORPHAN_QUARANTINE_S`."""
+        existing = {node.name for node in snapshot.scan(NODES)}
+        existing.update(name for _, name in snapshot.unreadable(NODES))
+        orphans = [
+            pod for pod in snapshot.scan(PODS) if pod.node_name and pod.node_name not in existing
+        ]
+        self._missing_since_s = {
+            pod.node_name: self._missing_since_s.get(pod.node_name, now_s) for pod in orphans
+        }
+        cleanups: dict[str, OrphanCleanup] = {}
+        for orphan in orphans:
+            if now_s - self._missing_since_s[orphan.node_name] < ORPHAN_QUARANTINE_S:
+                continue
+            pod = snapshot.decode(orphan)
+            if not is_record(pod):
+                cleanup = cleanups.setdefault(orphan.node_name, OrphanCleanup([], []))
+                cleanup.deletions.append(delete(pod, grace_period_s=0))
+                if not is_terminal(pod):
+                    cleanup.status_updates.append(_mark_failed(pod, snapshot.timestamp))
+        return cleanups
+
+
+def _mark_failed(pod: Pod, now: str) -> Step:
+    disruption: PodCondition = {
+        "type": "DisruptionTarget",
+        "status": "True",
+        "lastTransitionTime": now,
+        "reason": "DeletionByPodGC",
+        "message": "PodGC: node no longer exists",
+    }
+
+    def mutate(current: Pod) -> Pod:
+        status = current.get("status", {})
+        conditions = with_condition(status.get("conditions"), disruption)
+        return {**current, "status": {**status, "phase": "Failed", "conditions": conditions}}
+
+    return update(pod, mutate, "status")

@@ -1,92 +1,91 @@
-"""The taints by which the conditions of a node keep pods away."""
+"""The `node.kubernetes.io/*` taints that mirror the conditions of a node."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.nodes import ready_status
-from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE
+from decube.parts.orchestrator.model.taints import (
+    TAINT_DISK_PRESSURE,
+    TAINT_MEMORY_PRESSURE,
+    TAINT_NETWORK_UNAVAILABLE,
+    TAINT_NOT_READY,
+    TAINT_PID_PRESSURE,
+    TAINT_UNREACHABLE,
+    TAINT_UNSCHEDULABLE,
+    taints_of,
+)
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import Node, NodeSpec, Taint
 
-Taint = dict[str, Any]
-_PREFIX: Final = "node.kubernetes.io/"
-_UNSCHEDULABLE: Final = f"{_PREFIX}unschedulable"
-_BY_CONDITION: Final = {
+_TAINT_BY_CONDITION: Final = {
     ("Ready", "False"): TAINT_NOT_READY,
     ("Ready", "Unknown"): TAINT_UNREACHABLE,
-    ("MemoryPressure", "True"): f"{_PREFIX}memory-pressure",
-    ("DiskPressure", "True"): f"{_PREFIX}disk-pressure",
-    ("NetworkUnavailable", "True"): f"{_PREFIX}network-unavailable",
-    ("PIDPressure", "True"): f"{_PREFIX}pid-pressure",
+    ("MemoryPressure", "True"): TAINT_MEMORY_PRESSURE,
+    ("DiskPressure", "True"): TAINT_DISK_PRESSURE,
+    ("NetworkUnavailable", "True"): TAINT_NETWORK_UNAVAILABLE,
+    ("PIDPressure", "True"): TAINT_PID_PRESSURE,
 }
-_OUT_OF_SERVICE: Final = f"{_PREFIX}out-of-service"
-_OURS: Final = frozenset({*_BY_CONDITION.values(), _UNSCHEDULABLE})
+_MANAGED_KEYS: Final = frozenset({*_TAINT_BY_CONDITION.values(), TAINT_UNSCHEDULABLE})
 
 
-def evicts(taint: Taint) -> bool:
-    """Return whether pods that do not tolerate a taint have to leave."""
-    return bool(taint["effect"] == "NoExecute")
+def is_eviction_taint(taint: Taint) -> bool:
+    """Return whether a taint is `not-ready:NoExecute` or `unreachable:NoExecute`."""
+    return taint["effect"] == "NoExecute" and taint["key"] in (TAINT_NOT_READY, TAINT_UNREACHABLE)
 
 
-def is_failure(taint: Taint) -> bool:
-    """Return whether a taint evicts pods because the node does not work."""
-    return evicts(taint) and taint["key"] in (TAINT_NOT_READY, TAINT_UNREACHABLE)
+def with_condition_taints(node: Node, now: str) -> Node:
+    """Set the `NoSchedule` taints for a node's conditions, like `doNoScheduleTaintingPass`.
 
-
-def is_out_of_service(node: Object) -> bool:
-    """Return whether an administrator has said that nothing runs on a node any more."""
-    return any(taint["key"] == _OUT_OF_SERVICE for taint in node["spec"].get("taints", ()))
-
-
-def with_taints(node: Object, now: str) -> Object:
-    """Return a node with the taints that its conditions demand.
-
-    Taints that evict pods are only replaced or removed. `with_eviction` adds them.
+    An existing eviction taint is swapped or removed to match `Ready`. Only the node monitor adds
+    one, because that is rate-limited. If nothing changes, the same object is returned.
     """
-    present = node["spec"].get("taints", [])
-    found = node.get("status", {}).get("conditions") or ()
-    wanted = {
-        key: None for one in found if (key := _BY_CONDITION.get((one["type"], one["status"])))
+    desired_keys = {
+        key: None
+        for condition in node.get("status", {}).get("conditions") or ()
+        if (key := _TAINT_BY_CONDITION.get((condition["type"], condition["status"])))
     }
     if node["spec"].get("unschedulable"):
-        wanted[_UNSCHEDULABLE] = None
+        desired_keys[TAINT_UNSCHEDULABLE] = None
+    stale_keys = _MANAGED_KEYS - desired_keys.keys()
     taints = [
-        one
-        for one in present
-        if one["effect"] != "NoSchedule" or one["key"] not in _OURS or one["key"] in wanted
+        taint
+        for taint in taints_of(node)
+        if taint["effect"] != "NoSchedule" or taint["key"] not in stale_keys
     ]
-    known = {one["key"] for one in taints if one["effect"] == "NoSchedule"}
-    taints += [_taint(key, "NoSchedule", now) for key in wanted if key not in known]
-    ready = ready_status(node)
-    if any(map(is_failure, taints)) and ready:
-        return with_eviction(_with(node, taints), now)
-    return _with(node, taints)
+    existing_keys = {taint["key"] for taint in taints if taint["effect"] == "NoSchedule"}
+    taints += [_taint(key, "NoSchedule", now) for key in desired_keys if key not in existing_keys]
+    tainted = _with_taints(node, taints)
+    if any(map(is_eviction_taint, taints)) and ready_status(node):
+        return with_eviction_taint(tainted, now)
+    return tainted
 
 
-def with_eviction(node: Object, now: str) -> Object:
-    """Return a node with the taint that evicts its pods, or without it if the node is ready."""
-    key = {"False": TAINT_NOT_READY, "Unknown": TAINT_UNREACHABLE}.get(ready_status(node))
-    present = node["spec"].get("taints", [])
-    taints = [one for one in present if not is_failure(one) or one["key"] == key]
-    if key is not None and not any(map(is_failure, taints)):
+def with_eviction_taint(node: Node, now: str) -> Node:
+    """Return a node with the `NoExecute` taint for its `Ready` status: none if it is ready."""
+    key = _TAINT_BY_CONDITION.get(("Ready", ready_status(node)))
+    taints = [
+        taint for taint in taints_of(node) if not is_eviction_taint(taint) or taint["key"] == key
+    ]
+    if key is not None and not any(map(is_eviction_taint, taints)):
         taints.append(_taint(key, "NoExecute", now))
-    return _with(node, taints)
+    return _with_taints(node, taints)
 
 
-def without_eviction(node: Object) -> Object:
-    """Return a node whose failure does not evict its pods."""
-    present = node["spec"].get("taints", [])
-    return _with(node, [one for one in present if not is_failure(one)])
+def without_eviction_taint(node: Node) -> Node:
+    """Return a node without the taints `not-ready:NoExecute` and `unreachable:NoExecute`."""
+    return _with_taints(node, [taint for taint in taints_of(node) if not is_eviction_taint(taint)])
 
 
 def _taint(key: str, effect: str, now: str) -> Taint:
     return {"key": key, "effect": effect, "timeAdded": now}
 
 
-def _with(node: Object, taints: list[Taint]) -> Object:
-    if taints == node["spec"].get("taints", []):
+def _with_taints(node: Node, taints: list[Taint]) -> Node:
+    if taints == taints_of(node):
         return node
-    spec = {name: value for name, value in node["spec"].items() if name != "taints"}
-    return {**node, "spec": {**spec, "taints": taints} if taints else spec}
+    spec: NodeSpec = {**node["spec"], "taints": taints}
+    if not taints:
+        del spec["taints"]
+    return {**node, "spec": spec}

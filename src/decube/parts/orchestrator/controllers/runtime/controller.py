@@ -1,29 +1,153 @@
-"""The base of controllers that look only at the object that has changed."""
+"""The base classes of controllers.
+
+Nearly every controller subclasses `Controller`: it declares what it watches, and its `plan` method
+compares the desired state with the actual one without doing any I/O.
+
+    class ReplicaSetController(Controller[ReplicaSet]):
+        name = "replicaset-controller"
+        kind = REPLICA_SETS
+        owns = (PODS,)
+
+        def plan(self, replica_set: ReplicaSet, snapshot: Snapshot) -> Plan: ...
+
+`ObjectController` is for the few that need I/O to decide, and `RawController` for those whose queue
+keys are not objects of one kind.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from abc import ABC, abstractmethod
+from collections.abc import Hashable
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypeAlias, TypeVar
+
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, Plan, PlanEvent
+from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+from decube.parts.orchestrator.controllers.runtime.watches import Watch, controller_key, same_key
+from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
+from decube.parts.orchestrator.model.metadata import AnyObjectT
+from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.kit.clock import Clock
+    from decube.objects.cache import Cache
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import ObjectKey
+    from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+    from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.reconcile.queue import WorkQueue
+
+KeyT = TypeVar("KeyT", bound=Hashable)
 
 
-class OwnChanges:
-    """Plans for an object when it changes. Other kinds that it `uses` matter only then."""
+class ControllerContext:
+    """The registry, watch caches, clock and event recorder of one running controller."""
 
-    kind: ResourceKind
-    uses: tuple[ResourceKind, ...] = ()
-    specs_only: tuple[ResourceKind, ...] = ()
+    def __init__(
+        self, registry: Registry, caches: WatchCaches, clock: Clock, event_source: str
+    ) -> None:
+        self.registry = registry
+        self.caches = caches
+        self.clock = clock
+        self.recorder = EventRecorder(RegistryEventSink(registry, clock, event_source), clock)
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the object itself."""
-        if kind is self.kind:
-            yield kind.parse_key(entry.row.key)
+    def cache_of(self, kind: ResourceKind) -> Cache[ObjectView]:
+        """Return the watch cache of a kind."""
+        return self.caches.of(kind).cache
+
+    def snapshot(self, last_rejection: str = "") -> Snapshot:
+        """Return listers for the watch caches, with the current time."""
+        return Snapshot(self.cache_of, self.clock.now(), last_rejection)
+
+    def record_event(self, obj: AnyObject, event: PlanEvent) -> None:
+        """Record an Event about `obj`, unless the event names its own `involved_object`."""
+        involved = InvolvedObject.of(event.involved_object or obj)
+        self.recorder.record(
+            EventRecord(
+                involved,
+                event.reason,
+                event.message,
+                type="Warning" if event.is_warning else "Normal",
+            )
+        )
+
+
+class BaseController:
+    """The settings that all controllers declare."""
+
+    name: ClassVar[str]
+    """The unique name in logs, metrics and health checks: upstream's name, if there is one."""
+    event_source: ClassVar[str] = ""
+    """`source.component` of the controller's events, if upstream's differs from `name`."""
+    workers: ClassVar[int] = 16
+    """The number of keys that are reconciled concurrently."""
+    runs_on_full_store: ClassVar[bool] = False
+    """Whether deletions need this controller. If so, it also runs while a full etcd has no leader,
+    on several servers at once."""
+
+
+class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
+    """Reconciles the objects of one kind, like controller-runtime's `For().Owns().Watches()`."""
+
+    kind: ResourceKind[AnyObjectT]
+    """The reconciled kind. Each change of an object enqueues it, unless `watches` has this kind."""
+    owns: ClassVar[tuple[ResourceKind, ...]] = ()
+    """The kinds whose changes enqueue the object in their controller reference."""
+    watches: tuple[Watch, ...] = ()
+    """Other changes that enqueue objects."""
+    reads: ClassVar[tuple[ResourceKind, ...]] = ()
+    """The kinds that the controller reads from the snapshot without watching them."""
+    resync_period_s: ClassVar[float | None] = None
+    """The requeue delay for plans that set none."""
+    field_manager: ClassVar[str] = FIELD_MANAGER
+
+    @abstractmethod
+    async def reconcile(
+        self, obj: AnyObjectT, snapshot: Snapshot, context: ControllerContext, /
+    ) -> Plan:
+        """Return the steps that move an object towards its desired state."""
+
+    def forget(self, key: ObjectKey) -> None:
+        """Drop the in-memory state that the controller keeps for a deleted object."""
+
+    def all_watches(self) -> list[Watch]:
+        """Return `watches` together with the watches that `kind` and `owns` imply."""
+        watches = [*(Watch(kind, controller_key(self.kind)) for kind in self.owns), *self.watches]
+        if all(watch.kind is not self.kind for watch in watches):
+            watches.insert(0, Watch(self.kind, same_key))
+        return watches
+
+    def cached_kinds(self) -> list[ResourceKind]:
+        """Return the kinds whose caches must be in sync before a reconciliation."""
+        return list(dict.fromkeys([*(watch.kind for watch in self.all_watches()), *self.reads]))
+
+
+class Controller(ObjectController[AnyObjectT]):
+    """An `ObjectController` that decides from the caches alone."""
+
+    @abstractmethod
+    def plan(self, obj: AnyObjectT, snapshot: Snapshot, /) -> Plan:
+        """Return the steps that move an object towards its desired state. Does no I/O."""
+
+    @override
+    async def reconcile(
+        self, obj: AnyObjectT, snapshot: Snapshot, context: ControllerContext
+    ) -> Plan:
+        return self.plan(obj, snapshot)
+
+
+class RawController(BaseController, ABC, Generic[KeyT]):
+    """Has its own queue keys and its own source of them, like `WatchesRawSource`."""
+
+    @abstractmethod
+    async def watch(self, context: ControllerContext, queue: WorkQueue[KeyT], /) -> None:
+        """Add keys to the work queue. May run until it is cancelled."""
+
+    @abstractmethod
+    async def reconcile(self, key: KeyT, context: ControllerContext, /) -> float | None:
+        """Reconcile a key, and return the requeue delay in seconds, or None."""
+
+
+AnyController: TypeAlias = ObjectController[Any] | RawController[Any]

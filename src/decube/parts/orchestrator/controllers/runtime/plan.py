@@ -1,183 +1,262 @@
-"""What a controller wants to change, and how that is done.
+"""Plans: the creates, updates and deletes that a controller asks for, and `apply`, which runs them.
 
-A planning function returns a `Plan`. Its steps can be repeated: an object that exists already, is
-gone, or was changed by others is looked at again in the next plan.
+Steps are safe to repeat. NotFound, Conflict and AlreadyExists only mean that the cache was stale,
+and the next reconciliation plans again. Any other API error is a rejection, and becomes the step's
+`on_failure` event.
 """
 
 from __future__ import annotations
 
 import asyncio
 import copy
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Final, Generic, TypeAlias, TypeVar, cast
 
 import msgspec
 
+from decube.kit.errors import Denied
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import ResourceKind, kind_of
-from decube.parts.orchestrator.model.metadata import Object, key_of, uid_of
+from decube.parts.orchestrator.model.metadata import (
+    AnyObject,
+    AnyObjectT,
+    Object,
+    ObjectKey,
+    key_of,
+    metadata_of,
+    name_of,
+    namespace_of,
+    uid_of,
+    without_finalizer,
+)
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
+from decube.parts.orchestrator.registry.service import Registry
 
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.service import Registry
+FIELD_MANAGER: Final = "kube-controller-manager"
+"""The name of the controllers in `managedFields`."""
+_CONCURRENT_STEPS_MAX: Final = 32
+_SUCCESS_EVENTS_MAX: Final = 25
+"""The limit for one plan, so that scaling to thousands of pods does not flood the events."""
+_STALE_CACHE_REASONS: Final = frozenset({"NotFound", "Conflict"})
 
-MANAGER: Final = "kube-controller-manager"
-"""The name of all controllers in `managedFields`."""
-_AT_ONCE: Final = 32
-_EXPECTED: Final = frozenset({"NotFound", "Conflict"})
+Precondition: TypeAlias = Callable[[Registry], Awaitable[bool]]
+"""A live check just before an update, for decisions that must not rely on a stale cache."""
 
 
-Guard = Callable[["Registry"], Awaitable[bool]]
+class PlanEvent(msgspec.Struct, frozen=True):
+    """An Event to record, by default about the reconciled object.
 
-
-class Create(msgspec.Struct, frozen=True):
-    """Creates an object, or `copies` of it with generated names.
-
-    `needs` names the objects that the same plan must have created before.
+    In the event of a step, `{name}` stands for the name of the step's object, which may be
+    generated, `{kind}` for its kind in lower case, and `{error}` for the API error.
     """
 
-    kind: ResourceKind
-    item: Object
+    reason: str
+    message: str
+    is_warning: bool = False
+    involved_object: AnyObject | None = None
+
+
+def warning(reason: str, message: str) -> PlanEvent:
+    """Return an event of the type `Warning`."""
+    return PlanEvent(reason, message, is_warning=True)
+
+
+class Create(msgspec.Struct, Generic[AnyObjectT], frozen=True):
+    """Creates an object, or several `copies` of an object with `generateName`.
+
+    The step is skipped unless the same plan has created all objects named in `depends_on`.
+    """
+
+    kind: ResourceKind[AnyObjectT]
+    obj: AnyObjectT
     copies: int = 1
-    needs: frozenset[str] = frozenset()
+    depends_on: frozenset[str] = frozenset()
+    on_success: PlanEvent | None = None
+    on_failure: PlanEvent = warning("FailedCreate", "Error creating: {error}")
 
 
-class Change(msgspec.Struct, frozen=True):
-    """Changes an object, or with `subresource` a part such as its status.
+class Update(msgspec.Struct, Generic[AnyObjectT], frozen=True):
+    """Updates an object or one of its subresources, and retries on conflicts.
 
-    `change` gets the current object and returns the new one. It must check what the plan relies on:
-    the object can be newer than the plan. `guard` looks at the store before, if the caches are not
-    enough to decide about the change. `note` is the text of an event about it.
+    `mutate` gets the stored object and returns the new one. The stored object can be newer than the
+    one that the plan saw, so `mutate` must check again whatever the plan relied on.
     """
 
-    kind: ResourceKind
+    kind: ResourceKind[AnyObjectT]
     namespace: str
     name: str
-    change: Callable[[Object], Object]
+    mutate: Callable[[AnyObjectT], AnyObjectT]
     subresource: str = ""
-    guard: Guard | None = None
-    note: str = ""
+    precondition: Precondition | None = None
+    on_success: PlanEvent | None = None
+    on_failure: PlanEvent = warning("FailedUpdate", "Error updating {kind} {name}: {error}")
 
 
-class Remove(msgspec.Struct, frozen=True):
-    """Deletes an object, if it is still the one with this uid, and at this revision if not 0.
+class Delete(msgspec.Struct, frozen=True):
+    """Deletes an object, with `uid` and a non-zero `revision` as preconditions.
 
-    A `finalizer` of the controller is removed before. Without `grace_s`, pods have their own time.
-    An empty uid stands for an unreadable row. `is_cleanup` is that of `WriteOptions`.
+    `finalizer` is removed first. An empty `uid` addresses a corrupt object. `is_cleanup` is passed
+    on as `WriteOptions.is_cleanup`.
     """
 
     kind: ResourceKind
     namespace: str
     name: str
     uid: str
-    policy: str = "Background"
+    propagation_policy: str = "Background"
     revision: int = 0
     finalizer: str = ""
-    grace_s: int | None = None
+    grace_period_s: int | None = None
     is_cleanup: bool = False
+    on_success: PlanEvent | None = None
+    on_failure: PlanEvent = warning("FailedDelete", "Error deleting: {error}")
 
 
-Step = Create | Change | Remove
-
-
-class PlanNote(msgspec.Struct, frozen=True):
-    """An event about the object of a plan: what it waits for, or what is wrong."""
-
-    reason: str
-    message: str
-    is_warning: bool = False
+Step: TypeAlias = Create[Any] | Update[Any] | Delete
+_StepT = TypeVar("_StepT", bound=Step)
 
 
 class Plan(msgspec.Struct):
-    """Steps in any order, and after how many seconds to plan again without a change."""
+    """The result of a reconciliation: unordered steps, an optional requeue delay, and events.
+
+    `events` describe a state, such as a claim that waits for a volume. They are recorded only when
+    they differ from the events of the previous plan for the same object.
+    """
 
     steps: list[Step] = msgspec.field(default_factory=list)
     requeue_after_s: float | None = None
-    notes: list[PlanNote] = msgspec.field(default_factory=list)
+    events: list[PlanEvent] = msgspec.field(default_factory=list)
 
 
-class Outcome(msgspec.Struct):
-    """What became of a plan.
+def update(
+    obj: AnyObjectT,
+    mutate: Callable[[AnyObjectT], AnyObjectT],
+    subresource: str = "",
+    precondition: Precondition | None = None,
+) -> Update[AnyObjectT]:
+    """Return a step that updates an object, unless it was recreated with another uid."""
+    uid = uid_of(obj)
 
-    `done` has the steps with the names of their objects, and `written` the last revision for each
-    kind. `rejected` has the steps with an error that another plan will not solve. With `exists` a
-    name is taken. After an `error`, a step may have been done or not.
+    def mutate_if_same_uid(current: AnyObjectT) -> AnyObjectT:
+        return mutate(current) if uid_of(current) == uid else current
+
+    return Update(_kind_of(obj), *key_of(obj), mutate_if_same_uid, subresource, precondition)
+
+
+def update_status(
+    obj: AnyObjectT, status: Mapping[str, object], precondition: Precondition | None = None
+) -> Update[AnyObjectT]:
+    """Return a step that replaces the `status` of an object."""
+
+    def mutate(current: AnyObjectT) -> AnyObjectT:
+        return cast(AnyObjectT, {**current, "status": status})
+
+    return update(obj, mutate, "status", precondition)
+
+
+def update_status_if_unchanged(
+    obj: AnyObjectT, status: Mapping[str, object], precondition: Precondition | None = None
+) -> Update[AnyObjectT]:
+    """Return a step that replaces `status` only if the `resourceVersion` is unchanged."""
+    version = metadata_of(obj)["resourceVersion"]
+
+    def mutate(current: AnyObjectT) -> AnyObjectT:
+        is_unchanged = metadata_of(current)["resourceVersion"] == version
+        return cast(AnyObjectT, {**current, "status": status}) if is_unchanged else current
+
+    return update(obj, mutate, "status", precondition)
+
+
+def remove_finalizer(
+    obj: AnyObjectT, finalizer: str, precondition: Precondition | None = None
+) -> Update[AnyObjectT]:
+    """Return a step that removes a finalizer from an object."""
+    return update(obj, lambda current: without_finalizer(current, finalizer), "", precondition)
+
+
+def delete(obj: AnyObject, *, grace_period_s: int | None = None, finalizer: str = "") -> Delete:
+    """Return a step that deletes an object, unless it was recreated with another uid."""
+    kind, uid = _kind_of(obj), uid_of(obj)
+    return Delete(kind, *key_of(obj), uid, finalizer=finalizer, grace_period_s=grace_period_s)
+
+
+def with_events(
+    step: _StepT, *, on_success: PlanEvent | None = None, on_failure: PlanEvent | None = None
+) -> _StepT:
+    """Return a copy of a step with the events to record when it succeeds or is rejected."""
+    return msgspec.structs.replace(
+        step, on_success=on_success or step.on_success, on_failure=on_failure or step.on_failure
+    )
+
+
+def earliest(delays_s: Iterable[float | None]) -> float | None:
+    """Return the shortest of several optional requeue delays."""
+    return min((delay_s for delay_s in delays_s if delay_s is not None), default=None)
+
+
+def _kind_of(obj: AnyObject) -> ResourceKind:
+    return kind_of(obj["apiVersion"], obj["kind"])
+
+
+class ApplyResult(msgspec.Struct):
+    """The result of applying a plan.
+
+    `succeeded` pairs each step with the name of its object, once for each copy. `revisions` has the
+    last revision written for each resource. `name_conflict` is set if a create got AlreadyExists.
+    After an `error` other than an API error, it is unknown whether the step took effect.
     """
 
-    done: list[tuple[Step, str]] = msgspec.field(default_factory=list)
-    written: dict[str, int] = msgspec.field(default_factory=dict)
+    succeeded: list[tuple[Step, str]] = msgspec.field(default_factory=list)
     rejected: list[tuple[Step, StatusError]] = msgspec.field(default_factory=list)
-    exists: bool = False
+    revisions: dict[str, int] = msgspec.field(default_factory=dict)
+    name_conflict: bool = False
     error: Exception | None = None
 
     @property
-    def refusal(self) -> StatusError | None:
-        """The first rejection of a creation or deletion, else that of an update."""
-        ordered = sorted(self.rejected, key=lambda rejection: isinstance(rejection[0], Change))
+    def rejection(self) -> StatusError | None:
+        """The error of the first rejected create or delete, or else of the first update."""
+        ordered = sorted(self.rejected, key=lambda rejection: isinstance(rejection[0], Update))
         return ordered[0][1] if ordered else None
 
+    def add_api_error(self, step: Step, error: StatusError) -> None:
+        """Record an API error as a rejection, unless it only means that the cache was stale."""
+        if isinstance(error, WebhookDenial):  # a webhook can respond with any reason
+            self.rejected.append((step, error))
+        elif error.reason == "AlreadyExists":
+            self.name_conflict = True
+        elif error.reason not in _STALE_CACHE_REASONS and not _is_namespace_terminating(error):
+            self.rejected.append((step, error))
 
-async def apply(resources: Registry, plan: Plan, manager: str) -> Outcome:
-    """Do the steps of a plan, some at once.
+    def events(self) -> Iterator[PlanEvent]:
+        """Yield the `on_failure` and `on_success` events of the steps."""
+        # One warning for each reason: the rejections of a plan usually have the same cause.
+        first_rejections = {
+            step.on_failure.reason: (step, error) for step, error in reversed(self.rejected)
+        }
+        for step, error in first_rejections.values():
+            name = metadata_of(step.obj).get("name", "") if isinstance(step, Create) else step.name
+            yield _expand(step.on_failure, step, name, error.message)
+        successes = (
+            _expand(step.on_success, step, name) for step, name in self.succeeded if step.on_success
+        )
+        own_count = 0
+        for event in successes:
+            own_count += event.involved_object is None
+            if event.involved_object is not None or own_count <= _SUCCESS_EVENTS_MAX:
+                yield event
 
-    One object is created before the others: if it is refused, so would they be.
-    """
-    outcome = Outcome()
-    free = asyncio.Semaphore(_AT_ONCE)
-
-    async def do(step: Step) -> None:
-        async with free:
-            if isinstance(step, Create) and _stops_creations(outcome, step.kind):
-                return
-            try:
-                revision, names = await _do(resources, step, manager)
-            except StatusError as error:
-                _note(outcome, step, error)
-            except Exception as error:  # noqa: BLE001 - reported with what the others wrote
-                outcome.error = outcome.error or error
-            else:
-                outcome.done += [(step, name) for name in names]
-                title = step.kind.group_resource
-                outcome.written[title] = max(revision, outcome.written.get(title, 0))
-
-    creations = [
-        one
-        for step in plan.steps
-        if isinstance(step, Create)
-        for one in await _creations(resources, step)
-    ]
-    others = [step for step in plan.steps if not isinstance(step, Create)]
-    independent = [step for step in creations if not step.needs]
-    await asyncio.gather(*map(do, [*others, *independent[:1]]))
-    await asyncio.gather(*map(do, independent[1:]))
-    if dependent := [step for step in creations if step.needs]:
-        created = {name for step, name in outcome.done if isinstance(step, Create)}
-        await asyncio.gather(*(do(step) for step in dependent if step.needs <= created))
-    return outcome
+    def raise_for_failure(self) -> None:
+        """Raise if a step failed or was rejected, so that the key is requeued with backoff."""
+        if self.error is not None:
+            raise self.error
+        if self.rejection is not None:
+            raise Denied(self.rejection.message)
 
 
-async def _creations(resources: Registry, step: Create) -> list[Create]:
-    """Return the step, or one for each of its copies if something looks at each of them."""
-    namespace = step.item["metadata"].get("namespace", "")
-    if step.copies == 1 or await resources.can_copy(step.kind, namespace):
-        return [step]
-    return [Create(step.kind, copy.deepcopy(step.item)) for _ in range(step.copies)]
-
-
-def _stops_creations(outcome: Outcome, kind: ResourceKind) -> bool:
-    rejected = (step.kind for step, _ in outcome.rejected if isinstance(step, Create))
-    return outcome.error is not None or kind in rejected
-
-
-def _note(outcome: Outcome, step: Step, error: StatusError) -> None:
-    """Note a rejection, unless it only means that the cache was older than the store."""
-    if isinstance(error, WebhookDenial):  # a webhook can give any reason
-        outcome.rejected.append((step, error))
-    elif error.reason == "AlreadyExists":
-        outcome.exists = True
-    elif error.reason not in _EXPECTED and not _is_namespace_terminating(error):
-        outcome.rejected.append((step, error))
+def _expand(event: PlanEvent, step: Step, name: str, error: str = "") -> PlanEvent:
+    message = event.message.replace("{kind}", step.kind.singular).replace("{name}", name)
+    return msgspec.structs.replace(event, message=message.replace("{error}", error))
 
 
 def _is_namespace_terminating(error: StatusError) -> bool:
@@ -185,85 +264,108 @@ def _is_namespace_terminating(error: StatusError) -> bool:
     return any(cause.get("reason") == "NamespaceTerminating" for cause in causes)
 
 
-async def _do(resources: Registry, step: Step, manager: str) -> tuple[int, list[str]]:
-    """Do a step, and return its last revision and the names of its objects."""
+async def apply(
+    registry: Registry, steps: Sequence[Step], field_manager: str = FIELD_MANAGER
+) -> ApplyResult:
+    """Run steps concurrently. Failures are returned in the result, not raised.
+
+    One create runs ahead of the others, as in upstream's `slowStartBatch`: if admission rejects it,
+    the remaining creates of that kind are skipped.
+    """
+    result = ApplyResult()
+    slots = asyncio.Semaphore(_CONCURRENT_STEPS_MAX)
+
+    async def run(step: Step) -> None:
+        async with slots:
+            if isinstance(step, Create) and _should_skip_creates(result, step.kind):
+                return
+            try:
+                revision, names = await _write(registry, step, field_manager)
+            except StatusError as error:
+                result.add_api_error(step, error)
+            except Exception as error:  # noqa: BLE001 - returned along with the successful writes
+                result.error = result.error or error
+            else:
+                result.succeeded += [(step, name) for name in names]
+                resource = step.kind.group_resource
+                result.revisions[resource] = max(revision, result.revisions.get(resource, 0))
+
+    creates = [
+        create
+        for step in steps
+        if isinstance(step, Create)
+        for create in await _split_copies(registry, step)
+    ]
+    updates_and_deletes = [step for step in steps if not isinstance(step, Create)]
+    independent = [step for step in creates if not step.depends_on]
+    await asyncio.gather(*map(run, [*updates_and_deletes, *independent[:1]]))
+    await asyncio.gather(*map(run, independent[1:]))
+    if dependent := [step for step in creates if step.depends_on]:
+        created = {name for step, name in result.succeeded if isinstance(step, Create)}
+        await asyncio.gather(*(run(step) for step in dependent if step.depends_on <= created))
+    return result
+
+
+async def _split_copies(registry: Registry, step: Create[Any]) -> list[Create[Any]]:
+    """Split a batch create into single ones if admission has to see each object."""
+    if step.copies == 1 or await registry.can_copy(step.kind, namespace_of(step.obj)):
+        return [step]
+    return [
+        msgspec.structs.replace(step, obj=copy.deepcopy(step.obj), copies=1)
+        for _ in range(step.copies)
+    ]
+
+
+def _should_skip_creates(result: ApplyResult, kind: ResourceKind) -> bool:
+    rejected_kinds = (step.kind for step, _ in result.rejected if isinstance(step, Create))
+    return result.error is not None or kind in rejected_kinds
+
+
+async def _write(registry: Registry, step: Step, field_manager: str) -> tuple[int, list[str]]:
+    """Run one step, and return its last revision and the names of the written objects."""
     if isinstance(step, Create):
+        options = WriteOptions(manager=field_manager)
         if step.copies > 1:
-            options = WriteOptions(manager=manager)
-            return await resources.create_copies(step.kind, step.item, options, step.copies)
-        item = await resources.create(step.kind, step.item, WriteOptions(manager=manager))
-    elif isinstance(step, Change):
-        if step.guard is not None and not await step.guard(resources):
+            return await registry.create_copies(step.kind, step.obj, options, step.copies)
+        written = await registry.create(step.kind, step.obj, options)
+    elif isinstance(step, Update):
+        if step.precondition is not None and not await step.precondition(registry):
             return 0, [step.name]
-        options = WriteOptions(manager=manager, subresource=step.subresource)
-        place = (step.namespace, step.name)
-        item = await resources.update(step.kind, place, step.change, options)
+        options = WriteOptions(manager=field_manager, subresource=step.subresource)
+        key = (step.namespace, step.name)
+        written = await registry.update(step.kind, key, step.mutate, options)
     else:
-        if step.finalizer:
-            change = without_finalizer(step.finalizer, step.uid)
-            options = WriteOptions(manager=manager)
-            await resources.update(step.kind, (step.namespace, step.name), change, options)
-        conditions = {"uid": step.uid}
-        if step.revision:
-            conditions["resourceVersion"] = f"{step.revision}"
-        options_of_deletion = DeleteOptions(
-            grace_period_seconds=step.grace_s,
-            preconditions=conditions,
-            propagation_policy=step.policy,
-        )
-        client = WriteOptions(is_cleanup=step.is_cleanup)
-        item, _ = await resources.delete(
-            step.kind, step.namespace, step.name, options_of_deletion, client
-        )
-    return int(item["metadata"]["resourceVersion"]), [item["metadata"]["name"]]
+        written = await _delete(registry, step, field_manager)
+    return int(metadata_of(written)["resourceVersion"]), [name_of(written)]
 
 
-def is_alive(owner: Object) -> Guard:
-    """Return the guard that an object exists and is not being deleted."""
+async def _delete(registry: Registry, step: Delete, field_manager: str) -> Object:
+    def release(current: Object) -> Object:
+        is_same_uid = uid_of(current) == step.uid
+        return without_finalizer(current, step.finalizer) if is_same_uid else current
 
-    async def check(resources: Registry) -> bool:
-        kind = kind_of(owner["apiVersion"], owner["kind"])
-        found = await resources.get(kind, *key_of(owner))
-        return uid_of(found) == uid_of(owner) and not found["metadata"].get("deletionTimestamp")
-
-    return check
-
-
-def without_finalizer(name: str, uid: str) -> Callable[[Object], Object]:
-    """Return the change that removes a finalizer, unless the object was replaced."""
-
-    def change(item: Object) -> Object:
-        finalizers = item["metadata"].get("finalizers", ())
-        if uid_of(item) != uid or name not in finalizers:
-            return item
-        kept = [one for one in finalizers if one != name]
-        return {**item, "metadata": {**item["metadata"], "finalizers": kept}}
-
-    return change
-
-
-def change_of(
-    item: Object,
-    change: Callable[[Object], Object],
-    subresource: str = "",
-    guard: Guard | None = None,
-) -> Change:
-    """Return the step that changes an object, unless it was replaced."""
-    uid = uid_of(item)
-
-    def change_same(current: Object) -> Object:
-        return change(current) if uid_of(current) == uid else current
-
-    kind = kind_of(item["apiVersion"], item["kind"])
-    return Change(kind, *key_of(item), change_same, subresource, guard)
+    key = (step.namespace, step.name)
+    if step.finalizer:
+        await registry.update(step.kind, key, release, WriteOptions(manager=field_manager))
+    preconditions = {"uid": step.uid}
+    if step.revision:
+        preconditions["resourceVersion"] = f"{step.revision}"
+    options = DeleteOptions(
+        grace_period_seconds=step.grace_period_s,
+        preconditions=preconditions,
+        propagation_policy=step.propagation_policy,
+    )
+    deleted: Object
+    deleted, _ = await registry.delete(
+        step.kind, *key, options, WriteOptions(is_cleanup=step.is_cleanup)
+    )
+    return deleted
 
 
-def status_change(item: Object, status: dict[str, object]) -> Change:
-    """Return the step that sets a status, unless the object was replaced."""
-    return change_of(item, lambda current: {**current, "status": status}, "status")
-
-
-def removal_of(item: Object, *, grace_s: int | None = None) -> Remove:
-    """Return the step that deletes an object."""
-    kind = kind_of(item["apiVersion"], item["kind"])
-    return Remove(kind, *key_of(item), uid_of(item), grace_s=grace_s)
+async def is_deleted(registry: Registry, kind: ResourceKind, key: ObjectKey, uid: str = "") -> bool:
+    """Check in storage, bypassing the cache, that an object is gone or has another uid."""
+    try:
+        live = await registry.get(kind, *key)
+    except StatusError as error:
+        return error.reason == "NotFound"
+    return bool(uid) and uid_of(live) != uid

@@ -1,283 +1,242 @@
-"""Runs controllers: plans for each object when it or what belongs to it changes.
+"""Runs a controller: its watches feed a work queue, whose workers plan and apply.
 
-A plan is made only when the caches have the effects of the previous one for the same object, and
-all that earlier leaders wrote. Otherwise a controller would create the missing objects again. Only
-the leader runs controllers, and a former one cannot write.
+An object is reconciled only when the caches contain the writes of its previous plan and of all
+earlier leaders. Otherwise a controller would create the same missing pods twice. This replaces
+upstream's `ControllerExpectations`.
 
-A plan reads all objects that belong to one. So the more these are, the longer it waits for further
-changes, and the work for 1,000 pods that start is not quadratic.
+A plan decodes all dependents of its object. So the more it decoded, the longer the runner collects
+further changes before the next one, and starting 1,000 pods is not quadratic.
 
-Each key fails alone: its plan is tried again after a backoff, and its object gets an event.
+Each key fails alone: it is requeued with backoff, and its object gets a warning event.
 """
 
 from __future__ import annotations
 
 import asyncio
-import re
-from typing import TYPE_CHECKING, Final, Protocol
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
+from typing_extensions import override
 
-from decube.kit.errors import Compacted, DecubeError, Denied
+from decube.kit.errors import DecubeError
 from decube.kit.portions import in_portions
-from decube.parts.orchestrator.controllers.notes import note_about, notes_of
-from decube.parts.orchestrator.controllers.runtime.plan import MANAGER, PlanNote, apply
-from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-from decube.parts.orchestrator.events import EventRecorder
-from decube.parts.orchestrator.model.metadata import ObjectKey, key_of
-from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
+from decube.parts.orchestrator.controllers.runtime.controller import (
+    AnyController,
+    ControllerContext,
+    ObjectController,
+    RawController,
+)
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    ApplyResult,
+    Plan,
+    PlanEvent,
+    apply,
+    warning,
+)
+from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+from decube.parts.orchestrator.model.metadata import ObjectKey
+from decube.reconcile.informer import LIST_BATCH_SIZE, EntryChange, list_and_watch
 from decube.reconcile.loop import ReconcileLoop
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator
 
     from decube.kit.clock import Clock
-    from decube.objects.cache_entries import Entry
-    from decube.objects.cache_history import CacheEvent
-    from decube.parts.orchestrator.controllers.runtime.plan import Outcome, Plan
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Objects
+    from decube.parts.orchestrator.controllers.runtime.watches import Watch
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.reconcile.queue import WorkQueue
     from decube.reconcile.supervisor import ControllerStatus
 
-_WORKERS: Final = 16
-_AT_ONCE: Final = 25
-"""The objects that a controller looks at before other requests. All controllers begin together."""
-_FEW: Final = 50
-_PAUSE_S: Final = 0.0002
-"""The time to wait for more changes, for each object that a plan reads."""
-_RESYNC_S: Final = 1.0
-_RESYNC_S_PER_OBJECT: Final = 0.01
-_NAME_TAKEN_S: Final = 1.0
-"""The time after which a name that another object has is tried again."""
+_DEBOUNCE_OBJECTS_MIN: Final = 50
+_DEBOUNCE_S_PER_OBJECT: Final = 0.0002
+_RESYNC_PAUSE_S: Final = 1.0
+_RESYNC_PAUSE_S_PER_OBJECT: Final = 0.01
+_NAME_CONFLICT_RETRY_S: Final = 1.0
 
 
-class Planner(Protocol):
-    """A controller of one kind.
-
-    `concerns` returns the objects for which a changed object matters, of the same kind or another.
-    These are the same before and after a change that leaves the view of the object as it was.
-    """
-
-    @property
-    def kind(self) -> ResourceKind:
-        """The kind of the objects to plan for."""
-        ...
-
-    @property
-    def uses(self) -> Sequence[ResourceKind]:
-        """The other kinds that `plan` reads or writes."""
-        ...
-
-    @property
-    def specs_only(self) -> Sequence[ResourceKind]:
-        """The kinds of which `plan` reads only labels and specs, but no statuses."""
-        ...
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return what is missing in the world for an object. Changes nothing."""
-        ...
-
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the places of objects to plan for."""
-        ...
+async def run_controller(
+    controller: AnyController,
+    registry: Registry,
+    caches: WatchCaches,
+    clock: Clock,
+    status: ControllerStatus | None = None,
+) -> None:
+    """Run a controller until cancelled. It reports metrics and failures to `status`."""
+    name = controller.name
+    context = ControllerContext(registry, caches, clock, controller.event_source or name)
+    reconciler: RawController[Any] = (
+        ObjectReconciler(controller) if isinstance(controller, ObjectController) else controller
+    )
+    loop: ReconcileLoop[Any] = ReconcileLoop(
+        name,
+        lambda key: reconciler.reconcile(key, context),
+        workers=controller.workers,
+        clock=clock,
+        status=status,
+    )
+    async with asyncio.TaskGroup() as tasks:
+        tasks.create_task(reconciler.watch(context, loop.queue), name=f"{name}-watches")
+        tasks.create_task(context.recorder.run(), name=f"{name}-events")
+        tasks.create_task(loop.run(), name=name)
 
 
-def controller_name(planner: Planner) -> str:
-    """Return the name of a controller in health and metrics, such as `replica-sets`."""
-    return re.sub(r"(?<=.)(?=[A-Z])", "-", type(planner).__name__).lower()
+class _KeyState(msgspec.Struct):
+    """The state that is carried from one reconciliation of an object to the next."""
+
+    written_revisions: dict[str, int] = msgspec.field(default_factory=dict)
+    has_unknown_writes: bool = False
+    last_rejection: str = ""
+    debounce_s: float = 0.0
+    plan_events: list[PlanEvent] = msgspec.field(default_factory=list)
 
 
-class Running:
-    """One running controller."""
+_INITIAL_STATE: Final = _KeyState()
 
-    def __init__(
-        self,
-        planner: Planner,
-        resources: Registry,
-        feeds: WatchCaches,
-        clock: Clock,
-        status: ControllerStatus | None = None,
-    ) -> None:
-        self._planner = planner
-        self._kinds = (planner.kind, *planner.uses)
-        self._resources = resources
-        self._feeds = feeds
-        self._clock = clock
-        self._name = f"{planner.kind.singular}-controller"
-        self._at_start: dict[str, int] = {}
-        self._written: dict[ObjectKey, dict[str, int]] = {}
-        self._unsure: set[ObjectKey] = set()
-        self._refusals: dict[ObjectKey, str] = {}
-        self._pauses_s: dict[ObjectKey, float] = {}
-        self._said: dict[ObjectKey, list[PlanNote]] = {}
-        self._events = EventRecorder(RegistryEventSink(resources, clock, self._name), clock)
-        self._controller: ReconcileLoop[ObjectKey] = ReconcileLoop(
-            self._name, self._reconcile, workers=_WORKERS, clock=clock, status=status
-        )
+
+class ObjectReconciler(RawController[ObjectKey]):
+    """Drives an `ObjectController`: runs its declared watches, and applies its plans."""
+
+    def __init__(self, controller: ObjectController[Any]) -> None:
+        self._controller = controller
+        self._kinds = controller.cached_kinds()
+        self._start_revision: int | None = None
+        self._states: dict[ObjectKey, _KeyState] = {}
         self._needs_resync = asyncio.Event()
 
-    async def run(self) -> None:
-        """Run until cancelled."""
+    @override
+    async def watch(self, context: ControllerContext, queue: WorkQueue[ObjectKey]) -> None:
+        name = self._controller.name
         for kind in self._kinds:
-            await self._feeds.of(kind).cache.wait_until_loaded()
+            await context.cache_of(kind).wait_until_loaded()
+        watches_by_kind: dict[ResourceKind, list[Watch]] = {}
+        for watch in self._controller.all_watches():
+            watches_by_kind.setdefault(watch.kind, []).append(watch)
         async with asyncio.TaskGroup() as tasks:
-            for kind in self._kinds:
-                tasks.create_task(self._follow(kind), name=f"{self._name}-{kind.resource}")
-            tasks.create_task(self._resync(), name=f"{self._name}-resync")
-            tasks.create_task(self._events.run(), name=f"{self._name}-events")
-            tasks.create_task(self._controller.run(), name=self._name)
+            for kind, watches in watches_by_kind.items():
+                handler = partial(self._enqueue, context, queue, watches)
+                informer = list_and_watch(context.cache_of(kind), handler)
+                tasks.create_task(informer, name=f"{name}-{kind.resource}")
+            tasks.create_task(self._resync(context, queue), name=f"{name}-resync")
 
-    async def _follow(self, kind: ResourceKind) -> None:
-        """Plan again for the objects that a change concerns."""
-        cache = self._feeds.of(kind).cache
-        while True:
-            await cache.wait_until_loaded()
-            seen = cache.revision
-            async for entries in in_portions(cache.entries(), _AT_ONCE):
-                self._add(kind, entries)
-            try:
-                async for events in cache.watch(seen):
-                    self._add(kind, self._changed(kind, events))
-            except Compacted:
-                continue
-
-    def _changed(
-        self, kind: ResourceKind, events: Iterable[CacheEvent[ObjectView]]
-    ) -> Iterator[Entry[ObjectView]]:
-        """Return the entries of changes, without those that concern the same objects as others."""
-        is_spec_enough = kind in self._planner.specs_only
-        for event in events:
-            before, after = event.before, event.after
-            if is_spec_enough and _is_report(event):
-                continue
-            if after is not None:
-                yield after
-            # The cache keeps equal views only once.
-            if before is not None and (after is None or before.view is not after.view):
-                yield before
-
-    def _add(self, kind: ResourceKind, entries: Iterable[Entry[ObjectView]]) -> None:
-        """Plan soon for all objects for which some entries matter."""
-        if (
-            kind is not self._planner.kind
-            and not self._feeds.of(self._planner.kind).cache.row_count
-        ):
+    def _enqueue(
+        self,
+        context: ControllerContext,
+        queue: WorkQueue[ObjectKey],
+        watches: list[Watch],
+        changes: Iterable[EntryChange[ObjectView]],
+    ) -> None:
+        """Enqueue the keys to which the watches of one kind map a batch of changes."""
+        kind, own_kind = watches[0].kind, self._controller.kind
+        if kind is not own_kind and not context.cache_of(own_kind).row_count:
             return  # most controllers have no objects
-        world = self._world()
-        for entry in entries:
+        snapshot = context.snapshot()
+        for old_entry, new_entry in changes:
+            old = None if old_entry is None else CachedObject(kind, old_entry)
+            new = None if new_entry is None else CachedObject(kind, new_entry)
             try:
-                for place in self._planner.concerns(kind, entry, world):
-                    self._controller.add(place, after_s=self._pauses_s.get(place, 0.0))
-            except Exception:  # noqa: BLE001 - the plan of the malformed object reports it
+                for key in _mapped_keys(watches, old, new, snapshot):
+                    queue.add(key, after_s=self._states.get(key, _INITIAL_STATE).debounce_s)
+            except Exception:  # noqa: BLE001 - reconciling the malformed object reports the error
                 self._needs_resync.set()
 
-    async def _resync(self) -> None:
-        """Plan for all objects whenever it is unknown which of them a change concerns."""
-        kind = self._planner.kind
+    async def _resync(self, context: ControllerContext, queue: WorkQueue[ObjectKey]) -> None:
+        """Enqueue all objects whenever a map function has failed."""
+        kind = self._controller.kind
         while True:
             await self._needs_resync.wait()
             self._needs_resync.clear()
-            cache = self._feeds.of(kind).cache
-            async for entries in in_portions(cache.entries(), _AT_ONCE):
+            cache = context.cache_of(kind)
+            async for entries in in_portions(cache.entries(), LIST_BATCH_SIZE):
                 for entry in entries:
-                    self._controller.add(kind.parse_key(entry.row.key))
-            await self._clock.sleep(_RESYNC_S + len(cache) * _RESYNC_S_PER_OBJECT)
+                    queue.add(kind.parse_key(entry.row.key))
+            await context.clock.sleep(_RESYNC_PAUSE_S + len(cache) * _RESYNC_PAUSE_S_PER_OBJECT)
 
-    def _world(self, refusal: str = "") -> Snapshot:
-        return Snapshot(self._objects, self._clock.now(), refusal)
+    @override
+    async def reconcile(self, key: ObjectKey, context: ControllerContext) -> float | None:
+        state = self._states.setdefault(key, _KeyState())
+        try:
+            await self._wait_for_own_writes(state, context)
+            return await self._plan_and_apply(key, state, context)
+        finally:
+            if state == _INITIAL_STATE:
+                self._states.pop(key, None)
 
-    def _objects(self, kind: ResourceKind) -> Objects:
-        return self._feeds.of(kind).cache
+    async def _wait_for_own_writes(self, state: _KeyState, context: ControllerContext) -> None:
+        """Wait until the caches have the previous plan's writes, and those of earlier leaders."""
+        if self._start_revision is None:
+            self._start_revision = await context.registry.revision()
+        minimum = self._start_revision
+        if state.has_unknown_writes:
+            minimum = await context.registry.revision()
+        for kind in self._kinds:
+            revision = max(minimum, state.written_revisions.get(kind.group_resource, 0))
+            await context.cache_of(kind).wait_until(Revision(revision))
+        state.written_revisions, state.has_unknown_writes = {}, False
 
-    async def _reconcile(self, place: ObjectKey) -> float | None:
-        if not self._at_start:
-            self._at_start = await self._newest()
-        if place in self._unsure:
-            self._written[place] = await self._newest()
-            self._unsure.discard(place)
-        for needed in (self._at_start, self._written.get(place, {})):
-            for kind in self._kinds:
-                revision = Revision(needed.get(kind.group_resource, 0))
-                await self._feeds.of(kind).cache.wait_until(revision)
-        self._written.pop(place, None)
-        world = self._world(self._refusals.get(place, ""))
-        is_unreadable = world.is_unreadable(self._planner.kind, *place)
-        item = None if is_unreadable else world.get(self._planner.kind, *place)
-        if item is None:
-            self._refusals.pop(place, None)
-            self._pauses_s.pop(place, None)
-            self._said.pop(place, None)
+    async def _plan_and_apply(
+        self, key: ObjectKey, state: _KeyState, context: ControllerContext
+    ) -> float | None:
+        controller, snapshot = self._controller, context.snapshot(state.last_rejection)
+        if snapshot.is_unreadable(controller.kind, *key):
+            del self._states[key]
+            return controller.resync_period_s
+        obj = snapshot.get(controller.kind, *key)
+        if obj is None:
+            del self._states[key]
+            controller.forget(key)
             return None
         try:
-            plan = self._planner.plan(item, world)
+            plan = await controller.reconcile(obj, snapshot, context)
         except Exception as error:
-            self._record_failure(item, error)
+            context.record_event(obj, self._failure_event(error))
             raise
-        if world.decoded > _FEW:
-            self._pauses_s[place] = world.decoded * _PAUSE_S
-        else:
-            self._pauses_s.pop(place, None)
-        outcome = await apply(self._resources, plan, MANAGER)
-        if outcome.error is not None and not isinstance(outcome.error, DecubeError):
-            self._record_failure(item, outcome.error)
-        self._record(item, plan, outcome)
-        self._note(place, outcome)
-        return _NAME_TAKEN_S if outcome.exists else plan.requeue_after_s
+        is_costly = snapshot.decode_count > _DEBOUNCE_OBJECTS_MIN
+        state.debounce_s = snapshot.decode_count * _DEBOUNCE_S_PER_OBJECT if is_costly else 0.0
 
-    def _record_failure(self, item: Object, error: Exception) -> None:
+        result = await apply(context.registry, plan.steps, controller.field_manager)
+        for event in self._events(plan, result, state):
+            context.record_event(obj, event)
+        state.plan_events = plan.events
+        state.written_revisions = result.revisions
+        state.has_unknown_writes = result.error is not None
+        if result.error is None and result.rejection is not None:
+            state.last_rejection = result.rejection.message
+        result.raise_for_failure()
+
+        if state.last_rejection:
+            state.last_rejection = ""
+            return 0.0  # the status may still report the rejection
+        if result.name_conflict:
+            return _NAME_CONFLICT_RETRY_S
+        return controller.resync_period_s if plan.requeue_after_s is None else plan.requeue_after_s
+
+    def _events(self, plan: Plan, result: ApplyResult, state: _KeyState) -> Iterator[PlanEvent]:
+        if result.error is not None and not isinstance(result.error, DecubeError):
+            yield self._failure_event(result.error)
+        yield from result.events()
+        if plan.events != state.plan_events:
+            yield from plan.events
+
+    def _failure_event(self, error: Exception) -> PlanEvent:
         cause = error.message if isinstance(error, DecubeError) else repr(error)
-        text = (
-            f"the controller {controller_name(self._planner)} cannot reconcile this object: {cause}"
-        )
-        self._events.record(note_about(item, PlanNote("ReconcileFailed", text, is_warning=True)))
-
-    def _record(self, item: Object, plan: Plan, outcome: Outcome) -> None:
-        """Record the events of a plan. What it says again is not repeated."""
-        for note in notes_of(item, outcome):
-            self._events.record(note)
-        if plan.notes != self._said.pop(key_of(item), []):
-            for said in plan.notes:
-                self._events.record(note_about(item, said))
-        if plan.notes:
-            self._said[key_of(item)] = plan.notes
-
-    async def _newest(self) -> dict[str, int]:
-        """Return for each kind the revision that has all writes until now."""
-        revision = await self._resources.revision()
-        return {kind.group_resource: revision for kind in self._kinds}
-
-    def _note(self, place: ObjectKey, outcome: Outcome) -> None:
-        """Keep what the next plan for an object needs. Raises what delays it."""
-        if outcome.written:
-            self._written[place] = outcome.written
-        if outcome.error is not None:
-            self._unsure.add(place)
-            raise outcome.error
-        if outcome.refusal is not None:
-            self._refusals[place] = outcome.refusal.message
-            raise Denied(outcome.refusal.message)
-        if self._refusals.pop(place, ""):
-            self._controller.add(place)
+        message = f"the controller {self._controller.name} cannot reconcile this object: {cause}"
+        return warning("ReconcileFailed", message)
 
 
-class _Stored(msgspec.Struct):
-    spec: msgspec.Raw = msgspec.Raw(b"")
-
-
-_DECODER: Final = msgspec.json.Decoder(_Stored)
-
-
-def _is_report(event: CacheEvent[ObjectView]) -> bool:
-    """Return whether a change left the labels and the spec of an object as they were."""
-    before, after = event.before, event.after
-    if before is None or after is None or before.view != after.view:
-        return False
-    specs = [_DECODER.decode(entry.row.value).spec for entry in (before, after)]
-    return bytes(specs[0]) == bytes(specs[1])
+def _mapped_keys(
+    watches: list[Watch], old: CachedObject | None, new: CachedObject | None, snapshot: Snapshot
+) -> Iterator[ObjectKey]:
+    """Yield the keys to which watches map one change."""
+    for watch in watches:
+        if watch.predicate is not None and not watch.predicate(old, new):
+            continue
+        if new is not None:
+            yield from watch.keys(new, snapshot)
+        # The cache interns views, so the same view means the same labels, owners and node.
+        if old is not None and (new is None or old.entry.view is not new.entry.view):
+            yield from watch.keys(old, snapshot)

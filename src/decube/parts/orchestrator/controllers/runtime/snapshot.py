@@ -1,48 +1,56 @@
-"""What controllers see: the objects that this server has in its caches, and the time.
+"""The read side of a controller: the watch caches of this server, and the current time.
 
-A planning function gets it with the object that it plans for, and changes nothing. Objects are
-copies.
+The caches hold JSON. `Snapshot.get` and the other typed methods decode a fresh copy for each call.
+Code that scans many objects uses `CachedObject`, whose key, labels and owner need no decoding.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Protocol, TypeAlias
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, cast
+
+from typing_extensions import TypeVar
 
 from decube.kit.errors import Corrupt
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.controllers.outlines import outline
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
 from decube.parts.orchestrator.model.metadata import (
-    Object,
+    AnyObject,
+    AnyObjectT,
+    ObjectKey,
     key_of,
     name_of,
+    uid_of,
 )
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
     from datetime import datetime
+
+    import msgspec
 
     from decube.model.selector import Selector
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.parts.orchestrator.model.api import Pod
+    from decube.parts.orchestrator.registry.storage.selection import ObjectView, OwnerView
 
-Outlines: TypeAlias = dict[bytes, tuple[int, Object]]
-"""The outlines of pods, with their revisions, by the keys of the pods."""
+_ObjectT_co = TypeVar("_ObjectT_co", covariant=True, default=Any)
+_PartialT = TypeVar("_PartialT")
+_MEMOIZED_MAX: Final = 8192
 
 
-class Objects(Protocol):
-    """The objects of one kind, as a cache has them."""
+class Indexer(Protocol):
+    """The cached objects of one kind, like client-go's `cache.Indexer`."""
 
     @property
     def unreadable(self) -> Mapping[bytes, str]:
-        """The keys of unreadable rows, each with the reason."""
+        """The storage keys of corrupt objects, each with its decoding error."""
         ...
 
     def get(self, key: bytes) -> Entry[ObjectView] | None:
-        """Return one entry."""
+        """Return the entry with a storage key."""
         ...
 
     def entries(self) -> Iterator[Entry[ObjectView]]:
@@ -50,116 +58,164 @@ class Objects(Protocol):
         ...
 
     def select(self, index: str, value: str) -> Iterator[Entry[ObjectView]]:
-        """Return the entries that an index has under a value."""
+        """Return the entries that an index lists under a value."""
         ...
 
 
-class Snapshot:
-    """The objects at one moment.
+class CachedObject(Generic[_ObjectT_co]):
+    """An undecoded object in a watch cache, like `PartialObjectMetadata`."""
 
-    `refusal` says why the last plan for the same object could not be carried out. `decoded` counts
-    the objects that were read, which is what a plan costs.
+    __slots__ = ("entry", "kind")
+
+    def __init__(self, kind: ResourceKind[_ObjectT_co], entry: Entry[ObjectView]) -> None:
+        self.kind = kind
+        self.entry = entry
+
+    @property
+    def key(self) -> ObjectKey:
+        """The namespace and name."""
+        return self.kind.parse_key(self.entry.row.key)
+
+    @property
+    def namespace(self) -> str:
+        """The namespace, "" for a cluster-scoped kind."""
+        return self.key[0]
+
+    @property
+    def name(self) -> str:
+        """`metadata.name`."""
+        return self.key[1]
+
+    @property
+    def revision(self) -> int:
+        """`metadata.resourceVersion` as an integer."""
+        return self.entry.row.mod_revision
+
+    @property
+    def labels(self) -> dict[str, str]:
+        """`metadata.labels`."""
+        return self.entry.view.labels
+
+    @property
+    def controller(self) -> OwnerView | None:
+        """The owner reference with `controller: true`."""
+        return self.entry.view.controller
+
+    @property
+    def node_name(self) -> str:
+        """`spec.nodeName` of a pod, "" if it is not scheduled."""
+        return self.entry.view.spec.node_name
+
+    def decode_partial(self, decoder: msgspec.json.Decoder[_PartialT]) -> _PartialT:
+        """Decode only the fields that the decoder's type declares. Skipping the rest is cheap."""
+        return decoder.decode(self.entry.row.value)
+
+    def decode_memoized(self, decoder: msgspec.json.Decoder[_PartialT]) -> _PartialT:
+        """Like `decode_partial`, for objects that are scanned on every event. Do not mutate."""
+        return cast(_PartialT, _decode_memoized(decoder, self.entry.row.value))
+
+
+@lru_cache(_MEMOIZED_MAX)
+def _decode_memoized(decoder: msgspec.json.Decoder[object], value: bytes) -> object:
+    return decoder.decode(value)
+
+
+class Snapshot:
+    """The listers of all kinds for one reconciliation, and the time at which it started.
+
+    `last_rejection` is the API error that rejected the previous plan for the same object, or "".
+    `decode_count` is the number of objects decoded so far, which measures the cost of a plan.
     """
 
     def __init__(
-        self, objects: Callable[[ResourceKind], Objects], now: datetime, refusal: str = ""
+        self, indexer_of: Callable[[ResourceKind], Indexer], now: datetime, last_rejection: str = ""
     ) -> None:
-        self._objects = objects
+        self._indexer_of = indexer_of
         self.now = now
-        self.refusal = refusal
-        self.decoded = 0
+        self.last_rejection = last_rejection
+        self.decode_count = 0
 
     @property
     def timestamp(self) -> str:
-        """The time as it is in objects."""
+        """`now` in RFC 3339, for fields such as `lastTransitionTime`."""
         return rfc3339(self.now)
 
-    def get(self, kind: ResourceKind, namespace: str, name: str) -> Object | None:
-        """Return an object, None if there is none.
+    def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
+        """Return an object, or None if it does not exist.
 
-        Raises `Corrupt` for an unreadable one, so that no plan takes it for absent.
+        Raises `Corrupt` if it is unreadable, so that no controller mistakes it for deleted.
         """
-        objects, key = self._objects(kind), kind.key(namespace, name)
-        if reason := objects.unreadable.get(key):
-            raise Corrupt(unreadable_message(kind, key, reason))
-        entry = objects.get(key)
-        return None if entry is None else self.read(kind, entry)
+        indexer, key = self._indexer_of(kind), kind.key(namespace, name)
+        if error := indexer.unreadable.get(key):
+            raise Corrupt(unreadable_message(kind, key, error))
+        entry = indexer.get(key)
+        return None if entry is None else self.decode(CachedObject(kind, entry))
 
-    def unreadable(self, kind: ResourceKind) -> set[tuple[str, str]]:
-        """Return the namespaces and names of the objects that exist but cannot be read."""
-        return {kind.parse_key(key) for key in self._objects(kind).unreadable}
+    def all(self, kind: ResourceKind[AnyObjectT]) -> Iterator[AnyObjectT]:
+        """Return all objects of a kind."""
+        return map(self.decode, self.scan(kind))
 
-    def is_unreadable(self, kind: ResourceKind, namespace: str, name: str) -> bool:
-        """Return whether an object exists but cannot be read."""
-        return kind.key(namespace, name) in self._objects(kind).unreadable
+    def owned(self, kind: ResourceKind[AnyObjectT], owner: AnyObject) -> list[AnyObjectT]:
+        """Return the objects whose controller reference points to `owner`, sorted by name."""
+        return sorted(map(self.decode, self.scan_owned(kind, uid_of(owner))), key=name_of)
+
+    def orphans(
+        self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
+    ) -> list[AnyObjectT]:
+        """Return the objects that match a label selector and have no controller, sorted by name."""
+        return self._matching(kind, self._indexer_of(kind).select("unowned", namespace), selector)
+
+    def selected(
+        self, kind: ResourceKind[AnyObjectT], namespace: str, selector: Selector
+    ) -> list[AnyObjectT]:
+        """Return the objects in a namespace that match a label selector, sorted by name."""
+        return self._matching(kind, self._indexer_of(kind).select("namespace", namespace), selector)
+
+    def _matching(
+        self,
+        kind: ResourceKind[AnyObjectT],
+        entries: Iterable[Entry[ObjectView]],
+        selector: Selector,
+    ) -> list[AnyObjectT]:
+        matching = (entry for entry in entries if selector.matches(entry.view.labels))
+        return sorted((self.decode(CachedObject(kind, entry)) for entry in matching), key=name_of)
+
+    def pods_on(self, node_name: str) -> list[Pod]:
+        """Return the pods that are bound to a node, sorted by namespace and name."""
+        entries = self._indexer_of(PODS).select("node", node_name)
+        return sorted((self.decode(CachedObject(PODS, entry)) for entry in entries), key=key_of)
+
+    def scan(
+        self, kind: ResourceKind[AnyObjectT], namespace: str | None = None
+    ) -> Iterator[CachedObject[AnyObjectT]]:
+        """Return the objects of a kind, optionally of one namespace, without decoding them."""
+        indexer = self._indexer_of(kind)
+        entries = indexer.entries() if namespace is None else indexer.select("namespace", namespace)
+        return (CachedObject(kind, entry) for entry in list(entries))
+
+    def scan_owned(
+        self, kind: ResourceKind[AnyObjectT], owner_uid: str
+    ) -> Iterator[CachedObject[AnyObjectT]]:
+        """Return the objects whose controller has this uid, without decoding them."""
+        for entry in self._indexer_of(kind).select("owner", owner_uid):
+            if entry.view.is_controlled_by(owner_uid):
+                yield CachedObject(kind, entry)
+
+    def decode(self, cached: CachedObject[AnyObjectT]) -> AnyObjectT:
+        """Decode a cached object completely."""
+        self.decode_count += 1
+        row = cached.entry.row
+        return cast(AnyObjectT, decode(cached.kind, row.value, row.mod_revision))
 
     def revision_of(self, kind: ResourceKind, namespace: str, name: str) -> int:
-        """Return when an object was last written, 0 if there is none."""
-        entry = self._objects(kind).get(kind.key(namespace, name))
+        """Return the `resourceVersion` of an object, or 0 if it does not exist."""
+        entry = self._indexer_of(kind).get(kind.key(namespace, name))
         return 0 if entry is None else entry.row.mod_revision
 
-    def all(self, kind: ResourceKind) -> Iterator[Object]:
-        """Return all objects of a kind."""
-        for entry in self._objects(kind).entries():
-            yield self.read(kind, entry)
+    def unreadable(self, kind: ResourceKind) -> set[ObjectKey]:
+        """Return the keys of the objects that exist in storage but are corrupt."""
+        return {kind.parse_key(key) for key in self._indexer_of(kind).unreadable}
 
-    def owned(self, kind: ResourceKind, owner: Object) -> list[Object]:
-        """Return the objects that another one controls, by name."""
-        return sorted((self.read(kind, one) for one in self._owned(kind, owner)), key=name_of)
-
-    def outlines(self, owner: Object, known: Outlines) -> Outlines:
-        """Return the outlines of the pods that an object controls.
-
-        Those of the last plan are `known`, and only changed pods are read again.
-        """
-        found: Outlines = {}
-        for entry in self._owned(PODS, owner):
-            row = entry.row
-            revision, read = known.get(row.key, (0, None))
-            if read is None or revision != row.mod_revision:
-                read = outline(row.value)
-            found[row.key] = (row.mod_revision, read)
-        self.decoded += len(found)
-        return found
-
-    def _owned(self, kind: ResourceKind, owner: Object) -> Iterator[Entry[ObjectView]]:
-        uid = owner["metadata"]["uid"]
-        for entry in self._objects(kind).select("owner", uid):
-            if entry.view.is_controlled_by(uid):
-                yield entry
-
-    def unowned(self, kind: ResourceKind, namespace: str, selector: Selector) -> list[Object]:
-        """Return the objects with these labels that have no controller, by name."""
-        found = [
-            self.read(kind, entry)
-            for entry in self._objects(kind).select("unowned", namespace)
-            if selector.matches(entry.view.labels)
-        ]
-        return sorted(found, key=name_of)
-
-    def selected(self, kind: ResourceKind, namespace: str, selector: Selector) -> list[Object]:
-        """Return the objects of a namespace with these labels, by name."""
-        found = [
-            self.read(kind, entry)
-            for entry in self.entries_in(kind, namespace)
-            if selector.matches(entry.view.labels)
-        ]
-        return sorted(found, key=name_of)
-
-    def pods_on(self, node: str) -> list[Object]:
-        """Return the pods of a node, by namespace and name."""
-        found = [self.read(PODS, entry) for entry in self._objects(PODS).select("node", node)]
-        return sorted(found, key=key_of)
-
-    def entries(self, kind: ResourceKind) -> Iterator[Entry[ObjectView]]:
-        """Return all objects of a kind without reading them."""
-        return self._objects(kind).entries()
-
-    def entries_in(self, kind: ResourceKind, namespace: str) -> Iterator[Entry[ObjectView]]:
-        """Return the objects of a namespace without reading them."""
-        return self._objects(kind).select("namespace", namespace)
-
-    def read(self, kind: ResourceKind, entry: Entry[ObjectView]) -> Object:
-        """Return the object of an entry."""
-        self.decoded += 1
-        return decode(kind, entry.row.value, entry.row.mod_revision)
+    def is_unreadable(self, kind: ResourceKind, namespace: str, name: str) -> bool:
+        """Return whether an object exists in storage but is corrupt."""
+        return kind.key(namespace, name) in self._indexer_of(kind).unreadable

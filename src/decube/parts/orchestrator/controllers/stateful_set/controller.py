@@ -1,219 +1,253 @@
-"""Runs the numbered pods of a StatefulSet.
+"""The StatefulSet controller: runs pods with stable ordinals and their own volume claims.
 
-With the policy OrderedReady, pods start one after the other, each when all before it are available,
-and end in the opposite order. With Parallel they do not wait. An update replaces the pods from the
-last one down to the `partition`.
+With `podManagementPolicy: OrderedReady`, a pod is created when all its predecessors are available,
+and pods are deleted in reverse order. With Parallel, pods do not wait for each other. A rolling
+update replaces pods from the highest ordinal down to `partition`.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from collections import Counter
+from itertools import islice
+from typing import TYPE_CHECKING
 
-from decube.parts.orchestrator.controllers.portions import portion
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     Create,
     Plan,
-    change_of,
-    removal_of,
-    status_change,
+    PlanEvent,
+    Step,
+    delete,
+    earliest,
+    update,
+    update_status,
+    warning,
+    with_events,
 )
 from decube.parts.orchestrator.controllers.stateful_set.pods import (
-    claim_owner,
-    claims_of,
-    first_ordinal,
-    numbered_pod,
+    claims_from_templates,
+    desired_claim_owners,
+    desired_ordinals,
+    new_stateful_pod,
     ordinal_of,
-    revision_of,
 )
-from decube.parts.orchestrator.controllers.workloads.adoption import OwnerPlanner, claim
-from decube.parts.orchestrator.controllers.workloads.history import History
-from decube.parts.orchestrator.controllers.workloads.pods import available_in_s
+from decube.parts.orchestrator.controllers.workloads.adoption import claim_objects, watch_orphans
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty, scale_int_or_percent
+from decube.parts.orchestrator.controllers.workloads.history import (
+    RevisionHistory,
+    revision_hash_of,
+)
+from decube.parts.orchestrator.controllers.workloads.pods import BURST_REPLICAS, available_in_s
+from decube.parts.orchestrator.model.api import (
+    OwnerReference,
+    PersistentVolumeClaim,
+    Pod,
+    StatefulSet,
+    StatefulSetStatus,
+)
 from decube.parts.orchestrator.model.kinds import (
     CONTROLLER_REVISIONS,
     PERSISTENT_VOLUME_CLAIMS,
     PODS,
     STATEFUL_SETS,
 )
-from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.metadata import is_terminating, key_of, name_of, with_metadata
 from decube.parts.orchestrator.model.pods import is_ready, is_terminal, phase_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
-
-_BURST: Final = 500
 
 
-class StatefulSets(OwnerPlanner):
-    """Creates and deletes pods with numbers, and creates their claims."""
+class StatefulSetController(Controller[StatefulSet]):
+    """Scales and updates the pods of a StatefulSet, like `updateStatefulSet`."""
 
+    name = "statefulset-controller"
     kind = STATEFUL_SETS
-    uses = (PODS, PERSISTENT_VOLUME_CLAIMS, CONTROLLER_REVISIONS)
+    owns = (PODS, PERSISTENT_VOLUME_CLAIMS, CONTROLLER_REVISIONS)
+    watches = tuple(watch_orphans(owned_kind, STATEFUL_SETS) for owned_kind in owns)
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the next pods to start or end, and the new status."""
-        history = History(item, world)
-        pods, steps = claim(item, PODS, world)
-        members = _Members(item, pods, history, world)
-        if not item["metadata"].get("deletionTimestamp"):
+    @override
+    def plan(self, stateful_set: StatefulSet, snapshot: Snapshot) -> Plan:
+        history = RevisionHistory(stateful_set, snapshot)
+        pods, steps = claim_objects(stateful_set, PODS, snapshot)
+        rollout = _StatefulRollout(stateful_set, pods, history, snapshot)
+        if not is_terminating(stateful_set):
             steps += history.steps
-            steps += members.claim_steps()
-            changes = members.scaling()
-            if not changes and not members.is_waiting:
-                changes = members.updating()
-            steps += changes[:_BURST]
-            used = {revision_of(pod) for pod in pods} | {members.before, members.newest}
-            steps += history.outdated(item["spec"]["revisionHistoryLimit"], used)
-        status = members.status()
-        if status != item.get("status"):
-            steps.append(status_change(item, status))
-        waits = (available_in_s(pod, members.min_ready_s, world.now) for pod in pods)
-        return Plan(steps, min((wait for wait in waits if wait), default=None))
+            steps += rollout.update_claim_owners()
+            steps += rollout.next_steps()[:BURST_REPLICAS]
+            in_use = {
+                *map(revision_hash_of, pods),
+                rollout.current_revision,
+                rollout.update_revision,
+            }
+            steps += history.truncate(stateful_set["spec"]["revisionHistoryLimit"], in_use)
+        status = rollout.status()
+        if status != stateful_set.get("status"):
+            steps.append(update_status(stateful_set, status))
+        return Plan(steps, earliest(filter(None, map(rollout.available_in_s, pods))))
 
 
-class _Members:
-    """The pods of a StatefulSet by number."""
+class _StatefulRollout:
+    """The pods of a StatefulSet by ordinal, with its `currentRevision` and `updateRevision`."""
 
-    def __init__(self, item: Object, pods: list[Object], history: History, world: Snapshot) -> None:
-        self.item, self.spec, self.history, self.world = item, item["spec"], history, world
-        self.min_ready_s: int = self.spec.get("minReadySeconds", 0)
-        self.is_ordered = self.spec["podManagementPolicy"] != "Parallel"
-        numbered = ((ordinal_of(item, pod), pod) for pod in pods)
-        self.pods = {number: pod for number, pod in numbered if number is not None}
-        start = first_ordinal(item)
-        self.wanted = range(start, start + self.spec["replicas"])
-        self.newest = name_of(history.current)
-        self.is_waiting = False
-        """Whether a pod has to become available before others change."""
-        known = {name_of(one) for one in (*history.others, history.current)}
-        before = item.get("status", {}).get("currentRevision", "")
-        self.before: str = before if before in known else self.newest
+    def __init__(
+        self,
+        stateful_set: StatefulSet,
+        pods: list[Pod],
+        history: RevisionHistory,
+        snapshot: Snapshot,
+    ) -> None:
+        self._stateful_set, self._spec = stateful_set, stateful_set["spec"]
+        self._history, self._snapshot = history, snapshot
+        self._is_ordered = self._spec["podManagementPolicy"] != "Parallel"
+        self._ordinals = desired_ordinals(stateful_set)
+        self._pods = {
+            ordinal: pod for pod in pods if (ordinal := ordinal_of(stateful_set, pod)) is not None
+        }
+        self.update_revision = name_of(history.latest)
+        self.current_revision = stateful_set.get("status", {}).get("currentRevision", "")
+        if self.current_revision not in map(name_of, history.older):
+            self.current_revision = self.update_revision
 
-    def _is_available(self, pod: Object | None) -> bool:
-        if pod is None or is_terminating(pod):
-            return False
-        return available_in_s(pod, self.min_ready_s, self.world.now) == 0
+    def available_in_s(self, pod: Pod) -> float | None:
+        """Return the seconds until a pod is available, or None if it is not ready."""
+        return available_in_s(pod, self._spec.get("minReadySeconds", 0), self._snapshot.now)
 
-    def scaling(self) -> list[Step]:
-        """Return the pods to start, and then those that are too many."""
+    def _is_available(self, pod: Pod | None) -> bool:
+        return pod is not None and not is_terminating(pod) and self.available_in_s(pod) == 0
+
+    def next_steps(self) -> list[Step]:
+        """Create missing pods and delete condemned ones. If there are none, continue the update."""
         steps: list[Step] = []
-        for number in self.wanted:
-            pod = self.pods.get(number)
+        for ordinal in self._ordinals:
+            pod = self._pods.get(ordinal)
             if pod is None:
-                claims = self._missing_claims(number)
-                needs = frozenset(name_of(step.item) for step in claims)
-                steps += [*claims, Create(PODS, self._new_pod(number), needs=needs)]
+                steps += self._create_pod(ordinal)
             elif is_terminal(pod) and not is_terminating(pod):
-                steps.append(removal_of(pod))
+                steps.append(self._delete_pod(pod))
             elif phase_of(pod) == "Pending":
-                steps += self._missing_claims(number)
-            if self.is_ordered and not self._is_available(pod):
-                self.is_waiting = True
+                steps += self._create_missing_claims(ordinal)
+            if self._is_ordered and not self._is_available(pod):
                 return steps
-        surplus = sorted(
-            (number for number in self.pods if number not in self.wanted), reverse=True
-        )
-        if not self.is_ordered:
-            return steps + [
-                removal_of(self.pods[number])
-                for number in surplus
-                if not is_terminating(self.pods[number])
-            ]
-        if not surplus or any(is_terminating(self.pods[number]) for number in surplus):
-            return steps
-        # One that does not work delays the others, unless it is the first that would.
-        broken = [number for number in surplus if not self._is_available(self.pods[number])]
-        if not broken or surplus[0] == broken[-1] or surplus[0] not in broken:
-            steps.append(removal_of(self.pods[surplus[0]]))
-        return steps
+        steps += map(self._delete_pod, self._condemned_pods())
+        return steps or [*map(self._delete_pod, self._pods_to_update())]
 
-    def _new_pod(self, number: int) -> Object:
-        rolling = self.spec["updateStrategy"].get("rollingUpdate")
-        current = self.item.get("status", {}).get("currentReplicas", 0)
-        kept = current if rolling is None else rolling.get("partition", 0)
-        template = self.spec["template"]
-        is_rolling = self.spec["updateStrategy"]["type"] == "RollingUpdate"
-        if is_rolling and number < self.wanted.start + kept:
-            template = self.history.template(self.before, template)
-            return numbered_pod(self.item, number, template, self.before)
-        return numbered_pod(self.item, number, template, self.newest)
+    def _condemned_pods(self) -> list[Pod]:
+        """Return the pods outside the desired ordinals that can be deleted now, highest first."""
+        ordinals = sorted(self._pods, reverse=True)
+        condemned = [self._pods[ordinal] for ordinal in ordinals if ordinal not in self._ordinals]
+        if not self._is_ordered:
+            return [pod for pod in condemned if not is_terminating(pod)]
+        if not condemned or any(map(is_terminating, condemned)):
+            return []
+        # An unavailable pod is deleted only if it is the lowest unavailable one.
+        highest, *lower = condemned
+        can_delete = self._is_available(highest) or all(map(self._is_available, lower))
+        return [highest] if can_delete else []
 
-    def _missing_claims(self, number: int) -> list[Create]:
-        return [
-            Create(PERSISTENT_VOLUME_CLAIMS, one)
-            for _, one in claims_of(self.item, number)
-            if self.world.get(PERSISTENT_VOLUME_CLAIMS, one["metadata"]["namespace"], name_of(one))
-            is None
-        ]
-
-    def claim_steps(self) -> list[Step]:
-        """Return the changes of what claims are deleted with."""
-        steps: list[Step] = []
-        for number, pod in self.pods.items():
-            owner = claim_owner(self.item, number, pod)
-            for _, one in claims_of(self.item, number):
-                found = self.world.get(
-                    PERSISTENT_VOLUME_CLAIMS, one["metadata"]["namespace"], name_of(one)
-                )
-                owners = found["metadata"].get("ownerReferences", []) if found else []
-                # Others than the StatefulSet and its pods can own a claim too.
-                ours = [ref for ref in owners if ref["kind"] in ("StatefulSet", "Pod")]
-                wanted = [owner] if owner else []
-                if found is not None and ours != wanted:
-                    others = [ref for ref in owners if ref not in ours]
-                    steps.append(change_of(found, _owned_by([*others, *wanted])))
-        return steps
-
-    def updating(self) -> list[Step]:
-        """Return the pods to replace by new ones."""
-        strategy = self.spec["updateStrategy"]
+    def _pods_to_update(self) -> list[Pod]:
+        """Return the outdated pods that a rolling update can delete within `maxUnavailable`."""
+        strategy = self._spec["updateStrategy"]
         if strategy["type"] != "RollingUpdate":
             return []
-        rolling = strategy.get("rollingUpdate") or {}
-        total = len(self.wanted)
-        most = max(1, portion(rolling.get("maxUnavailable", 1), total, round_up=False))
-        first = self.wanted.start + rolling.get("partition", 0)
-        pods = [self.pods[number] for number in reversed(self.wanted) if number in self.pods]
-        missing = total - sum(map(self._is_available, pods))
-        old = [
+        rolling_update, replicas = strategy.get("rollingUpdate") or {}, len(self._ordinals)
+        limit = rolling_update.get("maxUnavailable", 1)
+        max_unavailable = max(1, scale_int_or_percent(limit, replicas, round_up=False))
+        available = sum(self._is_available(self._pods.get(ordinal)) for ordinal in self._ordinals)
+        outdated = [
             pod
-            for pod in pods
-            if (ordinal_of(self.item, pod) or 0) >= first
-            and revision_of(pod) != self.newest
+            for ordinal in reversed(self._ordinals[rolling_update.get("partition", 0) :])
+            if (pod := self._pods.get(ordinal)) is not None
+            and revision_hash_of(pod) != self.update_revision
             and not is_terminating(pod)
         ]
-        broken = [] if self.is_ordered else [pod for pod in old if not self._is_available(pod)]
-        working = [pod for pod in old if self.is_ordered or self._is_available(pod)]
-        return [removal_of(pod) for pod in [*broken, *working[: max(0, most - missing)]]]
+        budget = max(0, max_unavailable - (replicas - available))
+        if self._is_ordered:
+            return outdated[:budget]
+        unavailable = [pod for pod in outdated if not self._is_available(pod)]
+        return [*unavailable, *islice(filter(self._is_available, outdated), budget)]
 
-    def status(self) -> dict[str, Any]:
-        """Return the status. After an update, the new revision is the current one."""
-        pods = self.pods.values()
+    def _create_pod(self, ordinal: int) -> list[Step]:
+        """Create an ordinal's claims and then its pod, at the revision that `partition` selects."""
+        strategy, template = self._spec["updateStrategy"], self._spec["template"]
+        rolling_update = strategy.get("rollingUpdate")
+        partition = self._stateful_set.get("status", {}).get("currentReplicas", 0)
+        if rolling_update is not None:
+            partition = rolling_update.get("partition", 0)
+        revision = self.update_revision
+        if strategy["type"] == "RollingUpdate" and ordinal < self._ordinals.start + partition:
+            revision = self.current_revision
+            template = self._history.template_of(revision, template)
+        claims = self._create_missing_claims(ordinal)
+        pod = new_stateful_pod(self._stateful_set, ordinal, template, revision)
+        create = Create(PODS, pod, depends_on=frozenset(name_of(claim.obj) for claim in claims))
+        return [*claims, self._with_pod_events(create, "create")]
+
+    def _delete_pod(self, pod: Pod) -> Step:
+        return self._with_pod_events(delete(pod), "delete")
+
+    def _with_pod_events(self, step: Step, verb: str) -> Step:
+        """Attach the events of upstream's `recordPodEvent`."""
+        action = f"{verb} Pod {{name}} in StatefulSet {name_of(self._stateful_set)}"
+        return with_events(
+            step,
+            on_success=PlanEvent(f"Successful{verb.title()}", f"{action} successful"),
+            on_failure=warning(f"Failed{verb.title()}", f"{action} failed error: {{error}}"),
+        )
+
+    def _create_missing_claims(self, ordinal: int) -> list[Create[PersistentVolumeClaim]]:
+        """Create the missing claims of an ordinal, with the events of `recordClaimEvent`."""
+        name = name_of(self._stateful_set)
+        pod = f"Pod {name}-{ordinal} in StatefulSet {name}"
+        created = PlanEvent("SuccessfulCreate", f"create Claim {{name}} {pod} success")
+        failed = warning("FailedCreate", f"create Claim {{name}} for {pod} failed error: {{error}}")
+        return [
+            Create(PERSISTENT_VOLUME_CLAIMS, claim, on_success=created, on_failure=failed)
+            for claim in claims_from_templates(self._stateful_set, ordinal).values()
+            if self._snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key_of(claim)) is None
+        ]
+
+    def update_claim_owners(self) -> Iterator[Step]:
+        """Update the owner references of claims to match `persistentVolumeClaimRetentionPolicy`."""
+        for ordinal, pod in self._pods.items():
+            desired = desired_claim_owners(self._stateful_set, ordinal, pod)
+            for template in claims_from_templates(self._stateful_set, ordinal).values():
+                claim = self._snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key_of(template))
+                if claim is None:
+                    continue
+                owners = claim["metadata"].get("ownerReferences", [])
+                managed = [owner for owner in owners if owner["kind"] in ("StatefulSet", "Pod")]
+                if managed != desired:
+                    foreign = [owner for owner in owners if owner not in managed]
+                    yield _set_owners(claim, [*foreign, *desired])
+
+    def status(self) -> StatefulSetStatus:
+        """Return the new status. When an update completes, `updateRevision` becomes current."""
+        pods = self._pods.values()
         ready = [pod for pod in pods if phase_of(pod) == "Running" and is_ready(pod)]
-        staying = [revision_of(pod) for pod in pods if not is_terminating(pod)]
-        replicas, wanted = len(pods), len(self.wanted)
-        current, updated = staying.count(self.before), staying.count(self.newest)
-        before = self.before
-        if updated == len(ready) == replicas == wanted:
-            before, current = self.newest, updated
-        numbers = {"currentReplicas": current, "updatedReplicas": updated}
+        revisions = Counter(revision_hash_of(pod) for pod in pods if not is_terminating(pod))
+        updated = revisions[self.update_revision]
+        is_update_complete = updated == len(ready) == len(pods) == len(self._ordinals)
+        current_revision = self.update_revision if is_update_complete else self.current_revision
+        optional: StatefulSetStatus = {
+            "readyReplicas": len(ready),
+            "currentReplicas": revisions[current_revision],
+            "updatedReplicas": updated,
+        }
         return {
-            "observedGeneration": self.item["metadata"]["generation"],
-            "replicas": replicas,
-            **({"readyReplicas": len(ready)} if ready else {}),
-            **{name: number for name, number in numbers.items() if number},
-            "currentRevision": before,
-            "updateRevision": self.newest,
-            "collisionCount": self.history.collisions,
-            "availableReplicas": sum(
-                available_in_s(pod, self.min_ready_s, self.world.now) == 0 for pod in ready
-            ),
+            "observedGeneration": self._stateful_set["metadata"]["generation"],
+            "replicas": len(pods),
+            **omit_empty(optional),
+            "currentRevision": current_revision,
+            "updateRevision": self.update_revision,
+            "collisionCount": self._history.collision_count,
+            "availableReplicas": sum(self.available_in_s(pod) == 0 for pod in ready),
         }
 
 
-def _owned_by(owners: list[dict[str, Any]]) -> Any:  # noqa: ANN401 - a function
-    def change(item: Object) -> Object:
-        return {**item, "metadata": {**item["metadata"], "ownerReferences": owners}}
-
-    return change
+def _set_owners(claim: PersistentVolumeClaim, owners: list[OwnerReference]) -> Step:
+    return update(claim, lambda current: with_metadata(current, {"ownerReferences": owners}))

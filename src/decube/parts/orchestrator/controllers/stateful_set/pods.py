@@ -1,86 +1,95 @@
-"""The pods of a StatefulSet: each has a number, a name that stays, and its own claims."""
+"""The pods and PersistentVolumeClaims of a StatefulSet, whose identity follows from an ordinal."""
 
 from __future__ import annotations
 
 import copy
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.workloads.history import HASH
-from decube.parts.orchestrator.controllers.workloads.pods import pod_of
-from decube.parts.orchestrator.model.metadata import controller_reference, name_of
+from decube.parts.orchestrator.controllers.workloads.counts import parse_count
+from decube.parts.orchestrator.controllers.workloads.history import REVISION_HASH_LABEL
+from decube.parts.orchestrator.controllers.workloads.pods import pod_from_template
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    controller_reference,
+    labels_of,
+    name_of,
+    namespace_of,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from decube.parts.orchestrator.model.api import (
+        OwnerReference,
+        PersistentVolumeClaim,
+        Pod,
+        PodTemplateSpec,
+        StatefulSet,
+        Volume,
+    )
 
-    from decube.parts.orchestrator.model.metadata import Object
-
-_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
-_INDEX_LABEL: Final = "apps.kubernetes.io/pod-index"
-
-
-def ordinal_of(owner: Object, pod: Object) -> int | None:
-    """Return the number of a pod, None if its name is not one of the owner's."""
-    start, _, number = name_of(pod).rpartition("-")
-    is_own = start == name_of(owner) and number.isascii() and number.isdecimal()
-    return int(number) if is_own else None
+_POD_NAME_LABEL: Final = "statefulset.kubernetes.io/pod-name"
+_POD_INDEX_LABEL: Final = "apps.kubernetes.io/pod-index"
 
 
-def revision_of(pod: Object) -> str:
-    """Return the name of the revision that a pod has."""
-    text: str = pod["metadata"].get("labels", {}).get(HASH, "")
-    return text
+def desired_ordinals(stateful_set: StatefulSet) -> range:
+    """Return the `spec.replicas` ordinals that begin at `spec.ordinals.start`."""
+    start = stateful_set["spec"].get("ordinals", {}).get("start", 0)
+    return range(start, start + stateful_set["spec"]["replicas"])
 
 
-def numbered_pod(owner: Object, ordinal: int, template: dict[str, Any], revision: str) -> Object:
-    """Return a new pod."""
-    name = f"{name_of(owner)}-{ordinal}"
-    pod = pod_of(owner, template, name)
-    own = {HASH: revision, _NAME_LABEL: name, _INDEX_LABEL: f"{ordinal}"}
-    pod["metadata"]["labels"] = {**pod["metadata"]["labels"], **own}
+def ordinal_of(stateful_set: StatefulSet, pod: Pod) -> int | None:
+    """Return the ordinal in a pod's name, or None if the name is not `<StatefulSet>-<ordinal>`."""
+    parent_name, _, ordinal = name_of(pod).rpartition("-")
+    return parse_count(ordinal) if parent_name == name_of(stateful_set) else None
+
+
+def new_stateful_pod(
+    stateful_set: StatefulSet, ordinal: int, template: PodTemplateSpec, revision_name: str
+) -> Pod:
+    """Return the pod of an ordinal with its hostname and volumes, like `newStatefulSetPod`."""
+    name = f"{name_of(stateful_set)}-{ordinal}"
+    pod = pod_from_template(stateful_set, template, name)
+    pod["metadata"]["labels"] |= {
+        REVISION_HASH_LABEL: revision_name,
+        _POD_NAME_LABEL: name,
+        _POD_INDEX_LABEL: f"{ordinal}",
+    }
     spec = pod["spec"]
     spec["hostname"] = name
-    if service := owner["spec"].get("serviceName"):
-        spec["subdomain"] = service
-    volumes = {
-        title: {"name": title, "persistentVolumeClaim": {"claimName": name_of(claim)}}
-        for title, claim in claims_of(owner, ordinal)
-    }
-    others = [one for one in spec.get("volumes", ()) if one["name"] not in volumes]
-    if volumes or others:
-        spec["volumes"] = [*volumes.values(), *others]
+    if service_name := stateful_set["spec"].get("serviceName"):
+        spec["subdomain"] = service_name
+    claims = claims_from_templates(stateful_set, ordinal)
+    volumes: list[Volume] = [
+        {"name": volume_name, "persistentVolumeClaim": {"claimName": name_of(claim)}}
+        for volume_name, claim in claims.items()
+    ]
+    volumes += [volume for volume in spec.get("volumes", ()) if volume["name"] not in claims]
+    if volumes:
+        spec["volumes"] = volumes
     return pod
 
 
-def claims_of(owner: Object, ordinal: int) -> Iterator[tuple[str, Object]]:
-    """Yield the claims of a pod, with the names of their volumes."""
-    selected = owner["spec"]["selector"].get("matchLabels", {})
-    for template in owner["spec"].get("volumeClaimTemplates", ()):
-        title = name_of(template)
-        metadata = template["metadata"]
-        yield (
-            title,
-            {
-                "metadata": {
-                    "name": f"{title}-{name_of(owner)}-{ordinal}",
-                    "namespace": owner["metadata"]["namespace"],
-                    "labels": {**metadata.get("labels", {}), **selected},
-                    "annotations": metadata.get("annotations", {}),
-                },
-                "spec": copy.deepcopy(template["spec"]),
+def claims_from_templates(
+    stateful_set: StatefulSet, ordinal: int
+) -> dict[str, PersistentVolumeClaim]:
+    """Instantiate `volumeClaimTemplates` for an ordinal. The keys are the pod's volume names."""
+    selector_labels = stateful_set["spec"]["selector"].get("matchLabels", {})
+    return {
+        name_of(template): {
+            "metadata": {
+                "name": f"{name_of(template)}-{name_of(stateful_set)}-{ordinal}",
+                "namespace": namespace_of(stateful_set),
+                "labels": {**labels_of(template), **selector_labels},
+                "annotations": annotations_of(template),
             },
-        )
+            "spec": copy.deepcopy(template["spec"]),
+        }
+        for template in stateful_set["spec"].get("volumeClaimTemplates", ())
+    }
 
 
-def claim_owner(owner: Object, ordinal: int, pod: Object | None) -> dict[str, Any] | None:
-    """Return what a claim is deleted with, by the policy of the StatefulSet; None if it stays."""
-    policy = owner["spec"].get("persistentVolumeClaimRetentionPolicy", {})
-    start = first_ordinal(owner)
-    if start <= ordinal < start + owner["spec"]["replicas"]:
-        return controller_reference(owner) if policy.get("whenDeleted") == "Delete" else None
-    return controller_reference(pod) if pod and policy.get("whenScaled") == "Delete" else None
-
-
-def first_ordinal(owner: Object) -> int:
-    """Return the number of the first pod."""
-    number: int = owner["spec"].get("ordinals", {}).get("start", 0)
-    return number
+def desired_claim_owners(stateful_set: StatefulSet, ordinal: int, pod: Pod) -> list[OwnerReference]:
+    """Return the owners that `persistentVolumeClaimRetentionPolicy` requires on a pod's claims."""
+    policy = stateful_set["spec"].get("persistentVolumeClaimRetentionPolicy", {})
+    if ordinal in desired_ordinals(stateful_set):
+        return [controller_reference(stateful_set)] if policy.get("whenDeleted") == "Delete" else []
+    return [controller_reference(pod)] if policy.get("whenScaled") == "Delete" else []

@@ -1,19 +1,33 @@
-"""Attaches persistent volumes of CSI drivers to the nodes of their pods, and detaches them.
+"""The attach/detach controller: manages the VolumeAttachments of CSI volumes.
 
-A VolumeAttachment asks for that; a program of the driver does it, and says so there. A volume stays
-attached while its node says that it is mounted. After six minutes without a sign of the node, or
-when an administrator declares it out of service, it is detached anyway.
+The driver's external attacher does the actual work. A volume stays attached while its node lists it
+in `status.volumesInUse`. It is force-detached when the node has not been ready for six minutes, or
+has the `out-of-service` taint.
 """
 
 from __future__ import annotations
 
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.node_lifecycle.taints import is_out_of_service
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, removal_of
-from decube.parts.orchestrator.controllers.volumes.protection import claims_of
-from decube.parts.orchestrator.model import conditions
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Step, delete, earliest
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.controllers.volumes.references import (
+    attached_volume_name,
+    claim_names_of,
+    csi_driver_of,
+    scheduled_pods_using,
+)
+from decube.parts.orchestrator.model.api import (
+    CSIPersistentVolumeSource,
+    Node,
+    PersistentVolume,
+    VolumeAttachment,
+)
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import (
     CSI_DRIVERS,
     NODES,
@@ -22,7 +36,9 @@ from decube.parts.orchestrator.model.kinds import (
     PODS,
     VOLUME_ATTACHMENTS,
 )
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, name_of
+from decube.parts.orchestrator.model.pods import is_terminal
+from decube.parts.orchestrator.model.taints import is_out_of_service
 from decube.parts.orchestrator.model.volumes import (
     attachment_name,
     requires_attachment,
@@ -30,132 +46,124 @@ from decube.parts.orchestrator.model.volumes import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
-_SILENCE_S_MAX: Final = 360.0
-_SHARED: Final = frozenset({"ReadOnlyMany", "ReadWriteMany"})
+_FORCE_DETACH_S: Final = 360.0
+_MULTI_NODE_ACCESS_MODES: Final = frozenset({"ReadOnlyMany", "ReadWriteMany"})
 
 
-class VolumeAttachments:
-    """Creates and deletes the VolumeAttachments of persistent volumes."""
+def _volume_of_attachment(attachment: CachedObject, _: Snapshot) -> Iterator[ObjectKey]:
+    if name := attached_volume_name(attachment):
+        yield "", name
 
+
+def _volumes_of_claims(keys: Iterable[ObjectKey], snapshot: Snapshot) -> Iterator[ObjectKey]:
+    for key in keys:
+        claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, *key)
+        if claim is not None and (name := claim["spec"].get("volumeName")):
+            yield "", name
+
+
+def _volume_of_claim(claim: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+    return _volumes_of_claims([claim.key], snapshot)
+
+
+def _volumes_of_pod(pod: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+    claim_names = claim_names_of(pod) if pod.node_name else ()
+    return _volumes_of_claims(((pod.namespace, name) for name in claim_names), snapshot)
+
+
+def _volumes_on_node(node: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+    node_name = node.name
+    for attachment in snapshot.scan(VOLUME_ATTACHMENTS):
+        if attachment.node_name == node_name:
+            yield from _volume_of_attachment(attachment, snapshot)
+
+
+def _volumes_of_driver(driver: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+    volumes = snapshot.scan(PERSISTENT_VOLUMES)
+    return (volume.key for volume in volumes if csi_driver_of(volume) == driver.name)
+
+
+class AttachDetachController(Controller[PersistentVolume]):
+    """Keeps a VolumeAttachment for each node on which a pod uses a CSI volume."""
+
+    name = "persistentvolume-attach-detach-controller"
+    event_source = "attachdetach-controller"
     kind = PERSISTENT_VOLUMES
-    uses = (VOLUME_ATTACHMENTS, PERSISTENT_VOLUME_CLAIMS, CSI_DRIVERS, NODES, PODS)
-    specs_only: tuple[ResourceKind, ...] = ()
+    watches = (
+        Watch(VOLUME_ATTACHMENTS, _volume_of_attachment),
+        Watch(PERSISTENT_VOLUME_CLAIMS, _volume_of_claim),
+        Watch(PODS, _volumes_of_pod),
+        Watch(NODES, _volumes_on_node),
+        Watch(CSI_DRIVERS, _volumes_of_driver),
+    )
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the volumes of CSI drivers for which a change can matter."""
-        namespace, name = kind.parse_key(entry.row.key)
-        if kind is PERSISTENT_VOLUMES:
-            names = {name}
-        elif kind is VOLUME_ATTACHMENTS:
-            names = {_volume_of(world.read(kind, entry))}
-        elif kind is PERSISTENT_VOLUME_CLAIMS:
-            names = {_bound_to(world, namespace, name)}
-        elif kind is PODS:
-            claims = claims_of(entry, name) if entry.view.spec.node_name else ()
-            names = {_bound_to(world, namespace, claim) for claim in claims}
-        elif kind is NODES:
-            names = {_volume_of(one) for one in _naming(world, VOLUME_ATTACHMENTS, name)}
-        else:
-            names = {name_of(one) for one in _naming(world, PERSISTENT_VOLUMES, name)}
-        return [("", one) for one in names if one]
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the attachments that are missing, and those that are not needed any more."""
-        source = item["spec"].get("csi")
+    @override
+    def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
+        source = volume["spec"].get("csi")
         if source is None:
             return Plan()
-        wanted: set[str] = set()
-        if requires_attachment(world.get(CSI_DRIVERS, "", source["driver"])):
-            wanted = _nodes_with_pods(item, world)
-        plan, name = Plan(), name_of(item)
-        present = [
-            one for one in _naming(world, VOLUME_ATTACHMENTS, name) if _volume_of(one) == name
+        desired_nodes: set[str] = set()
+        if requires_attachment(snapshot.get(CSI_DRIVERS, "", source["driver"])):
+            desired_nodes = _nodes_using(volume, snapshot)
+        plan, name = Plan(), name_of(volume)
+        attachments = [
+            snapshot.decode(attachment)
+            for attachment in snapshot.scan(VOLUME_ATTACHMENTS)
+            if attached_volume_name(attachment) == name
         ]
-        for one in present:
-            if one["spec"]["nodeName"] in wanted or one["metadata"].get("deletionTimestamp"):
+        for attachment in attachments:
+            node_name = attachment["spec"]["nodeName"]
+            if node_name in desired_nodes or is_terminating(attachment):
                 continue
-            requeue_after_s = _left_s(source, world.get(NODES, "", one["spec"]["nodeName"]), world)
-            if requeue_after_s is None:
-                plan.steps.append(removal_of(one))
+            if delay_s := _detach_delay_s(source, snapshot.get(NODES, "", node_name), snapshot.now):
+                plan.requeue_after_s = earliest([plan.requeue_after_s, delay_s])
             else:
-                plan.requeue_after_s = min(requeue_after_s, plan.requeue_after_s or requeue_after_s)
-        missing = sorted(wanted - {one["spec"]["nodeName"] for one in present})
-        if _SHARED.isdisjoint(item["spec"].get("accessModes", ())):
-            # Two nodes would destroy the data.
-            missing = [] if present else missing[:1]
-        plan.steps += [_attachment(item, node) for node in missing]
+                plan.steps.append(delete(attachment))
+        attached_nodes = {attachment["spec"]["nodeName"] for attachment in attachments}
+        missing = sorted(desired_nodes - attached_nodes)
+        if _MULTI_NODE_ACCESS_MODES.isdisjoint(volume["spec"].get("accessModes", ())):
+            # Two nodes would corrupt the file system.
+            missing = [] if attachments else missing[:1]
+        plan.steps += [_attach(volume, node_name) for node_name in missing]
         return plan
 
 
-def _attachment(volume: Object, node: str) -> Create:
+def _attach(volume: PersistentVolume, node_name: str) -> Step:
     source = volume["spec"]["csi"]
-    spec = {
-        "attacher": source["driver"],
-        "nodeName": node,
-        "source": {"persistentVolumeName": name_of(volume)},
+    attachment: VolumeAttachment = {
+        "metadata": {"name": attachment_name(source, node_name)},
+        "spec": {
+            "attacher": source["driver"],
+            "nodeName": node_name,
+            "source": {"persistentVolumeName": name_of(volume)},
+        },
     }
-    return Create(
-        VOLUME_ATTACHMENTS, {"metadata": {"name": attachment_name(source, node)}, "spec": spec}
-    )
+    return Create(VOLUME_ATTACHMENTS, attachment)
 
 
-def _nodes_with_pods(volume: Object, world: Snapshot) -> set[str]:
-    """Return the nodes with pods that use a volume, and have not ended."""
+def _nodes_using(volume: PersistentVolume, snapshot: Snapshot) -> set[str]:
+    """Return the nodes of the non-terminal pods that mount a volume's claim."""
     reference = volume["spec"].get("claimRef", {})
-    namespace, claim = reference.get("namespace", ""), reference.get("name", "")
-    return {
-        entry.view.spec.node_name
-        for entry in world.entries_in(PODS, namespace)
-        if entry.view.spec.node_name
-        and claim in claims_of(entry, PODS.parse_key(entry.row.key)[1])
-        and world.read(PODS, entry).get("status", {}).get("phase") not in ("Succeeded", "Failed")
-    }
+    pods = scheduled_pods_using(
+        (reference.get("namespace", ""), reference.get("name", "")), snapshot
+    )
+    return {pod.node_name for pod in pods if not is_terminal(snapshot.decode(pod))}
 
 
-def _left_s(source: Object, node: Object | None, world: Snapshot) -> float | None:
-    """Return how long a node may still keep a volume that it has mounted, None if it has not."""
-    if node is None:
-        return None
+def _detach_delay_s(source: CSIPersistentVolumeSource, node: Node | None, now: datetime) -> float:
+    """Return how long to wait for a node to unmount a volume, or 0 if it can be detached now."""
+    if node is None or is_out_of_service(node):
+        return 0.0
     status = node.get("status", {})
-    if unique_volume_name(source["volumeHandle"], source["driver"]) not in status.get(
-        "volumesInUse", ()
-    ):
-        return None
-    if is_out_of_service(node):
-        return None
-    ready = conditions.find_condition(status.get("conditions"), "Ready")
+    unique_name = unique_volume_name(source["volumeHandle"], source["driver"])
+    if unique_name not in status.get("volumesInUse", ()):
+        return 0.0
+    ready = find_condition(status.get("conditions"), "Ready")
     if not ready or ready["status"] == "True":
-        return _SILENCE_S_MAX
-    since = datetime.fromisoformat(ready["lastTransitionTime"])
-    left_s = _SILENCE_S_MAX - (world.now - since).total_seconds()
-    return left_s if left_s > 0 else None
-
-
-def _bound_to(world: Snapshot, namespace: str, claim: str) -> str:
-    """Return the volume of a claim, "" if it has none."""
-    found = world.get(PERSISTENT_VOLUME_CLAIMS, namespace, claim)
-    name: str = "" if found is None else found["spec"].get("volumeName", "")
-    return name
-
-
-def _volume_of(attachment: Object) -> str:
-    name: str = attachment["spec"]["source"].get("persistentVolumeName", "")
-    return name
-
-
-def _naming(world: Snapshot, kind: ResourceKind, name: str) -> Iterable[Any]:
-    """Yield the objects of a kind that contain a name."""
-    text = f'"{name}"'.encode()
-    for entry in world.entries(kind):
-        if text in entry.row.value:
-            yield world.read(kind, entry)
+        return _FORCE_DETACH_S
+    not_ready_for = now - datetime.fromisoformat(ready["lastTransitionTime"])
+    return max(0.0, _FORCE_DETACH_S - not_ready_for.total_seconds())

@@ -1,36 +1,59 @@
-"""Binds claims to volumes, and releases volumes whose claims are gone.
+"""Binds claims to volumes, and releases the volumes of deleted claims.
 
-One plan changes one object, and the next plan continues when the caches have the change:
+The two controllers correspond to `syncClaim` and `syncVolume` of upstream's PersistentVolume
+controller. Each plan writes one object, and the next plan continues when the caches have the write:
 
-    volume: claimRef    claim: volumeName    volume: Bound    claim: Bound
+    volume `claimRef` -> claim `volumeName` -> volume phase Bound -> claim phase Bound
 
-A volume has at most one claim, because its reference is only set while there is none. For a class
-that waits for the first consumer, the scheduler sets it. Programs of others make and delete the
-volumes of a class: an annotation of the claim names the one that is to act.
+A volume gets at most one claim, because `claimRef` is set only while it is empty. For a class with
+`WaitForFirstConsumer`, the scheduler sets it. External provisioners create and delete volumes; an
+annotation on the claim names the provisioner.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+import copy
+from functools import partial
+from typing import TYPE_CHECKING, Final
 
+from typing_extensions import override
+
+from decube.model.label_selector import read_selector
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     Plan,
-    PlanNote,
-    change_of,
-    status_change,
+    PlanEvent,
+    is_deleted,
+    update,
+    update_status,
+    warning,
 )
-from decube.parts.orchestrator.controllers.volume_matching import (
-    find_volume,
-    is_reserved_for,
-    mismatch,
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.controllers.volumes.references import bound_volume_name, claim_key_of
+from decube.parts.orchestrator.model.api import (
+    ObjectReference,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    PersistentVolumeClaimStatus,
+    PersistentVolumeStatus,
 )
-from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
     PERSISTENT_VOLUME_CLAIMS,
     PERSISTENT_VOLUMES,
     STORAGE_CLASSES,
 )
-from decube.parts.orchestrator.model.metadata import name_of, uid_of
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    annotations_of,
+    is_terminating,
+    key_of,
+    labels_of,
+    name_of,
+    object_reference,
+    uid_of,
+    with_annotations,
+)
+from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import (
     PROVISIONED_BY,
     SELECTED_NODE,
@@ -41,248 +64,283 @@ from decube.parts.orchestrator.model.volumes import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
 
-_COMPLETED: Final = "pv.kubernetes.io/bind-completed"
-_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
-_PROVISIONERS: Final = (
+_EVENT_SOURCE: Final = "persistentvolume-controller"
+_BIND_COMPLETED: Final = "pv.kubernetes.io/bind-completed"
+_BOUND_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
+_PROVISIONER_ANNOTATIONS: Final = (
     "volume.beta.kubernetes.io/storage-provisioner",
     STORAGE_PROVISIONER,
 )
 _NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
-_LOST: Final = "Data on the volume is lost!"
 
 
-class ClaimBinding:
-    """Binds claims."""
+def _unbound_claims_and_own_claim(changed: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+    """Map a volume or class to the claims that are not bound, and a volume also to its claim."""
+    names = ("", changed.name) if changed.kind is PERSISTENT_VOLUMES else ("",)
+    claims = snapshot.scan(PERSISTENT_VOLUME_CLAIMS)
+    return (claim.key for claim in claims if bound_volume_name(claim) in names)
 
+
+class ClaimBindingController(Controller[PersistentVolumeClaim]):
+    """Binds a PersistentVolumeClaim to a matching volume, or asks a provisioner for one."""
+
+    name = "persistentvolume-binder-controller"
+    event_source = _EVENT_SOURCE
     kind = PERSISTENT_VOLUME_CLAIMS
-    uses: tuple[ResourceKind, ...] = (PERSISTENT_VOLUMES, STORAGE_CLASSES)
-    specs_only: tuple[ResourceKind, ...] = ()
+    watches = (
+        Watch(PERSISTENT_VOLUMES, _unbound_claims_and_own_claim),
+        Watch(STORAGE_CLASSES, _unbound_claims_and_own_claim),
+    )
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return a claim, or those that a changed volume or class may concern."""
-        if kind is PERSISTENT_VOLUME_CLAIMS:
-            yield kind.parse_key(entry.row.key)
-            return
-        name = f'"{kind.parse_key(entry.row.key)[1]}"'.encode()
-        for claim in world.entries(PERSISTENT_VOLUME_CLAIMS):
-            if b'"phase":"Bound"' not in claim.row.value or name in claim.row.value:
-                yield PERSISTENT_VOLUME_CLAIMS.parse_key(claim.row.key)
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the next step of a binding."""
-        name = item["spec"].get("volumeName", "")
-        volume = world.get(PERSISTENT_VOLUMES, "", name) if name else None
-        if _COMPLETED in item["metadata"].get("annotations", {}):
-            return _keep_bound(item, volume)
-        if not name:
-            return _find(item, world)
+    @override
+    def plan(self, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
+        volume_name = claim["spec"].get("volumeName", "")
+        volume = snapshot.get(PERSISTENT_VOLUMES, "", volume_name) if volume_name else None
+        if _BIND_COMPLETED in annotations_of(claim):
+            return _sync_bound_claim(claim, volume)
+        if not volume_name:
+            return _sync_unbound_claim(claim, snapshot)
         if volume is None:
             return Plan()
-        if "claimRef" in volume["spec"] and not is_reserved_for(volume, item):
-            text = f'volume "{name}" already bound to a different claim.'
-            return Plan(notes=[PlanNote("FailedBinding", text, is_warning=True)])
-        if "claimRef" not in volume["spec"] and (reason := mismatch(volume, item)):
-            text = f'Cannot bind to requested volume "{name}": {reason}'
-            return Plan(notes=[PlanNote("VolumeMismatch", text, is_warning=True)])
-        return _bind(item, volume)
+        if "claimRef" in volume["spec"] and not _is_reserved_for(volume, claim):
+            message = f'volume "{volume_name}" already bound to a different claim.'
+            return Plan(events=[warning("FailedBinding", message)])
+        if "claimRef" not in volume["spec"] and (mismatch := _mismatch(volume, claim)):
+            message = f'Cannot bind to requested volume "{volume_name}": {mismatch}'
+            return Plan(events=[warning("VolumeMismatch", message)])
+        return _bind(claim, volume)
 
 
-def _find(claim: Object, world: Snapshot) -> Plan:
-    """Bind a claim to any volume, or say what it waits for."""
-    found = (
-        world.get(STORAGE_CLASSES, "", storage_class_of(claim)) if storage_class_of(claim) else None
-    )
-    annotations = claim["metadata"].get("annotations", {})
-    is_delayed = found is not None and found.get("volumeBindingMode") == "WaitForFirstConsumer"
-    volume = find_volume(claim, world.all(PERSISTENT_VOLUMES), is_delayed=is_delayed)
+def _sync_unbound_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
+    """Bind a claim without `volumeName` to the best volume, or report why it stays Pending."""
+    class_name = storage_class_of(claim)
+    storage_class = snapshot.get(STORAGE_CLASSES, "", class_name) if class_name else None
+    is_delayed = (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
+    volume = _find_matching_volume(claim, snapshot.all(PERSISTENT_VOLUMES), is_delayed=is_delayed)
     if volume is not None:
         return _bind(claim, volume)
-    if is_delayed and SELECTED_NODE not in annotations:
-        text = "waiting for first consumer to be created before binding"
-        return Plan(notes=[PlanNote("WaitForFirstConsumer", text)])
-    if found is None:
-        return Plan(notes=[_without_class(claim)])
-    provisioner: str = found["provisioner"]
+    if is_delayed and SELECTED_NODE not in annotations_of(claim):
+        message = "waiting for first consumer to be created before binding"
+        return Plan(events=[PlanEvent("WaitForFirstConsumer", message)])
+    if storage_class is not None:
+        return _request_provisioning(claim, storage_class["provisioner"])
+    if class_name:
+        message = f'storageclass.storage.k8s.io "{class_name}" not found'
+        return Plan(events=[warning("ProvisioningFailed", message)])
+    message = "no persistent volumes available for this claim and no storage class is set"
+    return Plan(events=[PlanEvent("FailedBinding", message)])
+
+
+def _request_provisioning(claim: PersistentVolumeClaim, provisioner: str) -> Plan:
+    """Annotate a claim with its provisioner, like `provisionClaimOperationExternal`."""
     if provisioner == _NO_PROVISIONER:
-        text = "no volume plugin matched name: kubernetes.io/no-provisioner"
-        return Plan(notes=[PlanNote("ProvisioningFailed", text, is_warning=True)])
-    text = (
+        message = f"no volume plugin matched name: {provisioner}"
+        return Plan(events=[warning("ProvisioningFailed", message)])
+    message = (
         f"Waiting for a volume to be created either by the external provisioner '{provisioner}' or "
         "manually by the system administrator. If volume creation is delayed, please verify that "
         "the provisioner is running and correctly registered."
     )
-    wanted: dict[str, str] = dict.fromkeys(_PROVISIONERS, provisioner)
-    note = PlanNote("ExternalProvisioning", text)
-    if wanted.items() <= annotations.items():
-        return Plan(notes=[note])
-    return Plan([change_of(claim, lambda item: _annotated(item, wanted))], notes=[note])
+    plan = Plan(events=[PlanEvent("ExternalProvisioning", message)])
+    annotations: dict[str, str] = dict.fromkeys(_PROVISIONER_ANNOTATIONS, provisioner)
+    if not annotations.items() <= annotations_of(claim).items():
+        plan.steps.append(update(claim, lambda current: with_annotations(current, annotations)))
+    return plan
 
 
-def _without_class(claim: Object) -> PlanNote:
-    """Return what to say about a claim whose class does not exist."""
-    if name := storage_class_of(claim):
-        text = f'storageclass.storage.k8s.io "{name}" not found'
-        return PlanNote("ProvisioningFailed", text, is_warning=True)
-    text = "no persistent volumes available for this claim and no storage class is set"
-    return PlanNote("FailedBinding", text)
+def _sync_bound_claim(claim: PersistentVolumeClaim, volume: PersistentVolume | None) -> Plan:
+    """Finish the binding of a claim with `bind-completed`, or set the phase Lost."""
+    if volume is None:
+        lost = "its" if claim["spec"].get("volumeName") else "reference to"
+        message = f"Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
+        event = warning("ClaimLost", message)
+    elif "claimRef" not in volume["spec"] or _is_reserved_for(volume, claim):
+        return _bind(claim, volume)
+    else:
+        message = "Two claims are bound to the same volume, this one is bound incorrectly"
+        event = warning("ClaimMisbound", message)
+    if claim["status"]["phase"] == "Lost":
+        return Plan()
+    status: PersistentVolumeClaimStatus = {"phase": "Lost"}
+    if "conditions" in claim["status"]:
+        status["conditions"] = claim["status"]["conditions"]
+    return Plan([update_status(claim, status)], events=[event])
 
 
-def _bind(claim: Object, volume: Object) -> Plan:
-    """Return the next step that binds a claim to a volume which is free or reserved for it."""
-    reference = volume["spec"].get("claimRef", {})
-    if reference.get("uid") != uid_of(claim):
-        return Plan([change_of(volume, lambda item: _taken(item, claim))])
-    annotations = claim["metadata"].get("annotations", {})
-    name, chosen = name_of(volume), claim["spec"].get("volumeName")
-    if chosen != name or _COMPLETED not in annotations:
-        added = {_COMPLETED: "yes", **({} if chosen else {_BY_CONTROLLER: "yes"})}
+def _bind(claim: PersistentVolumeClaim, volume: PersistentVolume) -> Plan:
+    """Return the next write that binds a claim to a volume that is free or reserved for it."""
+    if volume["spec"].get("claimRef", {}).get("uid") != uid_of(claim):
+        return Plan([update(volume, partial(_with_claim_ref, claim=claim))])
+    volume_name, requested_name = name_of(volume), claim["spec"].get("volumeName")
+    if requested_name != volume_name or _BIND_COMPLETED not in annotations_of(claim):
+        annotations = {_BIND_COMPLETED: "yes"}
+        if not requested_name:
+            annotations[_BOUND_BY_CONTROLLER] = "yes"
 
-        def change(item: Object) -> Object:
-            if item["spec"].get("volumeName", name) != name:
-                return item
-            return {**_annotated(item, added), "spec": {**item["spec"], "volumeName": name}}
+        def mutate(current: PersistentVolumeClaim) -> PersistentVolumeClaim:
+            if current["spec"].get("volumeName", volume_name) != volume_name:
+                return current
+            current = with_annotations(current, annotations)
+            return {**current, "spec": {**current["spec"], "volumeName": volume_name}}
 
-        return Plan([change_of(claim, change)])
-    status = {
+        return Plan([update(claim, mutate)])
+    status: PersistentVolumeClaimStatus = {
         **claim["status"],
         "phase": "Bound",
         "accessModes": volume["spec"]["accessModes"],
         "capacity": claim["status"].get("capacity") or volume["spec"]["capacity"],
     }
-    return Plan([] if status == claim["status"] else [status_change(claim, status)])
+    return Plan([] if status == claim["status"] else [update_status(claim, status)])
 
 
-def _taken(volume: Object, claim: Object) -> Object:
-    """Return a volume that refers to a claim, unless it has another one."""
-    reference = volume["spec"].get("claimRef")
-    if reference is not None and not is_reserved_for(volume, claim):
+def _with_claim_ref(volume: PersistentVolume, claim: PersistentVolumeClaim) -> PersistentVolume:
+    """Point a volume's `claimRef` to a claim, unless it already points to another one."""
+    old_reference = volume["spec"].get("claimRef")
+    if old_reference is not None and not _is_reserved_for(volume, claim):
         return volume
-    own = {
-        "kind": "PersistentVolumeClaim",
+    reference: ObjectReference = {
+        **object_reference(claim),
         "apiVersion": "v1",
-        "namespace": claim["metadata"]["namespace"],
-        "name": name_of(claim),
-        "uid": uid_of(claim),
         "resourceVersion": claim["metadata"]["resourceVersion"],
     }
-    changed = volume if reference else _annotated(volume, {_BY_CONTROLLER: "yes"})
-    return {**changed, "spec": {**volume["spec"], "claimRef": own}}
+    if not old_reference:
+        volume = with_annotations(volume, {_BOUND_BY_CONTROLLER: "yes"})
+    return {**volume, "spec": {**volume["spec"], "claimRef": reference}}
 
 
-def _keep_bound(claim: Object, volume: Object | None) -> Plan:
-    """Complete a binding, or say that its volume is lost."""
-    reason, text = "ClaimLost", f"Bound claim has lost its PersistentVolume. {_LOST}"
-    if not claim["spec"].get("volumeName"):
-        text = f"Bound claim has lost reference to PersistentVolume. {_LOST}"
-    elif volume is not None:
-        if "claimRef" not in volume["spec"] or is_reserved_for(volume, claim):
-            return _bind(claim, volume)
-        reason = "ClaimMisbound"
-        text = "Two claims are bound to the same volume, this one is bound incorrectly"
-    if claim["status"]["phase"] == "Lost":
-        return Plan()
-    kept = {name: part for name, part in claim["status"].items() if name == "conditions"}
-    note = PlanNote(reason, text, is_warning=True)
-    return Plan([status_change(claim, {**kept, "phase": "Lost"})], notes=[note])
+def _is_reserved_for(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+    """Return whether `claimRef` names a claim, ignoring an empty uid."""
+    reference = volume["spec"].get("claimRef")
+    return (
+        reference is not None
+        and (reference.get("namespace"), reference.get("name")) == key_of(claim)
+        and reference.get("uid", "") in ("", uid_of(claim))
+    )
 
 
-def _annotated(item: Object, added: dict[str, str]) -> Object:
-    metadata = item["metadata"]
-    annotations = {**metadata.get("annotations", {}), **added}
-    return {**item, "metadata": {**metadata, "annotations": annotations}}
+def _mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim) -> str:
+    """Return why a volume does not satisfy a claim, or "". Like `checkVolumeSatisfyClaim`."""
+    requested, offered = claim["spec"], volume["spec"]
+    requested_size = parse_quantity(requested["resources"]["requests"]["storage"]).nano
+    mismatches = {
+        f'the volume is marked for deletion "{name_of(volume)}"': is_terminating(volume),
+        "requested PV is too small": _capacity_nano(volume) < requested_size,
+        "storageClassName does not match": storage_class_of(volume) != storage_class_of(claim),
+        "volumeAttributesClassName does not match": (
+            offered.get("volumeAttributesClassName") != requested.get("volumeAttributesClassName")
+        ),
+        "incompatible volumeMode": offered["volumeMode"] != requested["volumeMode"],
+        "incompatible accessMode": not set(requested["accessModes"]) <= set(offered["accessModes"]),
+    }
+    return next((message for message, applies in mismatches.items() if applies), "")
 
 
-class VolumePhases:
-    """Keeps the phases of volumes, and releases those whose claims are gone."""
+def _find_matching_volume(
+    claim: PersistentVolumeClaim, volumes: Iterable[PersistentVolume], *, is_delayed: bool
+) -> PersistentVolume | None:
+    """Return a volume reserved for the claim, or else the available one that fits most closely.
 
+    With delayed binding only a reserved volume matches. Like `FindMatchingVolume`.
+    """
+    selector = read_selector(claim["spec"].get("selector") or {})
+    candidates = []
+    for volume in volumes:
+        if _is_reserved_for(volume, claim):
+            if not _mismatch(volume, claim):
+                return volume
+        elif (
+            not is_delayed
+            and "claimRef" not in volume["spec"]
+            and volume.get("status", {}).get("phase") == "Available"
+            and selector.matches(labels_of(volume))
+            and not _mismatch(volume, claim)
+        ):
+            candidates.append(volume)
+    return min(candidates, key=_fewest_modes_then_smallest, default=None)
+
+
+def _fewest_modes_then_smallest(volume: PersistentVolume) -> tuple[int, int, str]:
+    return len(volume["spec"]["accessModes"]), _capacity_nano(volume), name_of(volume)
+
+
+def _capacity_nano(volume: PersistentVolume) -> int:
+    return parse_quantity(volume["spec"]["capacity"].get("storage", "0")).nano
+
+
+def _volumes_referring_to(claim: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+    key = claim.key
+    return (
+        volume.key for volume in snapshot.scan(PERSISTENT_VOLUMES) if claim_key_of(volume) == key
+    )
+
+
+class VolumeStatusController(Controller[PersistentVolume]):
+    """Sets the phase of a PersistentVolume from the state of the claim in its `claimRef`."""
+
+    name = "persistentvolume-status-controller"
+    event_source = _EVENT_SOURCE
     kind = PERSISTENT_VOLUMES
-    uses: tuple[ResourceKind, ...] = (PERSISTENT_VOLUME_CLAIMS,)
-    specs_only: tuple[ResourceKind, ...] = ()
+    watches = (Watch(PERSISTENT_VOLUME_CLAIMS, _volumes_referring_to),)
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return a volume, or those that refer to a claim."""
-        place = kind.parse_key(entry.row.key)
-        if kind is PERSISTENT_VOLUMES:
-            yield place
-            return
-        name = f'"{place[1]}"'.encode()
-        for volume in world.entries(PERSISTENT_VOLUMES):
-            if name in volume.row.value:
-                yield PERSISTENT_VOLUMES.parse_key(volume.row.key)
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the new phase, or the release of a volume that its claim does not use."""
-        reference = item["spec"].get("claimRef", {})
-        uid = reference.get("uid")
-        if not uid:
-            return _phase(item, "Available", world)
-        claim = world.get(PERSISTENT_VOLUME_CLAIMS, reference["namespace"], reference["name"])
-        if claim is None or uid_of(claim) != uid:
-            return _released(item, reference, world)
-        chosen = claim["spec"].get("volumeName", "")
-        if chosen == name_of(item):
-            return _phase(item, "Bound", world)
-        if not chosen:
+    @override
+    def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
+        reference = volume["spec"].get("claimRef", {})
+        if not reference.get("uid"):
+            return _set_phase(volume, "Available", snapshot)
+        claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, reference["namespace"], reference["name"])
+        if claim is None or uid_of(claim) != reference["uid"]:
+            return _release(volume, reference, snapshot)
+        claimed_name = claim["spec"].get("volumeName", "")
+        if claimed_name == name_of(volume):
+            return _set_phase(volume, "Bound", snapshot)
+        if not claimed_name:
             return Plan()
-        annotations = item["metadata"].get("annotations", {})
-        is_own = item["spec"]["persistentVolumeReclaimPolicy"] == "Delete"
-        if PROVISIONED_BY in annotations and is_own:
-            return _phase(item, "Released", world)
-        return Plan([change_of(item, _unbound)])
+        # The claim is bound to another volume.
+        is_provisioned = PROVISIONED_BY in annotations_of(volume)
+        if is_provisioned and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
+            return _set_phase(volume, "Released", snapshot)
+        return Plan([update(volume, _unbind)])
 
 
-def _phase(volume: Object, phase: str, world: Snapshot) -> Plan:
+def _set_phase(volume: PersistentVolume, phase: str, snapshot: Snapshot) -> Plan:
     if volume["status"].get("phase") == phase:
         return Plan()
-    status: dict[str, object] = {"phase": phase, "lastPhaseTransitionTime": world.timestamp}
-    return Plan([status_change(volume, status)])
+    status: PersistentVolumeStatus = {"phase": phase, "lastPhaseTransitionTime": snapshot.timestamp}
+    return Plan([update_status(volume, status)])
 
 
-def _released(volume: Object, reference: dict[str, Any], world: Snapshot) -> Plan:
-    """Release a volume, when the store does not have its claim either."""
+def _release(volume: PersistentVolume, claim_ref: ObjectReference, snapshot: Snapshot) -> Plan:
+    """Set the phase Released, or Failed if nothing can carry out the volume's reclaim policy."""
     if volume["status"].get("phase") in ("Released", "Failed"):
         return Plan()
-    notes: list[PlanNote] = []
-    status = {"phase": "Released", "lastPhaseTransitionTime": world.timestamp}
+    events = []
+    status: PersistentVolumeStatus = {
+        "phase": "Released",
+        "lastPhaseTransitionTime": snapshot.timestamp,
+    }
     policy = volume["spec"]["persistentVolumeReclaimPolicy"]
-    is_provisioned = PROVISIONED_BY in volume["metadata"].get("annotations", {})
-    if policy != "Retain" and not is_provisioned and "csi" not in volume["spec"]:
-        verb = "deletable" if policy == "Delete" else "recyclable"
-        text = f'no {verb} volume plugin matched for volume "{name_of(volume)}"'
-        status |= {"phase": "Failed", "message": text}
-        notes = [PlanNote(f"VolumeFailed{policy}", text, is_warning=True)]
+    has_reclaimer = PROVISIONED_BY in annotations_of(volume) or "csi" in volume["spec"]
+    if policy != "Retain" and not has_reclaimer:
+        capability = "deletable" if policy == "Delete" else "recyclable"
+        message = f'no {capability} volume plugin matched for volume "{name_of(volume)}"'
+        status |= {"phase": "Failed", "message": message}
+        events.append(warning(f"VolumeFailed{policy}", message))
 
-    async def is_gone(resources: Registry) -> bool:
-        try:
-            found = await resources.get(
-                PERSISTENT_VOLUME_CLAIMS, reference["namespace"], reference["name"]
-            )
-        except StatusError as error:
-            return error.reason == "NotFound"
-        return uid_of(found) != str(reference["uid"])
+    async def is_claim_deleted(registry: Registry) -> bool:
+        key = (claim_ref["namespace"], claim_ref["name"])
+        return await is_deleted(registry, PERSISTENT_VOLUME_CLAIMS, key, claim_ref["uid"])
 
-    change = change_of(volume, lambda item: {**item, "status": status}, "status", is_gone)
-    return Plan([change], notes=notes)
+    return Plan([update_status(volume, status, is_claim_deleted)], events=events)
 
 
-def _unbound(volume: Object) -> Object:
-    """Return a volume whose claim has another one. It stays reserved if its author wanted that."""
-    metadata, spec = {**volume["metadata"]}, {**volume["spec"]}
-    annotations = {**metadata.get("annotations", {})}
-    if annotations.pop(_BY_CONTROLLER, None) is None:
-        spec["claimRef"] = {name: one for name, one in spec["claimRef"].items() if name != "uid"}
+def _unbind(volume: PersistentVolume) -> PersistentVolume:
+    """Clear `claimRef`, or only its uid if a user pre-bound the volume. Like `unbindVolume`."""
+    volume = copy.deepcopy(volume)
+    if annotations_of(volume).pop(_BOUND_BY_CONTROLLER, None) is None:
+        volume["spec"]["claimRef"].pop("uid", None)
     else:
-        del spec["claimRef"]
-        metadata["annotations"] = annotations
-    return {**volume, "metadata": metadata, "spec": spec}
+        del volume["spec"]["claimRef"]
+    return volume

@@ -1,70 +1,78 @@
-"""Creates the claims of generic ephemeral volumes. Their pod owns them, so they go with it."""
+"""The ephemeral volume controller: creates the claims of generic ephemeral volumes."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Step, warning
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.controllers.volumes.references import has_ephemeral_volume
+from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
+from decube.parts.orchestrator.model.api import ObjectMeta, PersistentVolumeClaim, Pod, Volume
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PODS
-from decube.parts.orchestrator.model.metadata import controller_reference, name_of
+from decube.parts.orchestrator.model.metadata import (
+    ObjectKey,
+    controller_reference,
+    name_of,
+    namespace_of,
+    uid_of,
+)
 from decube.parts.orchestrator.model.pods import is_active
+from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
-_FIELD: Final = b'"volumeClaimTemplate"'
-_NAME_TAKEN_S: Final = 5.0
+_NAME_CONFLICT_RETRY_S: Final = 5.0
 
 
-class EphemeralVolumes:
-    """Gives pods the claims of their templates."""
+def _pod_with_ephemeral_volume(pod: CachedObject[Pod], _: Snapshot) -> Iterable[ObjectKey]:
+    return (pod.key,) if has_ephemeral_volume(pod) else ()
 
+
+class EphemeralVolumeController(Controller[Pod]):
+    """Creates a claim for each `volumeClaimTemplate` of a pod. The pod owns the claim."""
+
+    name = "ephemeral-volume-controller"
+    event_source = "ephemeral_volume"
     kind = PODS
-    uses: tuple[ResourceKind, ...] = (PERSISTENT_VOLUME_CLAIMS,)
-    specs_only: tuple[ResourceKind, ...] = ()
+    owns = (PERSISTENT_VOLUME_CLAIMS,)
+    watches = (Watch(PODS, _pod_with_ephemeral_volume),)
 
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return a pod with such a volume, or the pod that owns a claim."""
-        if kind is PODS:
-            return (kind.parse_key(entry.row.key),) if _FIELD in entry.row.value else ()
-        owner = entry.view.controller
-        if owner is None or owner.kind != PODS.kind:
-            return ()
-        return ((entry.view.metadata.namespace, owner.name),)
-
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the missing claims."""
-        plan, metadata = Plan(), item["metadata"]
-        for volume in item["spec"].get("volumes", ()) if is_active(item) else ():
-            template = volume.get("ephemeral", {}).get("volumeClaimTemplate")
-            if template is None:
+    @override
+    def plan(self, pod: Pod, snapshot: Snapshot) -> Plan:
+        plan = Plan()
+        if not is_active(pod):
+            return plan
+        for volume in pod["spec"].get("volumes", ()):
+            if volume.get("ephemeral", {}).get("volumeClaimTemplate") is None:
                 continue
-            name = f"{name_of(item)}-{volume['name']}"
-            found = world.get(PERSISTENT_VOLUME_CLAIMS, metadata["namespace"], name)
-            if found is None:
-                plan.steps.append(Create(PERSISTENT_VOLUME_CLAIMS, _claim(item, name, template)))
-            elif not any(
-                one["uid"] == metadata["uid"]
-                for one in found["metadata"].get("ownerReferences", ())
-            ):
-                plan.requeue_after_s = _NAME_TAKEN_S
+            name = ephemeral_claim_name(name_of(pod), volume["name"])
+            claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, namespace_of(pod), name)
+            if claim is None:
+                plan.steps.append(_create_claim(pod, volume, name))
+                continue
+            owners = claim["metadata"].get("ownerReferences", ())
+            if all(owner["uid"] != uid_of(pod) for owner in owners):
+                plan.requeue_after_s = _NAME_CONFLICT_RETRY_S
         return plan
 
 
-def _claim(pod: Object, name: str, template: Object) -> Object:
-    given = template.get("metadata", {})
-    metadata = {
-        **{field: given[field] for field in ("labels", "annotations") if field in given},
-        "namespace": pod["metadata"]["namespace"],
+def _create_claim(pod: Pod, volume: Volume, name: str) -> Step:
+    template = volume["ephemeral"]["volumeClaimTemplate"]
+    template_metadata = template.get("metadata", {})
+    metadata: ObjectMeta = {
+        "namespace": namespace_of(pod),
         "name": name,
+        "labels": template_metadata.get("labels", {}),
+        "annotations": template_metadata.get("annotations", {}),
         "ownerReferences": [controller_reference(pod)],
     }
-    return {"metadata": metadata, "spec": template["spec"]}
+    claim: PersistentVolumeClaim = {"metadata": omit_empty(metadata), "spec": template["spec"]}
+    message = f"ephemeral volume {volume['name']}: create PVC {name}: {{error}}"
+    return Create(PERSISTENT_VOLUME_CLAIMS, claim, on_failure=warning("FailedBinding", message))

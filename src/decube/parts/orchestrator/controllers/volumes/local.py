@@ -1,21 +1,24 @@
-"""Makes persistent volumes on the disks of nodes that run containers.
+"""The built-in provisioner of volumes on the local disks of nodes.
 
-The StorageClass `local` waits until a pod has a node. Its volume then belongs to this node, whose
-agent creates the directory with the first pod, and deletes it only on request: see
-`resources/local_volumes.py`.
+The StorageClass `local` has `WaitForFirstConsumer`, so each volume is created on the node that the
+scheduler selected. That node's agent creates the directory for the first pod, and deletes it only
+on an explicit request. `model/local_volumes.py` has the protocol between the two.
 """
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.controllers.runtime.controller import OwnChanges
-from decube.parts.orchestrator.controllers.runtime.plan import (
-    Create,
-    Plan,
-    PlanNote,
-    Remove,
-    change_of,
+from typing_extensions import override
+
+from decube.parts.orchestrator.controllers.runtime.controller import Controller
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, delete, update, warning
+from decube.parts.orchestrator.controllers.runtime.watches import Watch, same_key, spec_changed
+from decube.parts.orchestrator.model.api import (
+    Node,
+    PersistentVolume,
+    PersistentVolumeClaim,
+    StorageClass,
 )
 from decube.parts.orchestrator.model.kinds import (
     NODES,
@@ -34,7 +37,14 @@ from decube.parts.orchestrator.model.local_volumes import (
     node_of_volume,
     state_of,
 )
-from decube.parts.orchestrator.model.metadata import name_of, uid_of
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    has_finalizer,
+    is_terminating,
+    labels_of,
+    with_finalizer,
+    with_metadata,
+)
 from decube.parts.orchestrator.model.volumes import (
     LOCAL_PROVISIONER,
     SELECTED_NODE,
@@ -46,18 +56,15 @@ from decube.parts.orchestrator.model.volumes import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
 
-_NODE_CHECK_S: Final = 30.0
-_NOT_REQUESTED: Final = PlanNote(
+_NODE_POLL_S: Final = 30.0
+_VOLUME_KEPT: Final = warning(
     "VolumeKept",
     "The claim is gone, but no request to delete it was recorded, so the files stay. "
     "Use `decube volumes adopt` or `decube volumes remove`.",
-    is_warning=True,
 )
-_CLASS: Final = {
+_STORAGE_CLASS: Final[StorageClass] = {
     "metadata": {
         "name": "local",
         "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
@@ -67,83 +74,83 @@ _CLASS: Final = {
 }
 
 
-class LocalStorageClass(OwnChanges):
-    """Creates the class with the first node that offers volumes, if there is no other class."""
+class LocalStorageClassController(Controller[Node]):
+    """Creates the StorageClass `local` if there is no class and a node supports local volumes."""
 
+    name = "local-storageclass-controller"
     kind = NODES
-    uses = (STORAGE_CLASSES,)
-    specs_only = (NODES,)
+    watches = (Watch(NODES, same_key, spec_changed),)
+    reads = (STORAGE_CLASSES,)
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the creation of the class."""
-        offers = SUPPORTS_LOCAL_VOLUMES in item["metadata"].get("annotations", {})
-        if not offers or any(True for _ in world.entries(STORAGE_CLASSES)):
+    @override
+    def plan(self, node: Node, snapshot: Snapshot) -> Plan:
+        if SUPPORTS_LOCAL_VOLUMES not in annotations_of(node) or any(
+            snapshot.scan(STORAGE_CLASSES)
+        ):
             return Plan()
-        return Plan([Create(STORAGE_CLASSES, _CLASS)])
+        return Plan([Create(STORAGE_CLASSES, _STORAGE_CLASS)])
 
 
-class LocalVolumes(OwnChanges):
-    """Creates the volumes of claims."""
+class LocalProvisionerController(Controller[PersistentVolumeClaim]):
+    """Creates the PersistentVolume for a claim once the scheduler has selected a node."""
 
+    name = "local-provisioner-controller"
     kind = PERSISTENT_VOLUME_CLAIMS
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:  # noqa: ARG002 - the same for all
-        """Return the creation of a volume, once a node was chosen."""
-        node = item["metadata"].get("annotations", {}).get(SELECTED_NODE)
-        if not node or not awaits_provisioner(item, LOCAL_PROVISIONER):
+    @override
+    def plan(self, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
+        node_name = annotations_of(claim).get(SELECTED_NODE)
+        if not node_name or not awaits_provisioner(claim, LOCAL_PROVISIONER):
             return Plan()
-        name = provisioned_volume_name(item)
-        volume = provisioned_volume(item, LOCAL_PROVISIONER, local_volume_source(node, name))
-        metadata = local_volume_metadata(node, name, DirectoryState.PENDING)
-        return Plan([Create(PERSISTENT_VOLUMES, {**volume, "metadata": metadata})])
+        name = provisioned_volume_name(claim)
+        volume = provisioned_volume(claim, LOCAL_PROVISIONER, local_volume_source(node_name, name))
+        volume["metadata"] = local_volume_metadata(node_name, name, DirectoryState.PENDING)
+        return Plan([Create(PERSISTENT_VOLUMES, volume)])
 
 
-class ReleasedLocalVolumes(OwnChanges):
-    """Removes the objects of volumes after their agents have dealt with the files."""
+class LocalVolumeCleanupController(Controller[PersistentVolume]):
+    """Deletes a local PersistentVolume after the node's agent has deleted or kept its directory.
 
+    It also adds the node label and the finalizer to volumes of earlier releases.
+    """
+
+    name = "local-volume-cleanup-controller"
     kind = PERSISTENT_VOLUMES
-    uses = (NODES,)
-    specs_only = (NODES,)
+    reads = (NODES,)
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
-        """Return the removal of a volume, or what a volume of an earlier release lacks."""
-        if not is_local(item):
+    @override
+    def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
+        if not is_local(volume):
             return Plan()
-        if _is_finished(item, world):
-            return Plan(
-                [Remove(PERSISTENT_VOLUMES, "", name_of(item), uid_of(item), finalizer=FINALIZER)]
-            )
-        steps: list[Step] = [] if _managed(item) == item else [change_of(item, _managed)]
-        if is_deletion_requested(item):
-            return Plan(steps, _NODE_CHECK_S)
-        return Plan(
-            steps, notes=[_NOT_REQUESTED] if should_delete_volume(item, LOCAL_PROVISIONER) else []
-        )
+        if _can_delete_object(volume, snapshot):
+            return Plan([delete(volume, finalizer=FINALIZER)])
+        plan = Plan()
+        if _with_label_and_finalizer(volume) != volume:
+            plan.steps.append(update(volume, _with_label_and_finalizer))
+        if is_deletion_requested(volume):
+            plan.requeue_after_s = _NODE_POLL_S
+        elif should_delete_volume(volume, LOCAL_PROVISIONER):
+            plan.events.append(_VOLUME_KEPT)
+        return plan
 
 
-def _is_finished(volume: Object, world: Snapshot) -> bool:
-    """Return whether the object of a volume can go. That never deletes files."""
-    metadata, state = volume["metadata"], state_of(volume)
-    if "deletionTimestamp" in metadata and FINALIZER not in metadata.get("finalizers", ()):
-        return False  # It is going already.
+def _can_delete_object(volume: PersistentVolume, snapshot: Snapshot) -> bool:
+    """Return whether the PersistentVolume object can be deleted, which never deletes files."""
+    state = state_of(volume)
+    if is_terminating(volume) and not has_finalizer(volume, FINALIZER):
+        return False  # already released by this controller
     if is_deletion_requested(volume):
-        has_node = world.get(NODES, "", node_of_volume(volume)) is not None
-        return not has_node or state in (
-            DirectoryState.PENDING,
-            DirectoryState.DELETED,
-            DirectoryState.KEPT,
-        )
-    if "deletionTimestamp" in metadata:
+        is_node_deleted = snapshot.get(NODES, "", node_of_volume(volume)) is None
+        settled_states = (DirectoryState.PENDING, DirectoryState.DELETED, DirectoryState.KEPT)
+        return is_node_deleted or state in settled_states
+    if is_terminating(volume):
         is_retained = volume["spec"]["persistentVolumeReclaimPolicy"] != "Delete"
-        return bool(is_retained and volume["status"].get("phase") != "Bound")
+        return is_retained and volume["status"].get("phase") != "Bound"
     return should_delete_volume(volume, LOCAL_PROVISIONER) and state == DirectoryState.PENDING
 
 
-def _managed(volume: Object) -> Object:
-    """Return a volume with the label for its agent, and the finalizer that waits for that."""
-    metadata = {**volume["metadata"]}
-    metadata["labels"] = {**metadata.get("labels", {}), NODE_LABEL: node_of_volume(volume)}
-    finalizers = metadata.get("finalizers", [])
-    if FINALIZER not in finalizers and "deletionTimestamp" not in metadata:
-        metadata["finalizers"] = [*finalizers, FINALIZER]
-    return {**volume, "metadata": metadata}
+def _with_label_and_finalizer(volume: PersistentVolume) -> PersistentVolume:
+    """Add the label by which the node's agent finds a volume, and the finalizer that awaits it."""
+    labels = {**labels_of(volume), NODE_LABEL: node_of_volume(volume)}
+    volume = with_metadata(volume, {"labels": labels})
+    return volume if is_terminating(volume) else with_finalizer(volume, FINALIZER)

@@ -1,139 +1,136 @@
-"""Which objects belong to a controller: those that refer to it and have the labels it selects.
+"""Adopts and releases objects by label selector, like upstream's `ControllerRefManager`.
 
-An object without a controller is adopted when its labels match. One whose labels no longer match is
-released, and another controller can have it.
+An orphan whose labels match an owner's selector gets a controller reference to that owner. An owned
+object whose labels no longer match loses the reference, so that another owner can adopt it.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
 from decube.model.label_selector import LabelSelector, read_selector
-from decube.model.selector import EVERYTHING
-from decube.parts.orchestrator.controllers.runtime.plan import change_of, is_alive
-from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.metadata import controller_reference, uid_of
+from decube.model.selector import EVERYTHING, Selector
+from decube.parts.orchestrator.controllers.runtime.plan import Step, update
+from decube.parts.orchestrator.controllers.runtime.watches import Watch
+from decube.parts.orchestrator.model.api import (
+    DaemonSet,
+    Deployment,
+    Job,
+    Pod,
+    ReplicaSet,
+    StatefulSet,
+)
+from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, kind_of
+from decube.parts.orchestrator.model.metadata import (
+    AnyObject,
+    AnyObjectT,
+    ObjectKey,
+    controller_of,
+    controller_reference,
+    is_terminating,
+    key_of,
+    labels_of,
+    metadata_of,
+    namespace_of,
+    uid_of,
+    with_finalizer,
+    with_metadata,
+    without_finalizer,
+    without_owners,
+)
 from decube.parts.orchestrator.model.pods import is_record
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Callable, Iterator
 
-    from decube.model.selector import Selector
-    from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.controllers.runtime.plan import Step
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.registry.service import Registry
 
 
-class _Spec(msgspec.Struct):
+class _SpecSelector(msgspec.Struct):
     selector: LabelSelector | None = None
 
 
-class _Selecting(msgspec.Struct):
-    spec: _Spec = msgspec.field(default_factory=_Spec)
+class _OwnerSelector(msgspec.Struct):
+    spec: _SpecSelector = msgspec.field(default_factory=_SpecSelector)
 
 
-_DECODER: Final = msgspec.json.Decoder(_Selecting)
+_OWNER_SELECTOR: Final = msgspec.json.Decoder(_OwnerSelector)
 
 
-class OwnerPlanner:
-    """The base of controllers whose objects own others."""
-
-    kind: ResourceKind
-    specs_only: tuple[ResourceKind, ...] = ()
-
-    def concerns(
-        self, kind: ResourceKind, entry: Entry[ObjectView], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the object itself, or the owner of another one, or those that can adopt it."""
-        namespace, name = kind.parse_key(entry.row.key)
-        if kind is self.kind:
-            yield namespace, name
-            return
-        owner = entry.view.controller
-        if owner is not None:
-            if owner.kind == self.kind.kind:
-                yield namespace, owner.name
-        elif entry.view.labels:
-            yield from self._selecting(namespace, entry.view.labels, world)
-
-    def _selecting(
-        self, namespace: str, labels: dict[str, str], world: Snapshot
-    ) -> Iterable[ObjectKey]:
-        """Return the objects whose selectors match labels."""
-        for entry in world.entries_in(self.kind, namespace):
-            selector = self.selector_in(entry.row.value)
-            if not selector.is_everything and selector.matches(labels):
-                yield self.kind.parse_key(entry.row.key)
-
-    def selector_in(self, value: bytes) -> Selector:
-        """Return the selector of a stored object."""
-        found = _DECODER.decode(value).spec.selector
-        return EVERYTHING if found is None else found.selector()
+def _label_selector_of(owner: CachedObject) -> Selector:
+    selector = owner.decode_partial(_OWNER_SELECTOR).spec.selector
+    return EVERYTHING if selector is None else selector.selector()
 
 
-def claim(
-    owner: Object,
+def watch_orphans(
     kind: ResourceKind,
-    world: Snapshot,
-    known: list[Object] | None = None,
-    *,
-    finalizer: str = "",
-) -> tuple[list[Object], list[Step]]:
-    """Return the objects of a kind that belong to an owner, and the steps that make it so.
+    owner_kind: ResourceKind,
+    selector_of: Callable[[CachedObject], Selector] = _label_selector_of,
+) -> Watch:
+    """Return a watch that maps an orphan of `kind` to the owners whose selectors match it."""
 
-    `known` are those that it controls already, if the caller needs less than the whole objects.
-    They have the `finalizer` as long as they belong to the owner.
+    def matching_owners(changed: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
+        if changed.controller is not None or not changed.labels:
+            return
+        for owner in snapshot.scan(owner_kind, changed.namespace):
+            selector = selector_of(owner)
+            if not selector.is_everything and selector.matches(changed.labels):
+                yield owner.key
+
+    return Watch(kind, matching_owners)
+
+
+def claim_objects(
+    owner: DaemonSet | Deployment | Job | ReplicaSet | StatefulSet,
+    kind: ResourceKind[AnyObjectT],
+    snapshot: Snapshot,
+    *,
+    owned: list[AnyObjectT] | None = None,
+    finalizer: str = "",
+) -> tuple[list[AnyObjectT], list[Step]]:
+    """Return the objects that belong to an owner, and the steps that adopt and release objects.
+
+    Like `ClaimPods`. Pass `owned` if the currently owned objects are already decoded. `finalizer`
+    is added on adoption and removed on release.
     """
     selector = read_selector(owner["spec"]["selector"])
-    is_ending = bool(owner["metadata"].get("deletionTimestamp"))
-    owned: list[Object] = []
+    claimed: list[AnyObjectT] = []
     steps: list[Step] = []
-    for item in world.owned(kind, owner) if known is None else known:
-        if selector.matches(item["metadata"].get("labels", {})):
-            owned.append(item)
-        elif not is_ending:
-            steps.append(change_of(item, released_by(owner, finalizer)))
-    if is_ending or selector.is_everything:
-        return owned, steps
-    for item in world.unowned(kind, owner["metadata"]["namespace"], selector):
-        if not item["metadata"].get("deletionTimestamp") and not (kind is PODS and is_record(item)):
-            owned.append(item)
-            change = _adopted_by(owner, selector, finalizer)
-            steps.append(change_of(item, change, guard=is_alive(owner)))
-    return owned, steps
+    for obj in snapshot.owned(kind, owner) if owned is None else owned:
+        if selector.matches(labels_of(obj)):
+            claimed.append(obj)
+        elif not is_terminating(owner):
+            steps.append(_release(obj, owner, finalizer))
+    if is_terminating(owner) or selector.is_everything:
+        return claimed, steps
+    for orphan in snapshot.orphans(kind, namespace_of(owner), selector):
+        if not is_terminating(orphan) and not (kind is PODS and is_record(cast(Pod, orphan))):
+            claimed.append(orphan)
+            steps.append(_adopt(orphan, owner, selector, finalizer))
+    return claimed, steps
 
 
-def _adopted_by(owner: Object, selector: Selector, finalizer: str) -> Any:  # noqa: ANN401 - a function
-    def change(item: Object) -> Object:
-        metadata = item["metadata"]
-        owners = metadata.get("ownerReferences", [])
-        if any(one.get("controller") for one in owners) or metadata.get("deletionTimestamp"):
-            return item
-        if selector.matches(metadata.get("labels", {})):
-            metadata["ownerReferences"] = [*owners, controller_reference(owner)]
-            finalizers = metadata.get("finalizers", [])
-            if finalizer and finalizer not in finalizers:
-                metadata["finalizers"] = [*finalizers, finalizer]
-        return item
+def _adopt(orphan: AnyObjectT, owner: AnyObject, selector: Selector, finalizer: str) -> Step:
+    def mutate(current: AnyObjectT) -> AnyObjectT:
+        is_orphan = controller_of(current) is None and not is_terminating(current)
+        if not is_orphan or not selector.matches(labels_of(current)):
+            return current
+        references = [*metadata_of(current).get("ownerReferences", ()), controller_reference(owner)]
+        adopted = with_metadata(current, {"ownerReferences": references})
+        return with_finalizer(adopted, finalizer) if finalizer else adopted
 
-    return change
+    async def can_adopt(registry: Registry) -> bool:
+        """Check that the owner is not being deleted, like `RecheckDeletionTimestamp`."""
+        live = await registry.get(kind_of(owner["apiVersion"], owner["kind"]), *key_of(owner))
+        return uid_of(live) == uid_of(owner) and not is_terminating(live)
+
+    return update(orphan, mutate, precondition=can_adopt)
 
 
-def released_by(owner: Object, finalizer: str = "") -> Any:  # noqa: ANN401 - a function
-    """Return the change that removes the reference to an owner, and its finalizer."""
-
-    def change(item: Object) -> Object:
-        metadata = item["metadata"]
-        owners = [one for one in metadata.get("ownerReferences", []) if one["uid"] != uid_of(owner)]
-        finalizers = [one for one in metadata.get("finalizers", []) if one != finalizer]
-        return {
-            **item,
-            "metadata": {**metadata, "ownerReferences": owners, "finalizers": finalizers},
-        }
-
-    return change
+def _release(obj: AnyObjectT, owner: AnyObject, finalizer: str) -> Step:
+    return update(
+        obj, lambda current: without_finalizer(without_owners(current, {uid_of(owner)}), finalizer)
+    )

@@ -1,105 +1,129 @@
-"""The earlier templates of a DaemonSet or StatefulSet, as ControllerRevisions.
+"""The ControllerRevisions of a DaemonSet or StatefulSet: one for each pod template that it had.
 
-`kubectl rollout history` lists them, and `undo` applies one as a patch. A template that is used
-again gets the newest number.
+`kubectl rollout history` lists them, and `kubectl rollout undo` applies one as a patch. A template
+that is used again gets the highest revision number.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+import hashlib
+from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
-from decube.parts.orchestrator.controllers.deployment.replica_sets import template_hash
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Step, change_of, removal_of
-from decube.parts.orchestrator.controllers.workloads.adoption import claim
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Step, Update, delete, update
+from decube.parts.orchestrator.controllers.workloads.adoption import claim_objects
+from decube.parts.orchestrator.model.api import (
+    ControllerRevision,
+    DaemonSet,
+    Pod,
+    PodTemplateSpec,
+    StatefulSet,
+)
 from decube.parts.orchestrator.model.kinds import CONTROLLER_REVISIONS
-from decube.parts.orchestrator.model.metadata import controller_reference, name_of
+from decube.parts.orchestrator.model.metadata import (
+    annotations_of,
+    controller_reference,
+    key_of,
+    labels_of,
+    name_of,
+    namespace_of,
+)
+from decube.parts.orchestrator.validation.metadata import SUFFIX_LETTERS
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
-    from decube.parts.orchestrator.model.metadata import Object
 
-HASH: Final = "controller-revision-hash"
-_NAME_LENGTH_MAX: Final = 223
-# Clients compare the text of a revision with that of a template in Go, which sorts names.
-_SORTED: Final = msgspec.json.Encoder(order="sorted")
-_DECODER: Final = msgspec.json.Decoder(dict[str, Any])
+REVISION_HASH_LABEL: Final = "controller-revision-hash"
+_NAME_PREFIX_LENGTH_MAX: Final = 223
+# kubectl compares the bytes of a revision with a template that Go has encoded, with sorted keys.
+_SORTED_ENCODER: Final = msgspec.json.Encoder(order="sorted")
 
 
-class History:
-    """The revisions of an owner. `current` has its template, and may not exist yet.
+class RevisionHistory:
+    """The ControllerRevisions of one owner, and the `steps` that bring them up to date.
 
-    `collisions` grows if the name of the next revision belongs to another one.
+    `latest` has the owner's current template, and may be created by `steps`. `collision_count` is
+    the new `status.collisionCount`: it grows if another object has the name of a new revision.
     """
 
-    def __init__(self, owner: Object, world: Snapshot) -> None:
-        found, self.steps = claim(owner, CONTROLLER_REVISIONS, world)
-        found.sort(key=_number)
-        template = owner["spec"]["template"]
-        data = {"spec": {"template": {**template, "$patch": "replace"}}}
-        same = [one for one in found if one.get("data") == data]
-        self.collisions: int = owner.get("status", {}).get("collisionCount", 0)
-        newest = max(map(_number, found), default=0)
-        if same:
-            self.current = same[-1]
-            if _number(self.current) < newest:
-                number = newest + 1
-                change = {"revision": number}
-                self.steps.append(change_of(self.current, lambda item: {**item, **change}))
+    def __init__(self, owner: DaemonSet | StatefulSet, snapshot: Snapshot) -> None:
+        revisions, self.steps = claim_objects(owner, CONTROLLER_REVISIONS, snapshot)
+        revisions.sort(key=_revision_number)
+        patch = {"spec": {"template": {**owner["spec"]["template"], "$patch": "replace"}}}
+        matching = [revision for revision in revisions if revision.get("data") == patch]
+        highest = max(map(_revision_number, revisions), default=0)
+        self.collision_count = owner.get("status", {}).get("collisionCount", 0)
+        if matching:
+            self.latest = matching[-1]
+            if _revision_number(self.latest) < highest:
+                self.steps.append(_renumber(self.latest, highest + 1))
         else:
-            self.current = _revision(owner, data, newest + 1, self.collisions)
-            if (
-                world.get(
-                    CONTROLLER_REVISIONS, owner["metadata"]["namespace"], name_of(self.current)
-                )
-                is None
-            ):
-                self.steps.append(Create(CONTROLLER_REVISIONS, self.current))
+            self.latest = _new_revision(owner, patch, highest + 1, self.collision_count)
+            if snapshot.get(CONTROLLER_REVISIONS, *key_of(self.latest)) is None:
+                self.steps.append(Create(CONTROLLER_REVISIONS, self.latest))
             else:
-                self.collisions += 1
-        self.others = [one for one in found if one is not self.current]
+                self.collision_count += 1
+        self.older = [revision for revision in revisions if revision is not self.latest]
 
-    def template(self, name: str, default: dict[str, Any]) -> dict[str, Any]:
-        """Return the template of a revision."""
-        for one in self.others:
-            if name_of(one) == name:
-                found = dict(one["data"]["spec"]["template"])
-                found.pop("$patch", None)
-                return found
+    def template_of(self, revision_name: str, default: PodTemplateSpec) -> PodTemplateSpec:
+        """Return the pod template of an older revision, or `default` if it does not exist."""
+        for revision in self.older:
+            if name_of(revision) == revision_name:
+                template = dict(revision["data"]["spec"]["template"])
+                template.pop("$patch", None)
+                return cast(PodTemplateSpec, template)
         return default
 
-    def outdated(self, limit: int, used: Collection[str]) -> list[Step]:
-        """Return the deletion of revisions that neither pods nor the history need."""
-        unused = [one for one in self.others if not {name_of(one), hash_of(one)} & set(used)]
-        return [removal_of(one) for one in unused[: max(0, len(self.others) - limit)]]
+    def truncate(self, history_limit: int, in_use: Collection[str]) -> list[Step]:
+        """Delete the oldest revisions beyond `revisionHistoryLimit`, like `truncateHistory`.
+
+        Revisions whose name or hash is in `in_use` are kept.
+        """
+        unused = [
+            revision
+            for revision in self.older
+            if name_of(revision) not in in_use and revision_hash_of(revision) not in in_use
+        ]
+        return [delete(revision) for revision in unused[: max(0, len(self.older) - history_limit)]]
 
 
-def _number(revision: Object) -> int:
-    number: int = revision.get("revision", 0)
-    return number
+def revision_hash_of(obj: ControllerRevision | Pod) -> str:
+    """Return the `controller-revision-hash` label. On StatefulSet pods it is a revision's name."""
+    return labels_of(obj).get(REVISION_HASH_LABEL, "")
 
 
-def hash_of(revision: Object) -> str:
-    """Return the mark of a revision, which the pods of a DaemonSet have as a label."""
-    text: str = revision["metadata"].get("labels", {}).get(HASH, "")
-    return text
+def template_hash(template: PodTemplateSpec, collision_count: int) -> str:
+    """Return a short hash of a pod template for names and labels. Upstream has `ComputeHash`."""
+    encoded = _SORTED_ENCODER.encode([template, collision_count or 0])
+    digits = f"{int.from_bytes(hashlib.sha256(encoded).digest()[:4])}"
+    return "".join(SUFFIX_LETTERS[ord(digit) % len(SUFFIX_LETTERS)] for digit in digits)
 
 
-def _revision(owner: Object, data: dict[str, Any], number: int, collisions: int) -> Object:
+def _revision_number(revision: ControllerRevision) -> int:
+    return revision.get("revision", 0)
+
+
+def _renumber(revision: ControllerRevision, number: int) -> Update[ControllerRevision]:
+    return update(revision, lambda current: {**current, "revision": number})
+
+
+def _new_revision(
+    owner: DaemonSet | StatefulSet, patch: object, number: int, collision_count: int
+) -> ControllerRevision:
     template = owner["spec"]["template"]
-    mark = template_hash(template, collisions)
+    revision_hash = template_hash(template, collision_count)
     labels = template.get("metadata", {}).get("labels", {})
     return {
         "metadata": {
-            "name": f"{name_of(owner)[:_NAME_LENGTH_MAX]}-{mark}",
-            "namespace": owner["metadata"]["namespace"],
-            "labels": {**labels, HASH: mark},
-            "annotations": owner["metadata"].get("annotations", {}),
+            "name": f"{name_of(owner)[:_NAME_PREFIX_LENGTH_MAX]}-{revision_hash}",
+            "namespace": namespace_of(owner),
+            "labels": {**labels, REVISION_HASH_LABEL: revision_hash},
+            "annotations": annotations_of(owner),
             "ownerReferences": [controller_reference(owner)],
         },
-        "data": _DECODER.decode(_SORTED.encode(data)),
+        "data": msgspec.json.decode(_SORTED_ENCODER.encode(patch)),
         "revision": number,
     }

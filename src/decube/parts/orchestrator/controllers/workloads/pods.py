@@ -1,34 +1,52 @@
-"""What controllers of pods have in common."""
+"""Creates, ranks and deletes the pods of workloads, like upstream's `controller_utils.go`."""
 
 from __future__ import annotations
 
 import copy
+from collections import Counter
 from datetime import datetime, timedelta
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.metadata import controller_reference
-from decube.parts.orchestrator.model.pods import (
-    is_ready,
-    phase_of,
-    ready_condition,
+from decube.parts.orchestrator.controllers.runtime.plan import (
+    Create,
+    Delete,
+    PlanEvent,
+    delete,
+    with_events,
 )
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.metadata import (
+    AnyObject,
+    annotations_of,
+    controller_reference,
+    name_of,
+    namespace_of,
+)
+from decube.parts.orchestrator.model.pods import is_ready, phase_of, ready_condition
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.api import ObjectMeta, Pod, PodTemplateSpec
 
-_PHASES: Final = ("Pending", "Unknown", "Running")
+BURST_REPLICAS: Final = 500
+"""The maximum number of pods that one plan creates or deletes."""
+_PHASE_ORDER: Final = ("Pending", "Unknown", "Running")
 _DELETION_COST: Final = "controller.kubernetes.io/pod-deletion-cost"
+_CREATED: Final = PlanEvent("SuccessfulCreate", "Created pod: {name}")
+_DELETED: Final = PlanEvent("SuccessfulDelete", "Deleted pod: {name}")
 
 
-def pod_of(owner: Object, template: dict[str, Any], name: str = "") -> Object:
-    """Return a new pod from a template. Without a name, one is generated from the owner's."""
+def pod_from_template(owner: AnyObject, template: PodTemplateSpec, name: str = "") -> Pod:
+    """Return a new pod that `owner` controls, like `GetPodFromTemplate`.
+
+    Without `name`, the pod gets a `generateName` from the name of the owner.
+    """
     template = copy.deepcopy(template)
     metadata = template.get("metadata", {})
-    named = {"name": name} if name else {"generateName": f"{owner['metadata']['name']}-"}
+    naming: ObjectMeta = {"name": name} if name else {"generateName": f"{name_of(owner)}-"}
     return {
         "metadata": {
-            **named,
-            "namespace": owner["metadata"]["namespace"],
+            **naming,
+            "namespace": namespace_of(owner),
             "labels": metadata.get("labels", {}),
             "annotations": metadata.get("annotations", {}),
             "finalizers": metadata.get("finalizers", []),
@@ -38,57 +56,67 @@ def pod_of(owner: Object, template: dict[str, Any], name: str = "") -> Object:
     }
 
 
-def available_in_s(pod: Object, min_ready_s: int, now: datetime) -> float | None:
-    """Return after how many seconds a pod counts as available: 0 if it does, None if not ready."""
+def create_pods(pod: Pod, count: int = 1) -> Create[Pod]:
+    """Return a step that creates pods and records `SuccessfulCreate`, like `RealPodControl`."""
+    return Create(PODS, pod, copies=count, on_success=_CREATED)
+
+
+def delete_pod(pod: Pod, *, finalizer: str = "") -> Delete:
+    """Return a step that deletes a pod and records `SuccessfulDelete`, like `RealPodControl`."""
+    return with_events(delete(pod, finalizer=finalizer), on_success=_DELETED)
+
+
+def available_in_s(pod: Pod, min_ready_s: int, now: datetime) -> float | None:
+    """Return the seconds until a pod has been ready for `minReadySeconds`.
+
+    The result is 0 if the pod is already available, and None if it is not ready.
+    """
     ready = ready_condition(pod)
     if ready.get("status") != "True":
         return None
-    since = ready.get("lastTransitionTime")
     if not min_ready_s:
         return 0.0
-    if not since:
+    ready_since = ready.get("lastTransitionTime")
+    if not ready_since:
         return None
-    ends = datetime.fromisoformat(since) + timedelta(seconds=min_ready_s)
-    return max(0.0, (ends - now).total_seconds())
+    available_at = datetime.fromisoformat(ready_since) + timedelta(seconds=min_ready_s)
+    return max(0.0, (available_at - now).total_seconds())
 
 
-def _cost(pod: Object) -> int:
-    cost = pod["metadata"].get("annotations", {}).get(_DELETION_COST, "0")
+def sort_for_scale_down(pods: list[Pod]) -> list[Pod]:
+    """Sort pods so that those to delete first come first, like `ActivePodsWithRanks`.
+
+    In order: unscheduled, not running, not ready, lower `pod-deletion-cost`, more ready pods on the
+    same node, ready for a shorter time, more restarts, newer.
+    """
+    ready_pods_by_node = Counter(pod["spec"].get("nodeName", "") for pod in pods if is_ready(pod))
+
+    def rank(pod: Pod) -> tuple[object, ...]:
+        node_name, phase = pod["spec"].get("nodeName", ""), phase_of(pod)
+        return (
+            bool(node_name),
+            _PHASE_ORDER.index(phase) if phase in _PHASE_ORDER else 0,
+            is_ready(pod),
+            _deletion_cost(pod),
+            -ready_pods_by_node[node_name],
+            _newest_first(ready_condition(pod).get("lastTransitionTime", "")),
+            -_max_restart_count(pod),
+            _newest_first(pod["metadata"]["creationTimestamp"]),
+        )
+
+    return sorted(pods, key=rank)
+
+
+def _deletion_cost(pod: Pod) -> int:
+    cost = annotations_of(pod).get(_DELETION_COST, "0")
     return int(cost) if cost.lstrip("-").isdecimal() else 0
 
 
-def _restarts(pod: Object) -> int:
+def _max_restart_count(pod: Pod) -> int:
     statuses = pod.get("status", {}).get("containerStatuses") or ()
-    return max((one.get("restartCount", 0) for one in statuses), default=0)
+    return max((status.get("restartCount", 0) for status in statuses), default=0)
 
 
-def by_worth(pods: list[Object]) -> list[Object]:
-    """Return pods in the order in which surplus ones are deleted.
-
-    First those that do not run, then the cheap ones, those that share a node, and the newest.
-    """
-    ready_on: dict[str, int] = {}
-    for pod in pods:
-        if is_ready(pod):
-            node = pod["spec"].get("nodeName", "")
-            ready_on[node] = ready_on.get(node, 0) + 1
-
-    def worth(pod: Object) -> tuple[object, ...]:
-        node, phase = pod["spec"].get("nodeName", ""), phase_of(pod)
-        return (
-            bool(node),
-            _PHASES.index(phase) if phase in _PHASES else 0,
-            is_ready(pod),
-            _cost(pod),
-            -ready_on.get(node, 0),
-            _reversed(ready_condition(pod).get("lastTransitionTime", "")),
-            -_restarts(pod),
-            _reversed(pod["metadata"]["creationTimestamp"]),
-        )
-
-    return sorted(pods, key=worth)
-
-
-def _reversed(moment: str) -> str:
-    """Return a text that sorts later times first."""
-    return "".join(chr(ord("9") - int(mark)) for mark in moment if mark.isdigit())
+def _newest_first(timestamp: str) -> str:
+    """Return a sort key that orders RFC 3339 timestamps from newest to oldest."""
+    return "".join(chr(ord("9") - int(digit)) for digit in timestamp if digit.isdigit())

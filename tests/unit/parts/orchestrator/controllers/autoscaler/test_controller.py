@@ -11,7 +11,11 @@ from tests.support.stores import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.controllers.autoscaler.controller import Autoscaling
+from decube.parts.orchestrator.controllers.autoscaler.controller import (
+    HorizontalPodAutoscalerController,
+)
+from decube.parts.orchestrator.controllers.runtime.controller import ControllerContext
+from decube.parts.orchestrator.controllers.runtime.runner import ObjectReconciler
 from decube.parts.orchestrator.model.kinds import (
     DEPLOYMENTS,
     HORIZONTAL_POD_AUTOSCALERS,
@@ -30,7 +34,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.metadata import Object
 
-PLACE = ("default", "web")
+KEY = ("default", "web")
 LABELS = {"app": "web"}
 CONTAINER = {"name": "a", "image": "a", "resources": {"requests": {"cpu": "1"}}}
 
@@ -43,7 +47,8 @@ class Scene:
         self.feeds = feeds
         self.clock = clock
         self.usage = UsageCache(clock)
-        self.autoscaling = Autoscaling(resources, feeds, self.usage, clock)
+        self.reconciler = ObjectReconciler(HorizontalPodAutoscalerController(self.usage))
+        self.context = ControllerContext(resources, feeds, clock, "horizontal-pod-autoscaler")
 
     async def create(self, kind: ResourceKind, name: str, **fields: object) -> None:
         metadata = {"name": name, "namespace": "default", "labels": LABELS}
@@ -64,16 +69,16 @@ class Scene:
         node = {**used, "name": "one", "windowSeconds": 1, "pods": pods}
         self.usage.receive(parse_reports({"nodes": [node]}))
 
-    async def look(self) -> Object:
-        """Let the autoscaler look at its workload, and return it."""
+    async def reconcile(self) -> Object:
+        """Reconcile the autoscaler once, and return it."""
         newest = Revision(await self.resources.revision())
         for kind in (PODS, HORIZONTAL_POD_AUTOSCALERS):
             await self.feeds.of(kind).cache.wait_until(newest)
-        assert await self.autoscaling.reconcile(PLACE) == 15
-        return await self.resources.get(HORIZONTAL_POD_AUTOSCALERS, *PLACE)
+        assert await self.reconciler.reconcile(KEY, self.context) == 15
+        return await self.resources.get(HORIZONTAL_POD_AUTOSCALERS, *KEY)
 
     async def size(self) -> int:
-        found: int = (await self.resources.get(DEPLOYMENTS, *PLACE))["spec"]["replicas"]
+        found: int = (await self.resources.get(DEPLOYMENTS, *KEY))["spec"]["replicas"]
         return found
 
 
@@ -108,7 +113,7 @@ async def test_a_busy_deployment_grows_and_shrinks_later() -> None:
         await it.add_pod("a")
         await it.clock.advance(10)
         it.report("a", 2400)
-        found = await it.look()
+        found = await it.reconcile()
         assert await it.size() == 3
         assert conditions(found) == {
             "AbleToScale": ("True", "SucceededRescale"),
@@ -122,26 +127,26 @@ async def test_a_busy_deployment_grows_and_shrinks_later() -> None:
         for seconds, size in ((200, 3), (200, 1)):
             await it.clock.advance(seconds)
             it.report("a", 10)
-            await it.look()
+            await it.reconcile()
             assert await it.size() == size
 
 
 async def test_without_reports_the_size_stays() -> None:
     async with scene() as it:
         await it.add_pod("a")
-        found = await it.look()
+        found = await it.reconcile()
         assert await it.size() == 1
         assert conditions(found)["ScalingActive"] == ("False", "FailedGetResourceMetric")
 
 
 async def test_a_workload_has_at_least_its_minimum() -> None:
     async with scene(minReplicas=3) as it:
-        assert (await it.look())["status"]["desiredReplicas"] == 3
+        assert (await it.reconcile())["status"]["desiredReplicas"] == 3
         assert await it.size() == 3
 
 
 async def test_an_autoscaler_without_a_workload_says_so() -> None:
     target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "gone"}
     async with scene(scaleTargetRef=target) as it:
-        found = await it.look()
+        found = await it.reconcile()
     assert conditions(found) == {"AbleToScale": ("False", "FailedGetScale")}

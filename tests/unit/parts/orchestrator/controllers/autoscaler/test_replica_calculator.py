@@ -8,14 +8,14 @@ from typing import Any
 import pytest
 
 from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import (
-    Sample,
-    Target,
-    Unknown,
-    demand_of,
+    MetricError,
+    PodMetric,
+    ResourceTarget,
+    calculate_replicas,
 )
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
-HALF = Target("cpu", 50, is_utilization=True)
+HALF = ResourceTarget("cpu", 50, is_utilization=True)
 
 
 def pod(name: str, phase: str = "Running", age: int = 3600, ready: str = "True") -> dict[str, Any]:
@@ -29,21 +29,25 @@ def pod(name: str, phase: str = "Running", age: int = 3600, ready: str = "True")
     }
 
 
-def needed(target: Target, *milli: int | None, others: tuple[dict[str, Any], ...] = ()) -> int:
+def needed(
+    target: ResourceTarget, *milli: int | None, others: tuple[dict[str, Any], ...] = ()
+) -> int:
     """Return the size for pods that use this much, None without a measurement."""
     pods = [pod(f"{number}") for number in range(len(milli))]
     samples = {
-        f"{number}": Sample(used, NOW, 10) for number, used in enumerate(milli) if used is not None
+        f"{number}": PodMetric(used, NOW, 10)
+        for number, used in enumerate(milli)
+        if used is not None
     }
-    samples |= {one["metadata"]["name"]: Sample(2000, NOW, 10) for one in others}
+    samples |= {one["metadata"]["name"]: PodMetric(2000, NOW, 10) for one in others}
     found = [*pods, *others]
-    return demand_of(found, samples, target, len(found), NOW).replicas
+    return calculate_replicas(found, samples, target, len(found), NOW).replicas
 
 
 def test_the_size_is_in_proportion_to_the_load() -> None:
     assert needed(HALF, 1000, 1000) == 4
     assert needed(HALF, 100, 100, 100, 100) == 1
-    assert needed(Target("cpu", 200, is_utilization=False), 500, 500) == 5
+    assert needed(ResourceTarget("cpu", 200, is_utilization=False), 500, 500) == 5
 
 
 def test_a_small_difference_changes_nothing() -> None:
@@ -67,10 +71,10 @@ def test_pods_that_start_count_as_idle() -> None:
 def test_pods_without_requests_have_no_utilization() -> None:
     bare = pod("bare")
     bare["spec"]["containers"][0]["resources"] = {}
-    with pytest.raises(Unknown, match="missing request for cpu in container a of Pod bare"):
-        demand_of([bare], {"bare": Sample(1, NOW, 10)}, HALF, 1, NOW)
+    with pytest.raises(MetricError, match="missing request for cpu in container a of Pod bare"):
+        calculate_replicas([bare], {"bare": PodMetric(1, NOW, 10)}, HALF, 1, NOW)
 
 
 def test_without_measurements_nothing_is_decided() -> None:
-    with pytest.raises(Unknown, match="no metrics returned from resource metrics API"):
-        demand_of([pod("a")], {}, HALF, 1, NOW)
+    with pytest.raises(MetricError, match="no metrics returned from resource metrics API"):
+        calculate_replicas([pod("a")], {}, HALF, 1, NOW)

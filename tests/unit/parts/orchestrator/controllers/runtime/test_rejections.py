@@ -8,8 +8,7 @@ import pytest
 from tests.support.control_plane import new_control_plane
 from tests.support.sample_objects import kind_named, sample
 
-from decube.parts.orchestrator.controllers.notes import notes_of
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Outcome, _note
+from decube.parts.orchestrator.controllers.runtime.plan import ApplyResult, Create
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import WebhookDenial
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -100,7 +99,7 @@ async def test_rejected_claims_jobs_and_replica_sets_are_reported() -> None:
         status = WriteOptions(subresource="status")
         await plane.resources.update(kind_named("CronJob"), ("default", "web"), overdue, status)
         await until_event(plane, "StatefulSet", "FailedCreate", "Claim data-web-0", "not-here")
-        await until_event(plane, "Deployment", "FailedCreate", "not-here")
+        await until_event(plane, "Deployment", "ReplicaSetCreateError", "not-here")
         await until_event(plane, "CronJob", "FailedCreate", "Error creating job", "not-here")
         assert not plane.all("Pod")
 
@@ -125,10 +124,9 @@ async def test_a_rejected_deletion_is_not_a_failed_creation() -> None:
 @pytest.mark.parametrize("reason", ["", "Conflict", "NotFound", "AlreadyExists"])
 def test_a_webhook_is_reported_whatever_reason_it_gives(reason: str) -> None:
     """These reasons were taken for signs of an old cache."""
-    outcome, owner = Outcome(), sample("Job", "web")
-    owner["metadata"]["uid"] = "1"
+    result = ApplyResult()
     denial = WebhookDenial("hook", {"reason": reason, "message": "no", "details": {"causes": [{}]}})
-    _note(outcome, Create(kind_named("Pod"), sample("Pod", "web")), denial)
-    (event,) = notes_of(owner, outcome)
+    result.add_api_error(Create(kind_named("Pod"), sample("Pod", "web")), denial)
+    (event,) = result.events()
     assert event.reason == "FailedCreate"
     assert event.message == 'Error creating: admission webhook "hook" denied the request: no'

@@ -12,8 +12,8 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.controllers.replica_set import ReplicaSets
-from decube.parts.orchestrator.controllers.runtime.runner import Running
+from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
+from decube.parts.orchestrator.controllers.runtime.runner import run_controller
 from decube.parts.orchestrator.model.kinds import PODS, REPLICA_SETS, kind_of
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.controllers.runtime.plan import Plan
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
+    from decube.parts.orchestrator.model.api import ReplicaSet
     from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store, Watch
     from decube.store.types import WatchBatch, WatchRequest
@@ -100,14 +101,14 @@ async def test_a_controller_waits_until_it_sees_what_it_created() -> None:
         assert len(running.all(PODS)) == 6
 
 
-class Counting(ReplicaSets):
+class Counting(ReplicaSetController):
     """Counts its plans."""
 
     plans = 0
 
-    def plan(self, item: Object, world: Snapshot) -> Plan:
+    def plan(self, item: ReplicaSet, snapshot: Snapshot) -> Plan:
         self.plans += 1
-        return super().plan(item, world)
+        return super().plan(item, snapshot)
 
 
 async def test_changes_of_many_pods_are_planned_for_together() -> None:
@@ -121,8 +122,8 @@ async def test_changes_of_many_pods_are_planned_for_together() -> None:
         item = replica_set("a", 200)
         item["metadata"]["namespace"] = "default"
         await resources.create(REPLICA_SETS, item, WriteOptions())
-        running = Running(counting, resources, feeds, clock)
-        tasks = [group.create_task(feeds.run()), group.create_task(running.run())]
+        running = run_controller(counting, resources, feeds, clock)
+        tasks = [group.create_task(feeds.run()), group.create_task(running)]
         cache = feeds.of(PODS).cache
 
         async def settle() -> int:

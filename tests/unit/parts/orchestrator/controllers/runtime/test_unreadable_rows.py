@@ -10,8 +10,8 @@ from tests.support.sample_objects import kind_named, sample
 from tests.support.stores import embedded
 
 from decube.kit.errors import Corrupt
-from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSets
-from decube.parts.orchestrator.controllers.runtime.plan import Remove
+from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSetController
+from decube.parts.orchestrator.controllers.runtime.plan import Delete
 from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.eviction import evict
@@ -93,11 +93,11 @@ async def test_after_a_restart_no_plan_takes_an_unreadable_object_for_absent() -
                 lambda: plane.events("PersistentVolumeClaim", "UnreadablePod"), "an event"
             )
             await plane.until(lambda: plane.all("DaemonSet") and plane.all("Pod"), "the caches")
-            world = Snapshot(lambda kind: plane.feeds.of(kind).cache, plane.clock.now())
+            snapshot = Snapshot(lambda kind: plane.feeds.of(kind).cache, plane.clock.now())
             with pytest.raises(Corrupt, match="nodes web is unreadable"):
-                world.get(kind_named("Node"), "", "web")
-            steps = DaemonSets().plan(plane.all("DaemonSet")[0], world).steps
-            assert not [step for step in steps if isinstance(step, Remove)]
+                snapshot.get(kind_named("Node"), "", "web")
+            steps = DaemonSetController().plan(plane.all("DaemonSet")[0], snapshot).steps
+            assert not [step for step in steps if isinstance(step, Delete)]
             assert "deletionTimestamp" not in plane.all("Pod", "web")[0]["metadata"]
 
             await plane.delete("Pod", "user-of-the-claim")
@@ -121,7 +121,8 @@ async def test_a_failing_key_has_an_event_and_is_in_health_until_it_is_deleted()
         await plane.put(kind_named("ReplicaSet").key("default", "bad"), value)
         await plane.until(lambda: plane.events("ReplicaSet", "ReconcileFailed"), "an event")
         assert (
-            plane.health.problem() == "the controller replica-sets fails for default/bad (KeyError)"
+            plane.health.problem()
+            == "the controller replicaset-controller fails for default/bad (KeyError)"
         )
         await plane.delete("ReplicaSet", "bad")
         await plane.until(lambda: not plane.health.problem(), "health is back")

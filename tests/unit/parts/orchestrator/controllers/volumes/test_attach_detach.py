@@ -6,11 +6,11 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import pytest
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.controllers.runtime.plan import Create, Remove
-from decube.parts.orchestrator.controllers.volumes.attach_detach import VolumeAttachments
+from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete
+from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -56,11 +56,11 @@ def node(name: str, *, ready: str = "True", since_s: int = 0, taint: str = "") -
 def steps(planned: Object, *others: Object) -> list[str]:
     """Return what the plan does: `+node` for each new attachment, `-name` for each deleted one."""
     found = []
-    for step in VolumeAttachments().plan(planned, world_of(NOW, planned, *others)).steps:
+    for step in AttachDetachController().plan(planned, snapshot_of(NOW, planned, *others)).steps:
         if isinstance(step, Create):
-            found.append(f"+{step.item['spec']['nodeName']}")
+            found.append(f"+{step.obj['spec']['nodeName']}")
         else:
-            assert isinstance(step, Remove)
+            assert isinstance(step, Delete)
             found.append(f"-{step.name}")
     return found
 

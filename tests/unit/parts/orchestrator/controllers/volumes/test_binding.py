@@ -5,10 +5,13 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 
-from decube.parts.orchestrator.controllers.runtime.plan import Change, Plan
-from decube.parts.orchestrator.controllers.volumes.binding import ClaimBinding, VolumePhases
+from decube.parts.orchestrator.controllers.runtime.plan import Plan, Update
+from decube.parts.orchestrator.controllers.volumes.binding import (
+    ClaimBindingController,
+    VolumeStatusController,
+)
 
 Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
@@ -51,25 +54,28 @@ def storage_class(**fields: str) -> Object:
 
 
 def plan(item: Object, *others: Object) -> Plan:
-    return ClaimBinding().plan(item, world_of(NOW, item, *others))
+    return ClaimBindingController().plan(item, snapshot_of(NOW, item, *others))
 
 
 def settle(*items: Object) -> dict[str, Object]:
     """Do all plans until nothing changes."""
     found = {item["metadata"]["name"]: item for item in items}
-    planners = {"PersistentVolumeClaim": ClaimBinding(), "PersistentVolume": VolumePhases()}
+    planners = {
+        "PersistentVolumeClaim": ClaimBindingController(),
+        "PersistentVolume": VolumeStatusController(),
+    }
     for _ in range(10):
         steps = [
             step
             for item in found.values()
             if item["kind"] in planners
-            for step in planners[item["kind"]].plan(item, world_of(NOW, *found.values())).steps
+            for step in planners[item["kind"]].plan(item, snapshot_of(NOW, *found.values())).steps
         ]
         if not steps:
             return found
         for step in steps:
-            assert isinstance(step, Change)
-            found[step.name] = step.change(found[step.name])
+            assert isinstance(step, Update)
+            found[step.name] = step.mutate(found[step.name])
     raise AssertionError("the plans have no end")
 
 
@@ -113,17 +119,17 @@ def test_a_claim_waits_for_its_first_consumer() -> None:
     wanted = claim(storageClassName="fast")
     kind = storage_class(volumeBindingMode="WaitForFirstConsumer")
     found = plan(wanted, kind, volume("a", storageClassName="fast"))
-    assert (found.steps, [note.reason for note in found.notes]) == ([], ["WaitForFirstConsumer"])
+    assert (found.steps, [event.reason for event in found.events]) == ([], ["WaitForFirstConsumer"])
 
 
 def test_a_provisioner_learns_that_it_is_wanted() -> None:
     found = plan(claim(storageClassName="fast"), storage_class())
     (step,) = found.steps
-    assert isinstance(step, Change)
-    changed = step.change(claim(storageClassName="fast"))
+    assert isinstance(step, Update)
+    changed = step.mutate(claim(storageClassName="fast"))
     name = "volume.kubernetes.io/storage-provisioner"
     assert changed["metadata"]["annotations"][name] == "example.com/disks"
-    assert [note.reason for note in found.notes] == ["ExternalProvisioning"]
+    assert [event.reason for event in found.events] == ["ExternalProvisioning"]
 
 
 def test_a_claim_without_its_volume_is_lost() -> None:
@@ -133,6 +139,6 @@ def test_a_claim_without_its_volume_is_lost() -> None:
 
 def test_a_wanted_volume_must_suit() -> None:
     found = plan(claim(volumeName="a"), volume("a", "1Mi"))
-    assert [note.message for note in found.notes] == [
+    assert [event.message for event in found.events] == [
         'Cannot bind to requested volume "a": requested PV is too small'
     ]

@@ -6,12 +6,12 @@ from datetime import UTC, datetime
 from typing import Any
 
 import pytest
-from tests.support.controllers import world_of
+from tests.support.controllers import snapshot_of
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.controllers.volumes.protection import (
-    ClaimProtection,
-    VolumeProtection,
+    ClaimProtectionController,
+    VolumeProtectionController,
 )
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 
@@ -45,12 +45,14 @@ async def test_a_claim_stays_while_a_pod_on_a_node_uses_it(
         "spec": {"nodeName": node, "volumes": [{"name": "x", **volume}]},
     }
     async with embedded() as store:
-        found = ClaimProtection(WatchCaches(store)).plan(claim, world_of(NOW, claim, pod))
+        found = ClaimProtectionController(WatchCaches(store)).plan(
+            claim, snapshot_of(NOW, claim, pod)
+        )
     assert bool(found.steps) is is_released
 
 
 @pytest.mark.parametrize(("phase", "is_released"), [("Bound", False), ("Released", True)])
 def test_a_volume_stays_while_a_claim_has_it(phase: str, *, is_released: bool) -> None:
     volume = deleted("PersistentVolume", "pv-protection", status={"phase": phase})
-    found = VolumeProtection().plan(volume, world_of(NOW, volume))
+    found = VolumeProtectionController().plan(volume, snapshot_of(NOW, volume))
     assert bool(found.steps) is is_released

@@ -1,0 +1,129 @@
+"""Decides whether a Job has succeeded or failed, and for which reason.
+
+The Job first gets an interim condition, `SuccessCriteriaMet` or `FailureTarget`. It becomes
+`Complete` or `Failed` when all its pods have terminated and are counted.
+"""
+
+from __future__ import annotations
+
+from datetime import datetime, timedelta
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+from decube.parts.orchestrator.controllers.job.failure_policy import container_statuses_of
+from decube.parts.orchestrator.controllers.job.tracking import (
+    FAILURE_TARGET,
+    SUCCESS_CRITERIA_MET,
+    PodTracker,
+)
+from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.pods import is_terminal
+from decube.parts.orchestrator.model.workloads import parse_completion_indexes
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Job, JobCondition, JobStatus, SuccessPolicyRule
+
+JOB_COMPLETE: Final = "Complete"
+JOB_FAILED: Final = "Failed"
+
+
+class JobOutcome(NamedTuple):
+    """The type, reason and message of a Job's interim condition."""
+
+    interim_type: str
+    reason: str
+    message: str
+
+    @property
+    def final_type(self) -> str:
+        """The type of the terminal condition: `Complete` or `Failed`."""
+        return JOB_COMPLETE if self.interim_type == SUCCESS_CRITERIA_MET else JOB_FAILED
+
+
+COMPLETIONS_REACHED: Final = JobOutcome(
+    SUCCESS_CRITERIA_MET, "CompletionsReached", "Reached expected number of succeeded pods"
+)
+
+
+def finished_condition(job: Job) -> JobCondition:
+    """Return the true `Complete` or `Failed` condition of a Job, or {} if it is not finished."""
+    for condition in job.get("status", {}).get("conditions", ()):
+        if condition["type"] in (JOB_COMPLETE, JOB_FAILED) and condition["status"] == "True":
+            return condition
+    return {}
+
+
+def recorded_outcome(status: JobStatus) -> JobOutcome | None:
+    """Return the outcome in a Job's `SuccessCriteriaMet` or `FailureTarget` condition, if any."""
+    for condition_type in (SUCCESS_CRITERIA_MET, FAILURE_TARGET):
+        condition = find_condition(status.get("conditions"), condition_type)
+        if condition.get("status") == "True":
+            return JobOutcome(condition_type, condition["reason"], condition.get("message", ""))
+    return None
+
+
+def early_outcome(tracker: PodTracker, now: datetime) -> JobOutcome | None:
+    """Return the outcome of a Job that must stop its pods before it reaches `completions`."""
+    return recorded_outcome(tracker.status) or _failure(tracker, now) or _indexed_outcome(tracker)
+
+
+def active_deadline_in_s(tracker: PodTracker, now: datetime) -> float | None:
+    """Return the seconds until `activeDeadlineSeconds` expires, or None if it is not running."""
+    timeout_s = tracker.spec.get("activeDeadlineSeconds")
+    if timeout_s is None or tracker.spec.get("suspend"):
+        return None
+    start_time = tracker.status.get("startTime")
+    started = datetime.fromisoformat(start_time) if start_time else now
+    return (started + timedelta(seconds=timeout_s) - now).total_seconds()
+
+
+def _failure(tracker: PodTracker, now: datetime) -> JobOutcome | None:
+    for pod in filter(tracker.is_pod_failed, tracker.pods):
+        if message := tracker.failure_action(pod).fail_job_message:
+            return JobOutcome(FAILURE_TARGET, "PodFailurePolicy", message)
+    if tracker.failed > tracker.spec["backoffLimit"] or _past_backoff_limit_on_failure(tracker):
+        message = "Job has reached the specified backoff limit"
+        return JobOutcome(FAILURE_TARGET, "BackoffLimitExceeded", message)
+    deadline_s = active_deadline_in_s(tracker, now)
+    if deadline_s is not None and deadline_s <= 0:
+        message = "Job was active longer than specified deadline"
+        return JobOutcome(FAILURE_TARGET, "DeadlineExceeded", message)
+    return None
+
+
+def _past_backoff_limit_on_failure(tracker: PodTracker) -> bool:
+    """Return whether container restarts under `restartPolicy: OnFailure` reached `backoffLimit`."""
+    if tracker.spec["template"]["spec"].get("restartPolicy") != "OnFailure":
+        return False
+    restarts = sum(
+        status.get("restartCount", 0)
+        for pod in tracker.pods
+        if not is_terminal(pod)
+        for status in container_statuses_of(pod)
+    )
+    return restarts >= max(1, tracker.spec["backoffLimit"])
+
+
+def _indexed_outcome(tracker: PodTracker) -> JobOutcome | None:
+    """Evaluate `maxFailedIndexes`, the failed indexes and `successPolicy` of an Indexed Job."""
+    if not tracker.is_indexed:
+        return None
+    failed, max_failed = len(tracker.failed_indexes), tracker.spec.get("maxFailedIndexes")
+    if max_failed is not None and failed > max_failed:
+        message = "Job has exceeded the specified maximal number of failed indexes"
+        return JobOutcome(FAILURE_TARGET, "MaxFailedIndexesExceeded", message)
+    if failed and failed + tracker.succeeded >= tracker.spec["completions"]:
+        return JobOutcome(FAILURE_TARGET, "FailedIndexes", "Job has failed indexes")
+    for position, rule in enumerate(tracker.spec.get("successPolicy", {}).get("rules", ())):
+        if tracker.completed_indexes and _matches_success_rule(rule, tracker):
+            message = f"Matched rules at index {position}"
+            return JobOutcome(SUCCESS_CRITERIA_MET, "SuccessPolicy", message)
+    return None
+
+
+def _matches_success_rule(rule: SuccessPolicyRule, tracker: PodTracker) -> bool:
+    required_count, completed = rule.get("succeededCount"), tracker.completed_indexes
+    if rule.get("succeededIndexes"):
+        required = parse_completion_indexes(rule["succeededIndexes"], tracker.spec["completions"])
+        completed = completed & required
+        required_count = len(required) if required_count is None else required_count
+    return required_count is not None and len(completed) >= required_count

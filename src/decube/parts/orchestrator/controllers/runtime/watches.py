@@ -1,0 +1,88 @@
+"""Watches: which objects a controller reconciles when another object changes.
+
+Like `Watches(kind, handler.EnqueueRequestsFromMapFunc(keys), predicate)` in controller-runtime.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
+
+import msgspec
+
+from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+from decube.parts.orchestrator.model.metadata import ObjectKey
+from decube.parts.orchestrator.model.networks import SERVICE_NAME
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+
+MapFunc: TypeAlias = Callable[[CachedObject, Snapshot], Iterable[ObjectKey]]
+"""Maps a changed object to the keys to reconcile.
+
+It gets the new version of the object, and also the old one if the object was deleted or its labels,
+owners or node changed.
+"""
+Predicate: TypeAlias = Callable[[CachedObject | None, CachedObject | None], bool]
+"""Filters changes by the old and new object. Old is None for a creation, new for a deletion."""
+
+
+class Watch(NamedTuple):
+    """A watched kind, the function that maps its objects to keys, and an optional filter."""
+
+    kind: ResourceKind
+    keys: MapFunc
+    predicate: Predicate | None = None
+
+
+def same_key(changed: CachedObject, _: Snapshot) -> Iterable[ObjectKey]:
+    """Map an object to its own namespace and name, like `handler.EnqueueRequestForObject`."""
+    return (changed.key,)
+
+
+def controller_key(owner_kind: ResourceKind) -> MapFunc:
+    """Map an object to its controller of this kind, like `handler.EnqueueRequestForOwner`."""
+
+    def keys(changed: CachedObject, _: Snapshot) -> Iterable[ObjectKey]:
+        owner = changed.controller
+        if owner is None or owner.kind != owner_kind.kind:
+            return ()
+        return ((changed.namespace, owner.name),)
+
+    return keys
+
+
+def all_keys(kind: ResourceKind) -> MapFunc:
+    """Map every change to all objects of a kind."""
+    return lambda _, snapshot: (cached.key for cached in snapshot.scan(kind))
+
+
+def all_keys_in_namespace(kind: ResourceKind) -> MapFunc:
+    """Map a change to all objects of a kind in the namespace of the changed object."""
+    return lambda changed, snapshot: (
+        cached.key for cached in snapshot.scan(kind, changed.namespace)
+    )
+
+
+def service_of_slice(endpoint_slice: CachedObject, _: Snapshot) -> Iterable[ObjectKey]:
+    """Map an EndpointSlice to the Service in its `kubernetes.io/service-name` label."""
+    return ((endpoint_slice.namespace, endpoint_slice.labels.get(SERVICE_NAME, "")),)
+
+
+class _RawSpec(msgspec.Struct):
+    spec: msgspec.Raw = msgspec.Raw(b"")
+
+
+_RAW_SPEC: Final = msgspec.json.Decoder(_RawSpec)
+
+
+def spec_changed(old: CachedObject | None, new: CachedObject | None) -> bool:
+    """Ignore updates that leave `spec`, labels and owners unchanged, such as status updates."""
+    if old is None or new is None or old.entry.view != new.entry.view:
+        return True
+    return bytes(old.decode_partial(_RAW_SPEC).spec) != bytes(new.decode_partial(_RAW_SPEC).spec)
+
+
+def created_or_deleted(old: CachedObject | None, new: CachedObject | None) -> bool:
+    """Ignore all updates."""
+    return old is None or new is None

@@ -1,0 +1,128 @@
+"""Reads the references between pods, claims, volumes and attachments from the watch caches.
+
+Watches need them on every event, so only these fields are decoded.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+    from decube.parts.orchestrator.model.api import (
+        PersistentVolume,
+        PersistentVolumeClaim,
+        Pod,
+        VolumeAttachment,
+    )
+    from decube.parts.orchestrator.model.metadata import ObjectKey
+
+
+class _Partial(msgspec.Struct, frozen=True, rename="camel"):
+    """The base of the partial types. An instance of it stands for a field that is only present."""
+
+
+class _ClaimSource(_Partial, frozen=True):
+    claim_name: str = ""
+
+
+class _PodVolume(_Partial, frozen=True):
+    name: str = ""
+    persistent_volume_claim: _ClaimSource | None = None
+    ephemeral: _Partial | None = None
+
+
+class _PodSpec(_Partial, frozen=True):
+    volumes: tuple[_PodVolume, ...] | None = None
+
+
+class _Pod(_Partial, frozen=True):
+    spec: _PodSpec = _PodSpec()
+
+
+class _ClaimRef(_Partial, frozen=True):
+    namespace: str = ""
+    name: str = ""
+
+
+class _CsiSource(_Partial, frozen=True):
+    driver: str = ""
+
+
+class _AttachmentSource(_Partial, frozen=True):
+    persistent_volume_name: str = ""
+
+
+class _StorageSpec(_Partial, frozen=True):
+    volume_name: str = ""
+    claim_ref: _ClaimRef = _ClaimRef()
+    csi: _CsiSource = _CsiSource()
+    source: _AttachmentSource = _AttachmentSource()
+
+
+class _StorageStatus(_Partial, frozen=True):
+    phase: str = ""
+
+
+class _StorageObject(_Partial, frozen=True):
+    """The references of a PersistentVolumeClaim, PersistentVolume or VolumeAttachment."""
+
+    spec: _StorageSpec = _StorageSpec()
+    status: _StorageStatus = _StorageStatus()
+
+
+_POD: Final = msgspec.json.Decoder(_Pod)
+_STORAGE_OBJECT: Final = msgspec.json.Decoder(_StorageObject)
+
+
+def claim_names_of(pod: CachedObject[Pod]) -> list[str]:
+    """Return the names of the claims that a pod mounts, including generic ephemeral volumes."""
+    names = []
+    for volume in pod.decode_partial(_POD).spec.volumes or ():
+        if volume.persistent_volume_claim is not None:
+            names.append(volume.persistent_volume_claim.claim_name)
+        if volume.ephemeral is not None:
+            names.append(ephemeral_claim_name(pod.name, volume.name))
+    return names
+
+
+def has_ephemeral_volume(pod: CachedObject[Pod]) -> bool:
+    """Return whether a pod has a generic ephemeral volume."""
+    volumes = pod.decode_partial(_POD).spec.volumes or ()
+    return any(volume.ephemeral is not None for volume in volumes)
+
+
+def scheduled_pods_using(claim_key: ObjectKey, snapshot: Snapshot) -> Iterator[CachedObject[Pod]]:
+    """Return the pods that have a node and mount a claim."""
+    namespace, name = claim_key
+    pods = snapshot.scan(PODS, namespace)
+    return (pod for pod in pods if pod.node_name and name in claim_names_of(pod))
+
+
+def bound_volume_name(claim: CachedObject[PersistentVolumeClaim]) -> str:
+    """Return `spec.volumeName` of a claim in the phase Bound, else ""."""
+    fields = claim.decode_memoized(_STORAGE_OBJECT)
+    return fields.spec.volume_name if fields.status.phase == "Bound" else ""
+
+
+def claim_key_of(volume: CachedObject[PersistentVolume]) -> ObjectKey:
+    """Return the namespace and name in a volume's `claimRef`, which are empty without one."""
+    reference = volume.decode_memoized(_STORAGE_OBJECT).spec.claim_ref
+    return reference.namespace, reference.name
+
+
+def csi_driver_of(volume: CachedObject[PersistentVolume]) -> str:
+    """Return `spec.csi.driver` of a volume, or ""."""
+    return volume.decode_memoized(_STORAGE_OBJECT).spec.csi.driver
+
+
+def attached_volume_name(attachment: CachedObject[VolumeAttachment]) -> str:
+    """Return `spec.source.persistentVolumeName` of a VolumeAttachment, or ""."""
+    return attachment.decode_memoized(_STORAGE_OBJECT).spec.source.persistent_volume_name
