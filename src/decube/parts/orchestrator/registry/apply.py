@@ -38,11 +38,7 @@ _SCALE: Final = "scale"
 
 
 async def apply(
-    registry: Registry,
-    kind: ResourceKind,
-    key: ObjectKey,
-    config: Object,
-    options: WriteOptions,
+    registry: Registry, kind: ResourceKind, key: ObjectKey, config: Object, options: WriteOptions
 ) -> tuple[Object, bool]:
     """Apply a configuration. Return the object and whether it was created. Raises `StatusError`."""
     _validate_configuration(kind, config)
@@ -102,8 +98,7 @@ def _applied(
         name = f"{metadata.get('namespace', '')}/{metadata.get('name', '')}"
         version = f"{kind.group}/{kind.version}, Kind={kind.kind}"
         raise StatusError(
-            "InternalError",
-            f"failed to create typed patch object ({name}; {version}): {error}",
+            "InternalError", f"failed to create typed patch object ({name}; {version}): {error}"
         ) from error
     item = {**result.item, "metadata": {**result.item["metadata"], "managedFields": result.entries}}
     if options.subresource == _SCALE:

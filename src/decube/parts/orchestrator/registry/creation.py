@@ -88,11 +88,11 @@ class ObjectCreator:
         self.quotas = QuotaEnforcer(listers, clock)
         self._namespaces = NamespaceLifecycle(store)
 
-    async def create(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
+    async def create(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        item = await self._prepare(kind, sent, options)
+        item = await self._prepare(kind, body, options)
         metadata = item["metadata"]
-        is_generated = bool(metadata.get("generateName")) and not sent["metadata"].get("name")
+        is_generated = bool(metadata.get("generateName")) and not body["metadata"].get("name")
         store = store_for(self._store, kind, self._converter)
         is_taken = False
         for attempt in range(_ATTEMPTS_MAX):
@@ -130,14 +130,14 @@ class ObjectCreator:
         return not await self._admission.has_dynamic_admission(kind)
 
     async def create_copies(
-        self, kind: ResourceKind, sent: Object, options: WriteOptions, count: int
+        self, kind: ResourceKind, body: Object, options: WriteOptions, count: int
     ) -> tuple[int, list[str]]:
         """Create objects that differ only in their generated name and uid; see `can_copy`.
 
         Returns the last revision and the names, fewer than `count` if a later batch fails. Raises
         `StatusError` if none could be created.
         """
-        item = await self._prepare(kind, sent, options)
+        item = await self._prepare(kind, body, options)
         size = len(limit_size(encode(kind, item)))
         batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revision, names = 0, list[str]()
@@ -187,12 +187,12 @@ class ObjectCreator:
         lease = await self._event_leases.lease_for(kind)
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
-    async def _prepare(self, kind: ResourceKind, sent: Object, options: WriteOptions) -> Object:
+    async def _prepare(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
         """Default, admit and validate a new object. Raises `StatusError`."""
-        _reject_if_crd_terminating(kind, sent)
-        weight = await weight_of(kind, sent)
+        _reject_if_crd_terminating(kind, body)
+        weight = await weight_of(kind, body)
         uid, now = self._ids.uid(), rfc3339(self._clock.now())
-        item = await offload(weight, _defaulted, kind, sent, options, (uid, now), weight)
+        item = await offload(weight, _defaulted, kind, body, options, (uid, now), weight)
         attributes = AdmissionAttributes(
             kind=kind, operation="CREATE", new=item, old=None, options=options
         )
@@ -230,13 +230,13 @@ class ObjectCreator:
 
 def _defaulted(
     kind: ResourceKind,
-    sent: Object,
+    body: Object,
     options: WriteOptions,
     uid_and_time: tuple[str, str],
     weight: int,
 ) -> Object:
     """Decode and default a new object, as mutating admission sees it. Raises `StatusError`."""
-    item = decode_request_object(kind, sent, options)
+    item = decode_request_object(kind, body, options)
     if item["metadata"].pop("resourceVersion", ""):
         raise StatusError(
             "InternalError", "resourceVersion should not be set on objects to be created"
@@ -270,8 +270,8 @@ def _validate(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
     options.warnings += strategy.warnings_on_create(item)
 
 
-def _reject_if_crd_terminating(kind: ResourceKind, sent: Object) -> None:
+def _reject_if_crd_terminating(kind: ResourceKind, body: Object) -> None:
     """Reject a new custom resource while its CustomResourceDefinition is being deleted."""
     if kind.custom is not None and kind.custom.is_terminating:
         message = "create not allowed while custom resource definition is terminating"
-        raise forbidden(kind, sent["metadata"].get("name", ""), message)
+        raise forbidden(kind, body["metadata"].get("name", ""), message)

@@ -75,7 +75,7 @@ class ObjectDeleter:
         admit: DeleteAdmission,
         prepare_removal: Callable[[Object], Awaitable[None]] | None = None,
     ) -> tuple[Object, bool]:
-        """Remove an object or set its `deletionTimestamp`. Return its last state and if it is gone.
+        """Remove an object or mark it as terminating. Return its last state and `is_gone`.
 
         `admit` runs before each attempt. If a full store rejects the `deletionTimestamp`, the
         object is removed after `prepare_removal`, if that is given. Raises `StatusError`.
@@ -94,11 +94,8 @@ class ObjectDeleter:
                 check_preconditions(kind, item, options)
                 await admit(item)
                 write = self._plan_write(kind, row, item, options)
-                extra = (
-                    release_operations(kind, item)
-                    if isinstance(write, Delete)
-                    else NO_EXTRA_OPERATIONS
-                )
+                is_removal = isinstance(write, Delete)
+                extra = release_operations(kind, item) if is_removal else NO_EXTRA_OPERATIONS
             is_gone = isinstance(write, Delete)
             if write is None or options.dry_run:
                 return item, is_gone
@@ -152,7 +149,7 @@ class ObjectDeleter:
 def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: DeleteOptions) -> Object:
     """Return a metadata-only stand-in for an unreadable row. Raises `StatusError`."""
     if options.preconditions.get("uid"):
-        # The caller means an object that it has read, and this row may be another one.
+        # The uid of an unreadable row is unknown, so the precondition cannot be checked.
         raise StatusError("InternalError", unreadable_message(kind, row.key, reason))
     if options.propagation_policy == "Orphan" or options.orphan_dependents:
         raise bad_request(
@@ -173,16 +170,12 @@ def _finalizers_for_deletion(
 ) -> list[str]:
     """Return an object's finalizers, adjusted to the deletion's `propagationPolicy`."""
     present, policy = list(metadata.get("finalizers", ())), options.propagation_policy
-    strategy_finalizer = strategy_of(kind).finalizer
-    if (
-        strategy_finalizer
-        and "deletionTimestamp" not in metadata
-        and strategy_finalizer not in present
-    ):
-        present.append(strategy_finalizer)
+    strategy = strategy_of(kind)
+    if "deletionTimestamp" not in metadata and strategy.finalizer not in ("", *present):
+        present.append(strategy.finalizer)
     others = [name for name in present if name not in (ORPHAN, FOREGROUND)]
     if not policy and options.orphan_dependents is None:
-        orphans = strategy_of(kind).orphans_by_default and others == present
+        orphans = strategy.orphans_by_default and others == present
         return [*others, ORPHAN] if orphans else present
     if policy == "Orphan" or options.orphan_dependents:
         return [*others, ORPHAN]

@@ -63,9 +63,8 @@ async def reserve(
         return item, NO_EXTRA_OPERATIONS
     service = cast("Service", item)
     held = _reservations_of(cast("Service", old_item)) if old_item else set()
-    allocator = _ServiceAllocator(
-        service, held, await _read_reservations(store) if read_all else set()
-    )
+    taken = await _read_reservations(store) if read_all else set()
+    allocator = _ServiceAllocator(service, held, taken)
     allocator.allocate(is_new=old_item is None)
     added, removed = sorted(allocator.reserved), sorted(held - _reservations_of(allocator.service))
     _limit_reservations(len(added) + len(removed))
@@ -93,11 +92,10 @@ def release_operations(kind: ResourceKind, item: Object) -> ExtraOperations:
     if kind is NODES:
         key = _pod_cidr_key(cast("Node", item))
         return ExtraOperations((), (Delete(KeyRange(key)),)) if key else NO_EXTRA_OPERATIONS
-    return (
-        ExtraOperations((), _delete_reservations(sorted(_reservations_of(cast("Service", item)))))
-        if kind is SERVICES
-        else NO_EXTRA_OPERATIONS
-    )
+    if kind is SERVICES:
+        names = sorted(_reservations_of(cast("Service", item)))
+        return ExtraOperations((), _delete_reservations(names))
+    return NO_EXTRA_OPERATIONS
 
 
 async def release_operations_by_name(
@@ -169,7 +167,10 @@ def _already_allocated(pool: AllocationRange) -> str:
 
 
 class _ServiceAllocator:
-    """Reserves the IPs and ports that a Service specifies, and picks the missing ones."""
+    """Reserves the IPs and ports that a Service specifies, and picks the missing ones.
+
+    `held` are the Service's existing reservations, and `taken` the known ones of all Services.
+    """
 
     def __init__(self, service: Service, held: set[str], taken: set[str]) -> None:
         spec = service["spec"].copy()
@@ -178,7 +179,7 @@ class _ServiceAllocator:
         self.service: Service = {**service, "spec": spec}
         self.reserved: set[str] = set()
         self._held = held
-        self._read_reservations = taken
+        self._taken = taken
         self._start_offset = uuid.UUID(service["metadata"]["uid"]).int
 
     def allocate(self, *, is_new: bool) -> None:
@@ -208,10 +209,9 @@ class _ServiceAllocator:
     def _allocate_node_ports(self, spec: ServiceSpec, *, is_new: bool) -> None:
         ports = spec.get("ports", [])
         for index, port in enumerate(ports):
-            if port.get("nodePort") and (
-                problem := self._reserve_value(NODE_PORTS, port["nodePort"])
-            ):
-                self._reject(f"spec.ports[{index}].nodePort", port["nodePort"], problem)
+            node_port = port.get("nodePort")
+            if node_port and (problem := self._reserve_value(NODE_PORTS, node_port)):
+                self._reject(f"spec.ports[{index}].nodePort", node_port, problem)
         if spec["type"] == "LoadBalancer" and not spec.get("allocateLoadBalancerNodePorts"):
             return
         # The protocols of one port, such as TCP and UDP of DNS, share the node port.
@@ -231,14 +231,11 @@ class _ServiceAllocator:
             message = "failed to allocate a HealthCheck NodePort 0: range is full"
             spec["healthCheckNodePort"] = int(self._allocate_next(NODE_PORTS, message))
             return
-        is_used = any(
-            port == service_port.get("nodePort") for service_port in spec.get("ports", ())
+        is_used = any(port == entry.get("nodePort") for entry in spec.get("ports", ()))
+        problem = (
+            _already_allocated(NODE_PORTS) if is_used else self._reserve_value(NODE_PORTS, port)
         )
-        if (
-            problem := _already_allocated(NODE_PORTS)
-            if is_used
-            else self._reserve_value(NODE_PORTS, port)
-        ):
+        if problem:
             message = f"failed to allocate requested HealthCheck NodePort {port}: {problem}"
             raise internal_error(message)
 
@@ -249,16 +246,14 @@ class _ServiceAllocator:
             return ""
         if not pool.contains(value):
             return pool.out_of_range_message
-        if name in self._read_reservations:
+        if name in self._taken:
             return _already_allocated(pool)
         self.reserved.add(name)
         return ""
 
     def _allocate_next(self, pool: AllocationRange, full_message: str) -> str:
         """Reserve and return a free IP or port. Raises `StatusError` if the range is full."""
-        value = pool.next_free(
-            self._start_offset, self._read_reservations | self._held | self.reserved
-        )
+        value = pool.next_free(self._start_offset, self._taken | self._held | self.reserved)
         if value is None:
             raise internal_error(full_message)
         self.reserved.add(pool.key(value))

@@ -86,6 +86,6 @@ def _with_custom_replicas(item: Object, paths: ScalePaths, replicas: int) -> Obj
 
 def _with_value(item: Object, names: list[str], value: int) -> Object:
     first, *rest = names
-    inner = item.get(first)
-    new = _with_value(inner if isinstance(inner, dict) else {}, rest, value) if rest else value
+    child = item.get(first)
+    new = _with_value(child if isinstance(child, dict) else {}, rest, value) if rest else value
     return {**item, first: new}

@@ -15,6 +15,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import bad_request, conflict, forbidden, not_found
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import (
+    NAMESPACES,
     PRIORITY_CLASSES,
     RESOURCE_QUOTAS,
     ObjectT,
@@ -72,7 +73,7 @@ from decube.parts.orchestrator.validation.metadata import (
 from decube.store.types import Delete, KeyRange, Put, RangeRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
@@ -82,20 +83,18 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.batches import BatchUpdate
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
+    from decube.parts.orchestrator.registry.strategies.base import Strategy
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation, Revision
 
 _ATTEMPTS_MAX: Final = 8
-_UNDELETABLE: Final = {
+_UNDELETABLE: Final[Mapping[tuple[ResourceKind, str], str]] = {
     **{
-        ("namespaces", name): "this namespace may not be deleted"
+        (NAMESPACES, name): "this namespace may not be deleted"
         for name in ("default", "kube-public", "kube-system")
     },
     **{
-        (
-            PRIORITY_CLASSES.group_resource,
-            name,
-        ): "this is a system priority class and cannot be deleted"
+        (PRIORITY_CLASSES, name): "this is a system priority class and cannot be deleted"
         for name in SYSTEM_PRIORITIES
     },
 }
@@ -135,6 +134,7 @@ class Registry:
             cel_validator=self._cel_validator,
             event_leases=self._event_leases,
         )
+        self._quotas = self._creator.quotas
 
     @property
     def timestamp(self) -> str:
@@ -152,19 +152,14 @@ class Registry:
 
     async def get(self, kind: ResourceKind[ObjectT], namespace: str, name: str) -> ObjectT:
         """Read an object from the store, not from a cache. Raises `StatusError`."""
-        row = await read_row(
-            store_for(self._store, kind, self._converter),
-            kind,
-            namespace,
-            name,
-        )
+        row = await read_row(store_for(self._store, kind, self._converter), kind, namespace, name)
         return decode(kind, row.value, row.mod_revision)
 
     async def create(
-        self, kind: ResourceKind[ObjectT], sent: ObjectT | Object, options: WriteOptions
+        self, kind: ResourceKind[ObjectT], item: ObjectT | Object, options: WriteOptions
     ) -> ObjectT:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        return cast("ObjectT", await self._creator.create(kind, cast("Object", sent), options))
+        return cast("ObjectT", await self._creator.create(kind, cast("Object", item), options))
 
     async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
         """Return whether `create_copies` is safe: no quota, webhook or policy applies."""
@@ -173,12 +168,12 @@ class Registry:
     async def create_copies(
         self,
         kind: ResourceKind[ObjectT],
-        sent: ObjectT | Object,
+        template: ObjectT | Object,
         options: WriteOptions,
         count: int,
     ) -> tuple[int, list[str]]:
         """Create objects that differ only in name and uid; see `ObjectCreator.create_copies`."""
-        return await self._creator.create_copies(kind, cast("Object", sent), options, count)
+        return await self._creator.create_copies(kind, cast("Object", template), options, count)
 
     async def update(
         self,
@@ -222,7 +217,7 @@ class Registry:
             new, extra = await reserve(self._store, kind, new, old, read_all=read_all)
             value = limit_size(encode_update(kind, new, row, now))
             if options.is_dry_run:
-                async with self._creator.quotas.charge(kind, new, old):
+                async with self._quotas.charge(kind, new, old):
                     pass
                 new["metadata"]["resourceVersion"] = str(row.mod_revision)
                 return new
@@ -252,12 +247,9 @@ class Registry:
         kind = attributes.kind
         growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
         frees_space = isinstance(write, Delete) or advances_deletion(attributes, growth_bytes)
-        async with self._creator.quotas.charge(
-            kind, attributes.new or {}, attributes.old
-        ) as charge:
-            outcome = await compare_and_swap(
-                store, row, write, extra.plus(charge), frees_space=frees_space
-            )
+        async with self._quotas.charge(kind, attributes.new or {}, attributes.old) as charge:
+            extra = extra.plus(charge)
+            outcome = await compare_and_swap(store, row, write, extra, frees_space=frees_space)
             if self._listers is not None and isinstance(outcome, int):
                 self._listers.record_write(kind, outcome)
                 if charge.compares:
@@ -272,15 +264,16 @@ class Registry:
         options: DeleteOptions,
         client: WriteOptions | None = _INTERNAL,
     ) -> tuple[ObjectT, bool]:
-        """Remove an object or set its `deletionTimestamp`. Return its last state and if it is gone.
+        """Remove an object or mark it as terminating. Return its last state and `is_gone`.
 
-        `client` None skips admission, which the caller has run. Raises `StatusError`.
+        `client` carries the requesting user. None skips admission, for a caller that has run it
+        already. Raises `StatusError`.
         """
 
         async def admit(item: Object, *, is_readable: bool = True) -> None:
             if client is None:
                 return
-            reason = _UNDELETABLE.get((kind.group_resource, name))
+            reason = _UNDELETABLE.get((kind, name))
             if reason and client.user is not None and is_readable:
                 raise forbidden(kind, name, reason)
             attributes = AdmissionAttributes(
@@ -300,7 +293,7 @@ class Registry:
 
         async def prepare_removal(item: Object) -> None:
             require_removable(kind, item)
-            if kind.group_resource == "namespaces":
+            if kind is NAMESPACES:
                 await self._empty_namespace(name)
 
         # Other controllers replace pods, which is only safe after their agents have stopped them.
@@ -321,21 +314,21 @@ class Registry:
         await delete_namespace_contents(self._store, kinds, namespace, delete)
 
     async def admit_subresource(
-        self, kind: ResourceKind, sent: Object, options: WriteOptions
+        self, kind: ResourceKind, body: Object, options: WriteOptions
     ) -> None:
         """Run validating admission for an Eviction or a Binding. Raises `StatusError`."""
         await self._admission.validate(
-            AdmissionAttributes(kind=kind, operation="CREATE", new=sent, old=None, options=options)
+            AdmissionAttributes(kind=kind, operation="CREATE", new=body, old=None, options=options)
         )
 
     async def admit_connect(
-        self, kind: ResourceKind, key: ObjectKey, sent: Object, options: WriteOptions
+        self, kind: ResourceKind, key: ObjectKey, body: Object, options: WriteOptions
     ) -> None:
         """Run admission for `exec`, `attach`, `portforward` or `proxy`. Raises `StatusError`."""
         attributes = AdmissionAttributes(
             kind=kind,
             operation="CONNECT",
-            new=sent,
+            new=body,
             old=None,
             options=options,
             connect_metadata={"namespace": key[0], "name": key[1]},
@@ -367,9 +360,9 @@ class Registry:
         """Default, mutate and validate an update. Raises `StatusError`."""
         old = attributes.old or {}
         await offload(weight, _default_update, attributes, now)
-        sent = attributes.new
+        unmutated = attributes.new
         new = attributes.new = await self._admission.mutate(attributes)
-        await offload(weight, _validate_update, attributes, is_mutated=new is not sent)
+        await offload(weight, _validate_update, attributes, is_mutated=new is not unmutated)
         if not is_unchanged(new, old):
             await self._cel_validator.validate(attributes.kind, new, old)
         return new
@@ -383,13 +376,13 @@ async def _apply_change(
     old = await offload(weight, decode, kind, row.value, row.mod_revision)
     live = await offload(weight, decode, kind, row.value, row.mod_revision)
     if options.patch_weight is None:
-        sent = change(live)
+        changed = change(live)
     else:
-        sent = await offload(max(weight, options.patch_weight), change, live)
-    if not isinstance(sent, dict):
+        changed = await offload(max(weight, options.patch_weight), change, live)
+    if not isinstance(changed, dict):
         raise bad_request("the result of the patch is not an object")
-    weight = max(weight, await weight_of(kind, sent))
-    return old, await offload(weight, decode_request_object, kind, sent, options, old), weight
+    weight = max(weight, await weight_of(kind, changed))
+    return old, await offload(weight, decode_request_object, kind, changed, options, old), weight
 
 
 def _default_update(attributes: AdmissionAttributes, now: str) -> None:
@@ -411,9 +404,7 @@ def _validate_update(attributes: AdmissionAttributes, *, is_mutated: bool) -> No
             strategy.prepare_for_subresource_update(new, old, subresource)
         else:
             strategy.prepare_for_update(new, old)
-        if strategy.has_generation and _bumps_generation(
-            new, old, with_status=strategy.status_bumps_generation
-        ):
+        if _bumps_generation(strategy, new, old):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     elif is_mutated:
         strategy.prepare_for_status_update(new, old)
@@ -428,8 +419,8 @@ def _validate_update(attributes: AdmissionAttributes, *, is_mutated: bool) -> No
     raise_if_invalid(attributes.kind, new, strategy.validate_name, errors)
 
 
-def _bumps_generation(new: Object, old: Object, *, with_status: bool) -> bool:
-    ignored = ("metadata",) if with_status else ("metadata", "status")
-    return any(
+def _bumps_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:
+    ignored = ("metadata",) if strategy.status_bumps_generation else ("metadata", "status")
+    return strategy.has_generation and any(
         new.get(name) != old.get(name) for name in new.keys() | old.keys() if name not in ignored
     )

@@ -66,11 +66,16 @@ from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Mapping
+
+    from decube.access.users import User
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
+
+    Plugin = Callable[[Any, Listers | None], Awaitable[None]]
 
 _ADMISSION_GROUP: Final = "admissionregistration.k8s.io"
 _DYNAMIC_ADMISSION_KINDS: Final = (
@@ -102,6 +107,21 @@ _SYSTEM_METADATA: Final = (
     "managedFields",
 )
 """The metadata fields that mutating webhooks and policies cannot change."""
+_CREATE_PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
+    "pods": (
+        default_container_resources,
+        admit_service_account,
+        admit_priority,
+        admit_runtime_class,
+        validate_pod_limits,
+    ),
+    "persistentvolumeclaims": (validate_claim_limits, default_storage_class, protect_claim),
+    "persistentvolumes": (protect_volume,),
+    "ingresses.networking.k8s.io": (default_ingress_class,),
+    "priorityclasses.scheduling.k8s.io": (validate_single_default,),
+}
+"""The built-in plugins for new objects, in order. Without listers they see no other objects."""
+_SCALE: Final = "scale"
 
 
 class Mutator(Protocol):
@@ -118,58 +138,70 @@ class Mutator(Protocol):
         ...
 
 
+class _DynamicAdmission:
+    """The admission that users configure: CEL policies first, then webhooks."""
+
+    def __init__(self, listers: Listers, cel: CelEvaluator) -> None:
+        self._listers = listers
+        self._webhooks = WebhookDispatcher(listers, cel, _default_mutated)
+        self._mutating_policies = MutatingPolicyDispatcher(listers, cel, _default_mutated)
+        self._validating_policies = ValidatingPolicyDispatcher(listers, cel)
+
+    async def may_match(self, kind: ResourceKind, user: User | None) -> bool:
+        """Return whether a webhook or policy may match a write. `user` None is a controller."""
+        if kind.group == _ADMISSION_GROUP:
+            return False
+        if user is None and kind.group_resource in _ESSENTIAL_KINDS:
+            return False
+        return await self._listers.has_any(_DYNAMIC_ADMISSION_KINDS)
+
+    async def mutate(self, attributes: AdmissionAttributes) -> None:
+        """Run all mutators, and a second pass if one of them changed the object."""
+        exposed = _subresource_attributes(attributes)
+        mutators: list[tuple[Mutator, ReinvocationContext]] = [
+            (self._mutating_policies, ReinvocationContext()),
+            (self._webhooks, ReinvocationContext()),
+        ]
+        is_mutated = False
+        for mutator, reinvocation in mutators:
+            is_mutated |= await mutator.mutate(exposed, reinvocation, is_first_pass=True)
+        if not is_mutated:
+            return
+        if attributes.new and attributes.operation == "CREATE":
+            await _run_create_plugins(attributes.kind, attributes.new, self._listers)
+        for mutator, reinvocation in mutators:
+            await mutator.mutate(exposed, reinvocation, is_first_pass=False)
+        _copy_back_scale(attributes, exposed)
+
+    async def validate(self, attributes: AdmissionAttributes) -> None:
+        """Run the validating policies and webhooks."""
+        exposed = _subresource_attributes(attributes)
+        await self._validating_policies.validate(exposed)
+        await self._webhooks.validate(exposed)
+
+
 class Admission:
     """Runs all admission plugins in kube-apiserver's order."""
 
     def __init__(self, listers: Listers | None, cel: CelEvaluator) -> None:
         self._listers = listers
-        self._webhooks = (
-            None if listers is None else WebhookDispatcher(listers, cel, _default_mutated)
-        )
-        self._mutating_policies = (
-            None if listers is None else MutatingPolicyDispatcher(listers, cel, _default_mutated)
-        )
-        self._validating_policies = (
-            None if listers is None else ValidatingPolicyDispatcher(listers, cel)
-        )
+        self._dynamic = None if listers is None else _DynamicAdmission(listers, cel)
 
     async def mutate(self, attributes: AdmissionAttributes) -> Object:
         """Run mutating admission, with one reinvocation, and return the object.
 
         Raises `StatusError` if a plugin denies the request.
         """
-        item = attributes.new or {}
+        kind, user = attributes.kind, attributes.options.user
         if attributes.operation == "CREATE":
-            await _run_create_plugins(attributes.kind, item, self._listers)
-        if (
-            self._webhooks is None
-            or self._mutating_policies is None
-            or not await self._needs_dynamic_admission(attributes)
-        ):
-            return item
-        dynamic = _subresource_attributes(attributes)
-        plugins: list[tuple[Mutator, ReinvocationContext]] = [
-            (self._mutating_policies, ReinvocationContext()),
-            (self._webhooks, ReinvocationContext()),
-        ]
-        if any(
-            [
-                await mutator.mutate(dynamic, reinvocation, is_first_pass=True)
-                for mutator, reinvocation in plugins
-            ]
-        ):
-            if attributes.new and attributes.operation == "CREATE":
-                await _run_create_plugins(attributes.kind, attributes.new, self._listers)
-            for mutator, reinvocation in plugins:
-                await mutator.mutate(dynamic, reinvocation, is_first_pass=False)
-            _copy_back_scale(attributes, dynamic)
+            await _run_create_plugins(kind, attributes.new or {}, self._listers)
+        if self._dynamic is not None and await self._dynamic.may_match(kind, user):
+            await self._dynamic.mutate(attributes)
         return attributes.new or {}
 
     async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
         """Return whether a webhook or policy may see the controllers' writes of a kind."""
-        if self._listers is None or kind.group_resource in _ESSENTIAL_KINDS:
-            return False
-        return await self._listers.has_any(_DYNAMIC_ADMISSION_KINDS)
+        return self._dynamic is not None and await self._dynamic.may_match(kind, None)
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run validating admission on a valid object. Raises `StatusError` to deny the request."""
@@ -179,23 +211,9 @@ class Admission:
         await validate_claim_resize(attributes, self._listers)
         if attributes.kind.group_resource in POD_SECURITY_KINDS and self._listers is not None:
             await validate_pod_security(attributes, self._listers)
-        if (
-            self._webhooks is None
-            or self._validating_policies is None
-            or not await self._needs_dynamic_admission(attributes)
-        ):
-            return
-        dynamic = _subresource_attributes(attributes)
-        await self._validating_policies.validate(dynamic)
-        await self._webhooks.validate(dynamic)
-
-    async def _needs_dynamic_admission(self, attributes: AdmissionAttributes) -> bool:
-        """Return whether a webhook or policy may match a request."""
-        if self._listers is None or attributes.kind.group == _ADMISSION_GROUP:
-            return False
-        if attributes.options.user is None and attributes.kind.group_resource in _ESSENTIAL_KINDS:
-            return False
-        return await self._listers.has_any(_DYNAMIC_ADMISSION_KINDS)
+        kind, user = attributes.kind, attributes.options.user
+        if self._dynamic is not None and await self._dynamic.may_match(kind, user):
+            await self._dynamic.validate(attributes)
 
 
 def _default_mutated(attributes: AdmissionAttributes, patched: Object) -> Object:
@@ -211,32 +229,6 @@ def _default_mutated(attributes: AdmissionAttributes, patched: Object) -> Object
             metadata.pop(name, None)
     strategy_of(attributes.kind).set_defaults(item)
     return item
-
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
-
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.cache.listers import Listers
-
-    Plugin = Callable[[Any, Listers | None], Awaitable[None]]
-
-_CREATE_PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
-    "pods": (
-        default_container_resources,
-        admit_service_account,
-        admit_priority,
-        admit_runtime_class,
-        validate_pod_limits,
-    ),
-    "persistentvolumeclaims": (validate_claim_limits, default_storage_class, protect_claim),
-    "persistentvolumes": (protect_volume,),
-    "ingresses.networking.k8s.io": (default_ingress_class,),
-    "priorityclasses.scheduling.k8s.io": (validate_single_default,),
-}
-"""The built-in plugins for new objects, in order. Without listers they see no other objects."""
-_SCALE: Final = "scale"
 
 
 async def _run_create_plugins(kind: ResourceKind, item: Object, listers: Listers | None) -> None:

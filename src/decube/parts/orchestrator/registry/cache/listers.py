@@ -45,16 +45,14 @@ class Listers:
         self._store = store
         self._watch_caches = watch_caches
         self._clock = clock
-        self._written_revisions: dict[str, int] = {}
+        self._last_writes: dict[str, int] = {}
         self.converter = Converter(self)
-        self._caches_by_kinds: dict[
-            tuple[ResourceKind, ...], list[tuple[Cache[ObjectView], str]]
-        ] = {}
+        self._caches: dict[tuple[ResourceKind, ...], list[tuple[Cache[ObjectView], str]]] = {}
         self._lists: dict[tuple[str, str, str], tuple[int, list[Any]]] = {}
 
     def record_write(self, kind: ResourceKind, revision: int) -> None:
         """Record a write by this server, so that later lists wait for the cache to contain it."""
-        self._written_revisions[kind.group_resource] = revision
+        self._last_writes[kind.group_resource] = revision
 
     def kinds(self) -> list[ResourceKind]:
         """Return all kinds that are served."""
@@ -67,9 +65,9 @@ class Listers:
     def other_versions(self, kind: ResourceKind) -> list[ResourceKind]:
         """Return the other served versions of a kind."""
         return [
-            version
-            for version in self._watch_caches.catalogue
-            if version.group_resource == kind.group_resource and version is not kind
+            served
+            for served in self._watch_caches.catalogue
+            if served.group_resource == kind.group_resource and served is not kind
         ]
 
     def find_kind(self, api_version: str, kind: str) -> ResourceKind | None:
@@ -96,7 +94,7 @@ class Listers:
             await self._wait_until_current(kind, cache)
         return await self.row(kind, namespace, name)
 
-    async def first(
+    async def first_in_namespace(
         self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
     ) -> list[ObjectT]:
         """Return the first objects of a built-in kind in a namespace, without memoizing them."""
@@ -137,24 +135,22 @@ class Listers:
 
         This is the synchronous fast path of `has_any`: every write calls it several times.
         """
-        caches = self._caches_by_kinds.get(kinds)
+        caches = self._caches.get(kinds)
         if caches is None:
             caches = [(self._watch_caches.of(kind).cache, kind.group_resource) for kind in kinds]
-            self._caches_by_kinds[kinds] = caches
+            self._caches[kinds] = caches
         for cache, group_resource in caches:
-            if cache.row_count or not cache.has(
-                Revision(self._written_revisions.get(group_resource, 0))
-            ):
+            if cache.row_count or not cache.has(Revision(self._last_writes.get(group_resource, 0))):
                 return False
         return True
 
     def _is_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> bool:
         """Return whether a cache contains this server's own writes, as it nearly always does."""
-        return cache.has(Revision(self._written_revisions.get(kind.group_resource, 0)))
+        return cache.has(Revision(self._last_writes.get(kind.group_resource, 0)))
 
     async def _wait_until_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> None:
         await cache.wait_until_loaded()
-        await cache.wait_until(Revision(self._written_revisions.get(kind.group_resource, 0)))
+        await cache.wait_until(Revision(self._last_writes.get(kind.group_resource, 0)))
 
     async def all(self, kind: ResourceKind[ObjectT], namespace: str = "") -> list[ObjectT]:
         """Return the objects of a kind, optionally of one namespace, sorted by key.

@@ -78,10 +78,8 @@ class WatchEvent:
             entry = self.before if self.after is None else self.after
             value = b"" if entry is None else entry.row.value
             item = response_json(self._kind, value, self.revision)
-            line = self._encoded[event_type] = b'{"type":"%b","object":%b}\n' % (
-                event_type.encode(),
-                item,
-            )
+            line = b'{"type":"%b","object":%b}\n' % (event_type.encode(), item)
+            self._encoded[event_type] = line
         return line
 
 
@@ -104,11 +102,8 @@ class Subscription:
 
     def add(self, event: WatchEvent) -> None:
         """Buffer an event and wake the client."""
-        if (
-            self._replay_after is not None
-            or self.is_expired
-            or event.revision <= self._start_revision
-        ):
+        is_replaying = self._replay_after is not None
+        if is_replaying or self.is_expired or event.revision <= self._start_revision:
             return
         self._buffer.append(event)
         self.buffered_bytes += event.size_bytes
@@ -174,10 +169,7 @@ class WatchCache:
         self.kind = kind
         self.name = f"{kind.resource}-watch-cache"
         self.cache: Cache[ObjectView] = _LastReadableCache(
-            store,
-            KeyRange.prefix(kind.key_prefix.encode()),
-            view=_checked_view,
-            indexes=INDEXES,
+            store, KeyRange.prefix(kind.key_prefix.encode()), view=_checked_view, indexes=INDEXES
         )
         self.revision = Revision(0)
         self.wake_queue = WakeQueue()

@@ -264,9 +264,12 @@ def _is_global(value: _Value) -> bool:
 
 def _cidr_contains(cidr: _Value, contained: _Value) -> bool:
     """Return whether a CIDR contains an IP or another CIDR."""
-    outer = ip_interface(cidr["cidr"]).network
-    inner = ip_interface(contained.get("cidr") or contained["ip"]).network
-    return inner.network_address in outer and inner.prefixlen >= outer.prefixlen
+    network = ip_interface(cidr["cidr"]).network
+    contained_network = ip_interface(contained.get("cidr") or contained["ip"]).network
+    return (
+        contained_network.network_address in network
+        and contained_network.prefixlen >= network.prefixlen
+    )
 
 
 def _validate_format(named_format: _Value, text: str) -> _Value:

@@ -86,7 +86,7 @@ def _add_field(
     element_type = field_type.removeprefix("map ").removeprefix("[]")
     label = Field.LABEL_REPEATED if is_map or is_list else Field.LABEL_OPTIONAL
     if is_map:
-        # A map is a list of messages with a name that protobuf derives from that of the field.
+        # protobuf represents a map as a repeated entry message, named after the field.
         entry_name = "".join(part[:1].upper() + part[1:] for part in name.split("_")) + "Entry"
         entry = message.nested_type.add(name=entry_name)
         entry.options.map_entry = True

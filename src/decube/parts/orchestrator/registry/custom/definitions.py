@@ -16,10 +16,7 @@ from decube.parts.orchestrator.model.custom_types import (
     PrinterColumn,
     ScalePaths,
 )
-from decube.parts.orchestrator.model.kinds import (
-    ResourceKind,
-    Subresource,
-)
+from decube.parts.orchestrator.model.kinds import ResourceKind, Subresource
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -88,11 +88,11 @@ class Listing:
         self.is_complete = False
         self.token = ""
         self.remaining = 0
-        self._parse_continue_token: Position | None = None
+        self._continue_from: Position | None = None
         if query.token:
-            self._parse_continue_token = _parse_continue_token(query.token, self._digest)
-            self.revision = self._parse_continue_token.resource_version
-            last = self._parse_continue_token.last_key.encode(errors="surrogateescape")
+            self._continue_from = _parse_continue_token(query.token, self._digest)
+            self.revision = self._continue_from.resource_version
+            last = self._continue_from.last_key.encode(errors="surrogateescape")
             self._keys = KeyRange(last + b"\0", self._keys.end)
 
     async def next(self) -> list[KeyValue]:
@@ -168,10 +168,10 @@ class Listing:
 
     def _expired(self) -> StatusError:
         """Return the 410 error for a compacted revision, with a token to skip to the present."""
-        if self._parse_continue_token is None:
+        if self._continue_from is None:
             return StatusError("Expired", _REVISION_EXPIRED)
         error = StatusError("Expired", _CONTINUE_EXPIRED)
-        latest = Position(ResourceVersion(LATEST), self._parse_continue_token.last_key)
+        latest = Position(ResourceVersion(LATEST), self._continue_from.last_key)
         error.metadata["continue"] = write_token(latest, self._digest)
         return error
 

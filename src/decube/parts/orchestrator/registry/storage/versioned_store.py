@@ -98,8 +98,10 @@ class VersionedStore(DelegatingStore):
         )
         result = await self._store.txn(msgspec.structs.replace(request, success=success))
         results: list[OperationResult] = [
-            await self._to_served_version(part) if isinstance(part, RangeResult) else part
-            for part in result.results
+            await self._to_served_version(response)
+            if isinstance(response, RangeResult)
+            else response
+            for response in result.results
         ]
         return msgspec.structs.replace(result, results=tuple(results))
 

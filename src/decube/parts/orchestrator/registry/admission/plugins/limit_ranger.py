@@ -7,11 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.kinds import (
-    LIMIT_RANGES,
-    PERSISTENT_VOLUME_CLAIMS,
-    PODS,
-)
+from decube.parts.orchestrator.model.kinds import LIMIT_RANGES, PERSISTENT_VOLUME_CLAIMS, PODS
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     parse_resources,

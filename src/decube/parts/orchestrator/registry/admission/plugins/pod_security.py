@@ -69,7 +69,7 @@ class _LevelVersion(NamedTuple):
     def violations(self, pod: Pod) -> list[StandardViolation]:
         if self.level == _LEVELS[0]:
             return []
-        # Few servers need this module.
+        # Imported lazily: few clusters enforce a standard.
         from decube.parts.orchestrator.registry.admission.plugins.pod_security_standards import (  # noqa: PLC0415
             pod_violations,
         )
@@ -136,7 +136,7 @@ async def _validate_namespace(
         ("privileged", "latest"),
     ):
         return
-    pods = await listers.first(PODS, attributes.name, _EXISTING_PODS_MAX)
+    pods = await listers.first_in_namespace(PODS, attributes.name, _EXISTING_PODS_MAX)
     if warnings := sorted(_existing_pod_warnings(standard, pods)):
         heading = (
             f'existing pods in namespace "{attributes.name}" violate the new PodSecurity enforce '

@@ -5,10 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.errors import forbidden
-from decube.parts.orchestrator.model.kinds import (
-    PERSISTENT_VOLUME_CLAIMS,
-    STORAGE_CLASSES,
-)
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import storage_class_of
 

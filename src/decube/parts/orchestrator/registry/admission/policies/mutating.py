@@ -57,10 +57,6 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import JsonValue, Object
-
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.policies.bindings import BoundPolicy
     from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
@@ -142,10 +138,7 @@ class MutatingPolicyDispatcher:
         return is_changed
 
     async def _matching_invocations(
-        self,
-        policies: list[_Policy],
-        attributes: AdmissionAttributes,
-        failures: list[_Failure],
+        self, policies: list[_Policy], attributes: AdmissionAttributes, failures: list[_Failure]
     ) -> list[_Invocation]:
         """Return each combination of policy, binding and parameter that matches a request."""
         invocations = []

@@ -49,10 +49,6 @@ if TYPE_CHECKING:
         ValidatingWebhookConfiguration,
     )
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.cache.listers import Listers
-
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
     from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
@@ -60,7 +56,6 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-
 
 _DRY_RUN_SAFE: Final = ("None", "NoneOnDryRun")
 _log = structlog.get_logger("decube.kubernetes")

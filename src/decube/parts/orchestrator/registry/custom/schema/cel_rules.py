@@ -232,7 +232,7 @@ def _escape_name(name: str) -> str:
     return re.sub(r"__|[.\-/]", lambda match: _ESCAPES[match[0]], name)
 
 
-def _convert_string(text: str, format_name: str | None) -> Any:  # noqa: ANN401 - by the format
+def _convert_string(text: str, format_name: str | None) -> object:
     """Convert a string to a timestamp, a duration or bytes, as its `format` says."""
     try:
         if format_name in ("date-time", "datetime", "date"):

@@ -17,9 +17,6 @@ from decube.parts.orchestrator.validation.formats import parses_with
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-if TYPE_CHECKING:
-    from collections.abc import Callable
-
     FormatCheck = Callable[[str], object]
 
 _HOST_LABEL_MAX: Final = 63

@@ -136,11 +136,11 @@ def _live_managers(live: Object, object_type: ObjectType, writer: FieldWriter) -
     return managers
 
 
-def _check_conflicts(managers: Managers, written: FieldSet, own: ManagedEntry) -> None:
+def _check_conflicts(managers: Managers, written: FieldSet, applier: ManagedEntry) -> None:
     conflicts = [
         (entry, fields)
         for entry in managers.values()
-        if entry is not own and (fields := intersection(entry["fieldsV1"], written))
+        if entry is not applier and (fields := intersection(entry["fieldsV1"], written))
     ]
     if conflicts:
         raise ApplyConflict(conflicts)
@@ -171,9 +171,9 @@ def apply_with_migration(
     """
     if writer.manager not in (_KUBECTL, _DECUBE):
         return apply_configuration(live, config, object_type, writer, is_forced=is_forced)
-    own: tuple[str, ...] = ()
+    own_managers: tuple[str, ...] = ()
     if writer.manager == _DECUBE:
-        live, own = _adopt_client_side_fields(live, writer), (_DECUBE,)
+        live, own_managers = _adopt_client_side_fields(live, writer), (_DECUBE,)
     try:
         result = apply_configuration(live, config, object_type, writer, is_forced=is_forced)
     except ApplyConflict as conflicts:
@@ -181,7 +181,7 @@ def apply_with_migration(
         remaining = [
             (entry, rest)
             for entry, fields in conflicts.conflicts
-            if entry.get("manager") not in own and (rest := difference(fields, allowed))
+            if entry.get("manager") not in own_managers and (rest := difference(fields, allowed))
         ]
         if remaining:
             raise ApplyConflict(remaining) from None

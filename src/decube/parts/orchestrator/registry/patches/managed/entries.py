@@ -181,10 +181,10 @@ def _section_fields(
 def record_update(item: Object, old: Object, object_type: ObjectType, writer: FieldWriter) -> None:
     """Update `managedFields` of a changed object."""
     metadata, old_entries = item["metadata"], old["metadata"].get("managedFields")
-    sent = metadata.pop("managedFields", None)
+    client_entries = metadata.pop("managedFields", None)
     managers = None
-    if sent != old_entries and not writer.subresource:
-        managers = _client_managers(sent)
+    if client_entries != old_entries and not writer.subresource:
+        managers = _client_managers(client_entries)
     if managers is None and not old_entries:
         return
     diff = compare(strip_unmanaged(old), strip_unmanaged(item), object_type.shape).without(
@@ -201,15 +201,15 @@ def record_update(item: Object, old: Object, object_type: ObjectType, writer: Fi
         metadata["managedFields"] = sorted_entries(managers)
 
 
-def _client_managers(sent: list[ManagedEntry] | None) -> Managers | None:
+def _client_managers(client_entries: list[ManagedEntry] | None) -> Managers | None:
     """Return the `managedFields` that a client set itself; None if it set none or malformed ones.
 
     An empty list, or a list with one empty entry, clears them.
     """
-    if sent in ([], [{}]):
+    if client_entries in ([], [{}]):
         return {}
     try:
-        return parse_client_entries(sent) if sent else None
+        return parse_client_entries(client_entries) if client_entries else None
     except ValueError:
         return None
 
