@@ -17,7 +17,7 @@ from tests.support.api_servers import Request
 from tests.support.control_plane import ControlPlane, new_control_plane
 from tests.support.controllers import planning_controllers, snapshot_of
 from tests.support.effort import EFFORT
-from tests.support.reviewed_resources import opened
+from tests.support.registries import registry_with_admission
 from tests.support.sample_objects import contents, kind_named, sample
 from tests.support.stores import embedded
 
@@ -269,7 +269,7 @@ async def test_what_the_api_accepts_is_readable() -> None:
     """A stricter check than the API's would hide valid objects."""
     rng, dry_run = random.Random(0), WriteOptions(is_dry_run=True)  # noqa: S311 - not a secret
     hidden = set()
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         await resources.create(
             kind_named("ServiceAccount"), sample("ServiceAccount", "default"), WriteOptions()
         )

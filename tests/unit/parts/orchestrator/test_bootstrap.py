@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.reviewed_resources import VERSION, opened
+from tests.support.registries import ADMISSION_API_VERSION, registry_with_admission
 from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
@@ -36,9 +36,9 @@ async def test_admission_does_not_keep_a_server_from_leading() -> None:
         },
         "ValidatingAdmissionPolicyBinding": {"policyName": "none", "validationActions": ["Deny"]},
     }
-    async with opened() as resources, embedded() as store:
+    async with registry_with_admission() as resources, embedded() as store:
         await create_system_objects(resources, store)
         for kind, spec in specs.items():
             item = {"metadata": {"name": "none"}, "spec": spec}
-            await resources.create(kind_of(VERSION, kind), item, WriteOptions())
+            await resources.create(kind_of(ADMISSION_API_VERSION, kind), item, WriteOptions())
         await create_system_objects(resources, store)

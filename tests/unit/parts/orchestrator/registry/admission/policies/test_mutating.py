@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.reviewed_resources import MAPS, VERSION, opened
+from tests.support.registries import ADMISSION_API_VERSION, MAPS, registry_with_admission
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
@@ -50,7 +50,7 @@ async def configure(
         ("MutatingAdmissionPolicyBinding", binding),
     ):
         item = {"metadata": {"name": name}, "spec": content}
-        await resources.create(kind_of(VERSION, kind), item, WriteOptions())
+        await resources.create(kind_of(ADMISSION_API_VERSION, kind), item, WriteOptions())
 
 
 async def create(resources: Registry, name: str, **data: str) -> Any:  # noqa: ANN401 - JSON
@@ -60,7 +60,7 @@ async def create(resources: Registry, name: str, **data: str) -> Any:  # noqa: A
 
 async def test_a_policy_changes_objects_with_both_types_of_patches() -> None:
     """Such policies were stored without any effect."""
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         await create(resources, "params", team="blue")
         await configure(
             resources,
@@ -89,7 +89,7 @@ async def test_items_of_lists_are_merged_by_their_keys() -> None:
     """
     container = {"name": "web", "image": "nginx", "env": [{"name": "A", "value": "1"}]}
     pod = {"metadata": {"name": "web", "namespace": "default"}, "spec": {"containers": [container]}}
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         account = {"metadata": {"name": "default", "namespace": "default"}}
         await resources.create(kind_of("v1", "ServiceAccount"), account, WriteOptions())
         await configure(resources, applied(expression))
@@ -102,7 +102,7 @@ async def test_items_of_lists_are_merged_by_their_keys() -> None:
 async def test_a_policy_runs_again_after_the_changes_of_others() -> None:
     count = "string(size(object.metadata.?labels.orValue({})))"
     mark = f'Object{{metadata: Object.metadata{{annotations: {{"count": {count}}}}}}}'
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         await configure(resources, applied(mark), name="a", reinvocationPolicy="IfNeeded")
         label = 'Object{metadata: Object.metadata{labels: {"a": "1"}}}'
         await configure(resources, applied(label), name="b")
@@ -122,7 +122,7 @@ async def test_a_policy_runs_again_after_the_changes_of_others() -> None:
 async def test_a_policy_that_fails_refuses_requests_unless_it_may_fail(
     mutation: dict[str, Any], reason: str
 ) -> None:
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         await configure(resources, mutation, failurePolicy="Ignore")
         await create(resources, "ignored", a="1")
         await configure(resources, mutation, name="strict")
@@ -143,6 +143,6 @@ async def test_a_policy_that_fails_refuses_requests_unless_it_may_fail(
 async def test_expressions_of_another_type_are_refused(
     mutation: dict[str, Any], reason: str
 ) -> None:
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         with pytest.raises(StatusError, match=reason):
             await configure(resources, mutation)

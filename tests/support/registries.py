@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
 MAPS = kind_of("v1", "ConfigMap")
-VERSION = "admissionregistration.k8s.io/v1"
+ADMISSION_API_VERSION = "admissionregistration.k8s.io/v1"
 
 
 @asynccontextmanager
-async def opened() -> AsyncIterator[Registry]:
+async def registry_with_admission() -> AsyncIterator[Registry]:
     """Return the objects of a new store, with the namespace `default`."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
         feeds, clock = WatchCaches(store), SystemClock()

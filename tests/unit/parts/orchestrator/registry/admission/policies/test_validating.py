@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.reviewed_resources import MAPS, VERSION, opened
+from tests.support.registries import ADMISSION_API_VERSION, MAPS, registry_with_admission
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import kind_of
@@ -28,7 +28,7 @@ async def configure(resources: Registry, spec: dict[str, Any], **binding: object
         ),
     ):
         item = {"metadata": {"name": "size"}, "spec": content}
-        await resources.create(kind_of(VERSION, kind), item, WriteOptions())
+        await resources.create(kind_of(ADMISSION_API_VERSION, kind), item, WriteOptions())
 
 
 async def create(resources: Registry, name: str, **data: str) -> list[str]:
@@ -56,7 +56,7 @@ async def test_a_policy_compares_objects_with_its_parameters() -> None:
         "validations": [rule],
     }
     reference = {"name": "limits", "parameterNotFoundAction": "Deny"}
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         await create(resources, "limits", most="1")
         await configure(resources, spec, paramRef=reference)
         await create(resources, "small", a="1")
@@ -71,7 +71,7 @@ async def test_a_policy_compares_objects_with_its_parameters() -> None:
 
 async def test_a_binding_can_warn_instead() -> None:
     spec = {"validations": [{"expression": "has(object.data.a)"}]}
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         await configure(resources, spec, validationActions=["Warn", "Audit"])
         (warning,) = await create(resources, "other", b="1")
     assert warning == (
@@ -82,6 +82,6 @@ async def test_a_binding_can_warn_instead() -> None:
 
 async def test_expressions_that_the_library_does_not_know_are_refused() -> None:
     spec = {"validations": [{"expression": "authorizer.path('/').check('get').allowed()"}]}
-    async with opened() as resources:
+    async with registry_with_admission() as resources:
         with pytest.raises(StatusError, match="undeclared reference to 'authorizer'"):
             await configure(resources, spec)

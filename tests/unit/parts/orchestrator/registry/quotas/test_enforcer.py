@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.reviewed_resources import opened as reviewed
+from tests.support.registries import registry_with_admission as reviewed
 from tests.support.stores import embedded
 
 from decube.kit.clock import SystemClock
