@@ -59,8 +59,11 @@ def test_a_replaced_leader_joins_as_a_new_member(tmp_path: Path) -> None:
         wait_until(lambda: list(machine.directory.glob("member.*.removed")), "it left")
         wait_until(lambda: machine.is_voting, "it votes again")
         assert machine.get("greeting") == "hello"
-        ids = {one["name"]: one["member_id"] for one in machine.ask("members")}
-        assert ids[machine.name] != {one["name"]: one["member_id"] for one in old}[machine.name]
+        ids = {member["name"]: member["member_id"] for member in machine.ask("members")}
+        assert (
+            ids[machine.name]
+            != {member["name"]: member["member_id"] for member in old}[machine.name]
+        )
 
 
 def test_a_member_stays_if_the_others_have_no_majority(tmp_path: Path) -> None:
@@ -142,7 +145,7 @@ def test_all_members_move_to_another_version(tmp_path: Path) -> None:
         machine.run("upgrade", "3.5")
 
         def has_moved() -> bool:
-            versions = [one["version"] for one in machine.ask("members")]
+            versions = [member["version"] for member in machine.ask("members")]
             return all(version.startswith("3.5.") for version in versions)
 
         wait_until(has_moved, "all members run etcd 3.5")

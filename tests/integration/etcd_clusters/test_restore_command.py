@@ -58,11 +58,13 @@ def test_a_running_cluster_goes_back_to_a_backup(tmp_path: Path) -> None:
         assert "--yes is required to replace the data on m1" in machine.run(*arguments, code=2)
         assert machine.get("late") == "lost"
         machine.run(*arguments, "--yes")
-        for one in cluster.machines:
-            wait_until(lambda one=one: restored(one), f"{one.name} has the restored data")
-            assert list(one.directory.glob("member.*.replaced"))
+        for member in cluster.machines:
+            wait_until(
+                lambda member=member: restored(member), f"{member.name} has the restored data"
+            )
+            assert list(member.directory.glob("member.*.replaced"))
         # The machines join at the same time, which etcd refuses and reports as errors.
-        assert not any(one.logged('"level": "error"') for one in cluster.machines)
+        assert not any(member.logged('"level": "error"') for member in cluster.machines)
         # Watchers notice the jump, and no revision is used twice.
         assert machine.put("new", "yes") > last + 1_000_000
         assert "restored the cluster" in machine.run("history")
@@ -81,8 +83,10 @@ def test_one_surviving_disk_is_enough(tmp_path: Path) -> None:
         wait_until(lambda: not survivor.ask("status", code=7)["healthy"], "the majority is lost")
         backup = survivor.ask("snapshot")["id"]
         survivor.run("restore", "--snapshot", backup, "--replace-data", "--yes")
-        for one in cluster.machines:
-            wait_until(lambda one=one: restored(one), f"{one.name} has the restored data")
+        for member in cluster.machines:
+            wait_until(
+                lambda member=member: restored(member), f"{member.name} has the restored data"
+            )
 
 
 @pytest.mark.parametrize("version", [pytest.param("3.4", marks=pytest.mark.slow), "3.7"])
@@ -104,8 +108,10 @@ def test_a_restarted_survivor_is_enough(tmp_path: Path, version: str) -> None:
         backup = survivor.ask("snapshot")["id"]
         assert not (survivor.directory / "manager" / "lone-member").exists()
         survivor.run("restore", "--snapshot", backup, "--replace-data", "--yes")
-        for one in cluster.machines:
-            wait_until(lambda one=one: restored(one), f"{one.name} has the restored data")
+        for member in cluster.machines:
+            wait_until(
+                lambda member=member: restored(member), f"{member.name} has the restored data"
+            )
 
 
 def test_a_machine_that_was_off_follows_when_it_comes_back(tmp_path: Path) -> None:
@@ -119,8 +125,10 @@ def test_a_machine_that_was_off_follows_when_it_comes_back(tmp_path: Path) -> No
         first.put("late", "lost")
         absent.cut_power()
         first.run("restore", "--snapshot", backup, "--replace-data", "--yes")
-        for one in (first, second):
-            wait_until(lambda one=one: restored(one), f"{one.name} has the restored data")
+        for member in (first, second):
+            wait_until(
+                lambda member=member: restored(member), f"{member.name} has the restored data"
+            )
         cluster.start(absent)
         wait_until(lambda: restored(absent), "the third machine has the restored data")
         assert list(absent.directory.glob("member.*.replaced"))
@@ -148,8 +156,10 @@ def test_without_encryption_each_machine_needs_the_command(tmp_path: Path) -> No
         assert all(machine.get("late") == "lost" for machine in others)
         for machine in others:
             assert "it joins the cluster that m1 bootstraps again" in machine.run(*arguments)
-        for one in cluster.machines:
-            wait_until(lambda one=one: restored(one), f"{one.name} has the restored data")
+        for member in cluster.machines:
+            wait_until(
+                lambda member=member: restored(member), f"{member.name} has the restored data"
+            )
 
 
 def test_a_lost_cluster_waits_for_the_decision(tmp_path: Path) -> None:
@@ -167,8 +177,10 @@ def test_a_lost_cluster_waits_for_the_decision(tmp_path: Path) -> None:
         machine = cluster.machines[1]
         wait_until(lambda: machine.logged("`decube cluster restore` restores it"), "they wait")
         machine.run("restore")
-        for one in cluster.machines:
-            wait_until(lambda one=one: restored(one), f"{one.name} has the restored data")
+        for member in cluster.machines:
+            wait_until(
+                lambda member=member: restored(member), f"{member.name} has the restored data"
+            )
 
 
 def test_a_cluster_can_start_without_data(tmp_path: Path) -> None:

@@ -78,6 +78,6 @@ def test_new_machines_wait_for_those_that_could_run_the_cluster(tmp_path: Path) 
         assert not new[0].logged("bootstraps a cluster")
         cluster.start(*others)
         wait_until(
-            lambda: sum(one.is_voting for one in cluster.machines) == 3, "three members vote"
+            lambda: sum(member.is_voting for member in cluster.machines) == 3, "three members vote"
         )
         assert len(cluster.member_names()) == 3

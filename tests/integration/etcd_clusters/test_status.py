@@ -22,7 +22,7 @@ def test_each_machine_shows_the_whole_cluster(tmp_path: Path) -> None:
         for machine in cluster.machines:
             found = machine.ask("status")
             assert (found["healthy"], found["leader"], found["tolerates"]) == (True, leader.name, 1)
-            assert [one["name"] for one in found["machines"]] == ["m1", "m2", "m3"]
+            assert [member["name"] for member in found["machines"]] == ["m1", "m2", "m3"]
         assert "healthy, 1 more can fail" in leader.run("status")
         assert "follower" in leader.run("members")
 
@@ -51,7 +51,9 @@ def test_status_says_on_each_machine_why_backups_fail(tmp_path: Path) -> None:
         mounted.rename(tmp_path / "unmounted")
         problem = f"the directory {mounted} does not exist"
         for machine in cluster.machines:
-            wait_until(lambda one=machine: one.ask("status")["backup_problem"], "backups fail")
+            wait_until(
+                lambda member=machine: member.ask("status")["backup_problem"], "backups fail"
+            )
             assert machine.ask("status")["backup_problem"] == problem
         assert f"failing: {problem} (newest: " in machine.run("status")
 

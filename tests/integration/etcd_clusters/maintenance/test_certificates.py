@@ -113,7 +113,9 @@ def test_the_ca_is_replaced_under_load(tmp_path: Path) -> None:
                         replace(path, b"".join(source.read_bytes() for source in sources))
                 if authorities[0] == new and len(authorities) > 1:
                     wait_until(
-                        lambda: all(signed_by(one, new.certificate) for one in cluster.machines),
+                        lambda: all(
+                            signed_by(member, new.certificate) for member in cluster.machines
+                        ),
                         "the new CA has signed all certificates",
                     )
                 else:

@@ -40,12 +40,14 @@ def test_a_cluster_grows_to_five_and_shrinks_to_one(tmp_path: Path) -> None:
         cluster.put("greeting", "hello")
         spares = cluster.add(), cluster.add()
         cluster.start(*spares)
-        wait_until(lambda: all(one.logged("as a spare") for one in spares), "two machines wait")
+        wait_until(
+            lambda: all(member.logged("as a spare") for member in spares), "two machines wait"
+        )
         for size in (5, 3, 1):
             cluster.leader.put(SETTINGS, json.dumps({"size": size}))
             wait_until(lambda size=size: len(cluster.member_names()) == size, f"{size} members")
             wait_until(
-                lambda size=size: sum(one.is_voting for one in cluster.machines) == size,
+                lambda size=size: sum(member.is_voting for member in cluster.machines) == size,
                 f"{size} members vote",
             )
             assert cluster.leader.get("greeting") == "hello"

@@ -38,7 +38,7 @@ def test_free_space_is_returned_on_all_members(tmp_path: Path) -> None:
         revision = leader.put("greeting", "hello")
         leader.call("kv/compaction", {"revision": str(revision), "physical": True})
         wait_until(
-            lambda: all(database_bytes(one) < 8 * MEGABYTE for one in cluster.machines),
+            lambda: all(database_bytes(member) < 8 * MEGABYTE for member in cluster.machines),
             "all members have returned their free space",
         )
         assert cluster.leader.get("greeting") == "hello"

@@ -36,7 +36,7 @@ def log(*records: tuple[int, bytes]) -> bytes:
 def committed(directory: Path) -> tuple[int, int, int]:
     """Return term, vote and commit index of the last state in a log."""
     records = wal._read(max(directory.glob("*.wal")))
-    fields = [dict(wal._fields(one.data)) for one in records if one.kind == STATE]
+    fields = [dict(wal._fields(entry.data)) for entry in records if entry.kind == STATE]
     return fields[-1][1], fields[-1][2], fields[-1][3]  # type: ignore[return-value]
 
 
@@ -60,7 +60,7 @@ def test_an_entry_that_was_cut_off_is_dropped(tmp_path: Path) -> None:
     assert wal.commit_all(tmp_path) == 2
     assert committed(tmp_path) == (2, 9, 2)
     records = wal._read(tmp_path / "1.wal")
-    assert [one.kind for one in records] == [STATE, ENTRY, ENTRY, STATE]
+    assert [entry.kind for entry in records] == [STATE, ENTRY, ENTRY, STATE]
 
 
 def test_a_new_file_continues_the_one_before(tmp_path: Path) -> None:

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 OLD = 7
 
 
-def card(name: str, size: int = 3, **fields: object) -> MemberMetadata:
+def metadata(name: str, size: int = 3, **fields: object) -> MemberMetadata:
     plain = MemberMetadata(name=name, peer_url=f"http://{name}:2380", client_url=name, size=size)
     return msgspec.structs.replace(plain, **fields)
 
@@ -40,29 +40,29 @@ def heard(found: MemberMetadata, state: str = "alive") -> Machine:
 
 
 def test_a_machine_remembers_who_had_data() -> None:
-    own, member = card("m4"), card("m1", has_data=True, cluster_id=OLD, phase="running")
+    own, member = metadata("m4"), metadata("m1", has_data=True, cluster_id=OLD, phase="running")
     remembered = machines_with_data(own, [heard(member)], ())
     assert "m1 has data, but is away" in bootstrap_blocker(own, [], remembered, 0)
     assert machines_with_data(own, [], remembered) == remembered
     # It came back without data.
-    assert machines_with_data(own, [heard(card("m1"))], remembered) == ()
+    assert machines_with_data(own, [heard(metadata("m1"))], remembered) == ()
     # An administrator replaced its cluster.
     replaced = RestoreOrder(given_at=None, machine="m2", replaces=(OLD,))  # type: ignore[arg-type]
-    assert machines_with_data(own, [heard(card("m2", order=replaced))], remembered) == ()
+    assert machines_with_data(own, [heard(metadata("m2", order=replaced))], remembered) == ()
 
 
 def test_machines_that_left_a_running_cluster_are_forgotten() -> None:
-    own, member = card("m4"), card("m2", has_data=True, cluster_id=OLD, phase="running")
-    former = card("m1", has_data=True, cluster_id=OLD)
+    own, member = metadata("m4"), metadata("m2", has_data=True, cluster_id=OLD, phase="running")
+    former = metadata("m1", has_data=True, cluster_id=OLD)
     known = machines_with_data(own, [heard(member)], [former])
-    assert [one.name for one in known] == ["m2"]
+    assert [entry.name for entry in known] == ["m2"]
 
 
 class DividedMachine:
-    """A manager that sees the present cards of the machines on its side of the network."""
+    """A manager that sees the present metadata of the machines on its side of the network."""
 
     def __init__(self, name: str, size: int, total: int) -> None:
-        self.metadata = card(name, size)
+        self.metadata = metadata(name, size)
         self.bootstrapped: BootstrapProposal | None = None
         self._total = total
 
@@ -108,13 +108,13 @@ def test_a_divided_network_has_one_cluster(size: int, total: int) -> None:
             at = draw.randrange(total)
             if machines[at].bootstrapped is None:
                 side = [
-                    one.metadata
-                    for n, one in enumerate(machines)
+                    entry.metadata
+                    for n, entry in enumerate(machines)
                     if n != at and sides[n] == sides[at]
                 ]
                 machines[at].step(side)
         started = [machine.bootstrapped for machine in machines if machine.bootstrapped]
-        able = {one.token for one in started if started.count(one) > size // 2}
+        able = {entry.token for entry in started if started.count(entry) > size // 2}
         assert len(able) <= 1, f"seed {seed}"
         bootstrapped += len(able)
     assert bootstrapped

@@ -21,10 +21,10 @@ from decube.parts.etcd_clusters.peers.metadata import BootstrapProposal, MemberM
 
 
 class SimulatedMachine:
-    """A manager: its durable state, its card, and the cards that have reached it."""
+    """A manager: its durable state, its metadata, and the peers' metadata that has reached it."""
 
     def __init__(self, name: str, size: int) -> None:
-        self.card = MemberMetadata(
+        self.metadata = MemberMetadata(
             name=name, peer_url=f"http://{name}:2380", client_url=name, size=size
         )
         self.seen: dict[str, MemberMetadata] = {}
@@ -32,14 +32,14 @@ class SimulatedMachine:
         self.alive = True
 
     def step(self) -> str:
-        step = next_step(self.card, list(self.seen.values()))
+        step = next_step(self.metadata, list(self.seen.values()))
         match step:
             case Propose(number, members):
                 proposal = BootstrapProposal(
                     round=number,
-                    proposer=self.card.name,
+                    proposer=self.metadata.name,
                     members=members,
-                    token=f"{self.card.name}-{number}",
+                    token=f"{self.metadata.name}-{number}",
                 )
                 self._accept(proposal)
             case Accept(proposal):
@@ -57,12 +57,14 @@ class SimulatedMachine:
         self._update(round=proposal.round, accepted=proposal, committed=False)
 
     def _update(self, **fields: object) -> None:
-        self.card = msgspec.structs.replace(self.card, **fields)
+        self.metadata = msgspec.structs.replace(self.metadata, **fields)
 
 
 def exchange(machines: list[SimulatedMachine]) -> None:
     for machine in machines:
-        machine.seen = {other.card.name: other.card for other in machines if other is not machine}
+        machine.seen = {
+            other.metadata.name: other.metadata for other in machines if other is not machine
+        }
 
 
 def settle(machines: list[SimulatedMachine]) -> None:
@@ -111,12 +113,14 @@ def started_without_data() -> list[SimulatedMachine]:
     machines = [SimulatedMachine(f"m{number}", 3) for number in range(3)]
     settle(machines)
     for machine in machines:
-        machine.card = msgspec.structs.replace(machine.card, has_data=False, phase="waiting")
+        machine.metadata = msgspec.structs.replace(
+            machine.metadata, has_data=False, phase="waiting"
+        )
     return machines
 
 
 def test_initial_members_that_never_had_data_start_again() -> None:
-    first, second, third = (machine.card for machine in started_without_data())
+    first, second, third = (machine.metadata for machine in started_without_data())
     assert first.accepted is not None
     with_data = msgspec.structs.replace(third, has_data=True, phase="starting")
     assert next_step(first, [second, with_data], has_started_etcd=True) == Bootstrap(first.accepted)
@@ -124,7 +128,7 @@ def test_initial_members_that_never_had_data_start_again() -> None:
 
 def test_an_initial_member_does_not_start_again_if_the_others_can_run_without_it() -> None:
     """It could have had data, and lost it before the manager looked."""
-    first, second, third = (machine.card for machine in started_without_data())
+    first, second, third = (machine.metadata for machine in started_without_data())
     found = next_step(first, [], has_started_etcd=True)
     assert found == Wait("2 of the 3 machines that started the cluster are away")
     running = msgspec.structs.replace(third, has_data=True, phase="running")
@@ -133,14 +137,16 @@ def test_an_initial_member_does_not_start_again_if_the_others_can_run_without_it
 
 def test_a_machine_without_data_joins_a_cluster_that_runs() -> None:
     empty, other = SimulatedMachine("m1", 3), SimulatedMachine("m2", 3)
-    other.card = msgspec.structs.replace(other.card, phase="running", has_data=True)
+    other.metadata = msgspec.structs.replace(other.metadata, phase="running", has_data=True)
     exchange([empty, other])
-    assert next_step(empty.card, [other.card]) == Join(("m2",))
+    assert next_step(empty.metadata, [other.metadata]) == Join(("m2",))
 
 
 def test_data_that_is_not_served_prevents_a_new_cluster() -> None:
     machines = [SimulatedMachine(f"m{number}", 3) for number in range(3)]
-    machines[2].card = msgspec.structs.replace(machines[2].card, phase="stopped", has_data=True)
+    machines[2].metadata = msgspec.structs.replace(
+        machines[2].metadata, phase="stopped", has_data=True
+    )
     exchange(machines)
     assert machines[0].step() == "m2 has data, but etcd does not respond there"
 
@@ -154,7 +160,7 @@ def test_different_sizes_are_reported() -> None:
 @pytest.mark.effort
 @pytest.mark.parametrize("size", [3, 5])
 def test_there_is_never_a_second_cluster(size: int) -> None:
-    """Cards are late, lost and seen by some machines only; managers restart at any moment."""
+    """Metadata is late, lost and seen by some machines only; managers restart at any moment."""
     for seed in range(300 * EFFORT):
         draw = random.Random(seed)  # noqa: S311 - no secret
         # One spare machine: two proposals can have different members.
@@ -164,7 +170,7 @@ def test_there_is_never_a_second_cluster(size: int) -> None:
             if draw.random() < 0.6:
                 other = draw.choice(machines)
                 if other is not machine:
-                    machine.seen[other.card.name] = other.card
+                    machine.seen[other.metadata.name] = other.metadata
             elif draw.random() < 0.1:
                 machine.seen.clear()
             elif machine.bootstrapped is None:

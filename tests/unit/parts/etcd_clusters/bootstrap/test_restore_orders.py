@@ -27,13 +27,13 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 ORDER = RestoreOrder(given_at=NOW, machine="m1", backup="b", replaces=(OLD,))
 
 
-def card(name: str, **fields: object) -> MemberMetadata:
+def metadata(name: str, **fields: object) -> MemberMetadata:
     plain = MemberMetadata(name=name, peer_url=name, client_url=name, size=3)
     return msgspec.structs.replace(plain, **fields)
 
 
-class KnownMachines:
-    """The cards that a machine has, without a network."""
+class FakeGossipView:
+    """The metadata that a machine has, without a network."""
 
     def __init__(
         self, own: MemberMetadata, *others: MemberMetadata, are_trusted: bool = True
@@ -49,14 +49,14 @@ class KnownMachines:
         return list(self._others)
 
 
-def orders_of(directory: Path, machines: KnownMachines, cluster_id: int) -> RestoreOrders:
+def orders_of(directory: Path, machines: FakeGossipView, cluster_id: int) -> RestoreOrders:
     memory = ManagerStateFile(directory)
     memory.update(cluster_id=cluster_id)
     return RestoreOrders(memory, cast("GossipView", machines))
 
 
 def test_data_of_a_replaced_cluster_is_left_once(tmp_path: Path) -> None:
-    machines = KnownMachines(card("m2"), card("m1", order=ORDER, restores=True))
+    machines = FakeGossipView(metadata("m2"), metadata("m1", order=ORDER, restores=True))
     orders = orders_of(tmp_path, machines, OLD)
     assert orders.must_set_data_aside()
     # A manager that was killed in between continues.
@@ -74,13 +74,13 @@ def test_data_of_a_replaced_cluster_is_left_once(tmp_path: Path) -> None:
 @pytest.mark.parametrize(("cluster_id", "are_trusted"), [(NEW, True), (0, True), (OLD, False)])
 def test_other_data_is_never_left(tmp_path: Path, cluster_id: int, *, are_trusted: bool) -> None:
     """Such as data that is newer than the order, or an order that anyone could have forged."""
-    giver = card("m1", order=ORDER)
-    machines = KnownMachines(card("m2"), giver, are_trusted=are_trusted)
+    giver = metadata("m1", order=ORDER)
+    machines = FakeGossipView(metadata("m2"), giver, are_trusted=are_trusted)
     assert not orders_of(tmp_path, machines, cluster_id).must_set_data_aside()
 
 
 def test_only_the_machine_of_the_order_bootstraps(tmp_path: Path) -> None:
-    machines = KnownMachines(card("m1"))
+    machines = FakeGossipView(metadata("m1"))
     orders = orders_of(tmp_path, machines, OLD)
     orders.give(ORDER)
     assert machines.metadata.restores
@@ -93,7 +93,7 @@ def test_only_the_machine_of_the_order_bootstraps(tmp_path: Path) -> None:
 
 def test_a_machine_that_was_replaced_itself_does_not_bootstrap_again(tmp_path: Path) -> None:
     """Its old disk came back, and the others still show the order that it once gave."""
-    machines = KnownMachines(card("m1"), card("m2", order=ORDER, phase="running"))
+    machines = FakeGossipView(metadata("m1"), metadata("m2", order=ORDER, phase="running"))
     orders = orders_of(tmp_path, machines, OLD)
     assert orders.must_set_data_aside()
     orders.mark_data_set_aside()
@@ -101,18 +101,18 @@ def test_a_machine_that_was_replaced_itself_does_not_bootstrap_again(tmp_path: P
 
 
 def test_empty_machines_wait_for_the_restore_and_ignore_the_old_cluster() -> None:
-    restoring = card("m1", order=ORDER, restores=True, cluster_id=OLD, has_data=True)
-    old = card("m2", cluster_id=OLD, has_data=True, phase="running")
-    spares = [card("m4"), card("m5")]
-    step = next_step(card("m3"), [restoring, old, *spares])
+    restoring = metadata("m1", order=ORDER, restores=True, cluster_id=OLD, has_data=True)
+    old = metadata("m2", cluster_id=OLD, has_data=True, phase="running")
+    spares = [metadata("m4"), metadata("m5")]
+    step = next_step(metadata("m3"), [restoring, old, *spares])
     assert step == Wait("m1 bootstraps the cluster again")
-    assert with_old_data(card("m3"), [restoring, old]) == ["m1", "m2"]
-    restored = card("m1", order=ORDER, cluster_id=NEW, has_data=True, phase="running")
-    assert next_step(card("m3"), [restored, old, *spares]) == Join(("m1",))
+    assert with_old_data(metadata("m3"), [restoring, old]) == ["m1", "m2"]
+    restored = metadata("m1", order=ORDER, cluster_id=NEW, has_data=True, phase="running")
+    assert next_step(metadata("m3"), [restored, old, *spares]) == Join(("m1",))
 
 
 def test_the_newer_of_two_orders_wins() -> None:
     later = RestoreOrder(given_at=NOW + timedelta(seconds=1), machine="m2")
-    assert newer_order(ORDER, [card("m2", order=later, restores=True)]) == later
-    assert newer_order(later, [card("m1", order=ORDER, restores=True)]) is None
-    assert newer_order(ORDER, [card("m2", order=later)]) is None
+    assert newer_order(ORDER, [metadata("m2", order=later, restores=True)]) == later
+    assert newer_order(later, [metadata("m1", order=ORDER, restores=True)]) is None
+    assert newer_order(ORDER, [metadata("m2", order=later)]) is None

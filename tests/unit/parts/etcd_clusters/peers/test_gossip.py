@@ -24,7 +24,7 @@ class Members:
     def __init__(self) -> None:
         self.stack = AsyncExitStack()
 
-    async def open(self, card: bytes, **options: object) -> Gossip:
+    async def open(self, metadata: bytes, **options: object) -> Gossip:
         """Open a member with short times."""
         chosen: dict[str, object] = {
             "listen": "127.0.0.1:0",
@@ -35,7 +35,7 @@ class Members:
             "probe_timeout_s": 0.05,
             "suspicion_s": 0.4,
         }
-        member = await Gossip.open(GossipOptions(**(chosen | options)), card)  # type: ignore[arg-type]
+        member = await Gossip.open(GossipOptions(**(chosen | options)), metadata)  # type: ignore[arg-type]
         self.stack.push_async_callback(member.close)
         return member
 
@@ -57,7 +57,7 @@ async def wait_for(
     return member.peers()
 
 
-async def test_members_see_each_others_cards_and_ends(members: Members) -> None:
+async def test_members_see_each_others_metadata_and_ends(members: Members) -> None:
     first, second = await members.open(b"first"), await members.open(b"second")
     second.join([first.address, second.address])
     (peer,) = await wait_for(first, lambda peers: [p.metadata for p in peers] == [b"second"])

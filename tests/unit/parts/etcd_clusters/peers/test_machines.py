@@ -1,4 +1,4 @@
-"""The machines of a cluster, as their cards describe them."""
+"""The machines of a cluster, as their metadata describes them."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ LOOPBACK = "127.0.0.1:0"
 PATIENCE_S = 30.0
 
 
-def card(name: str, size: int) -> MemberMetadata:
+def metadata(name: str, size: int) -> MemberMetadata:
     return MemberMetadata(name=name, peer_url=f"http://{name}:2380", client_url=name, size=size)
 
 
 async def test_the_size_stays_while_a_machine_is_away() -> None:
     """During growth by the files, the old machine removed new members when gossip failed."""
     options = GossipOptions(listen=LOOPBACK, advertise=LOOPBACK)
-    old, new = card("m1", 1), card("m2", 3)
+    old, new = metadata("m1", 1), metadata("m2", 3)
     async with AsyncExitStack() as stack, asyncio.timeout(PATIENCE_S):
         first = await Gossip.open(options, encode_metadata(old))
         stack.push_async_callback(first.close)

@@ -83,7 +83,7 @@ def test_the_lowest_priority_pods_are_preempted() -> None:
     assert (failure.nominated_node, failure.victims) == ("node-1", ())
     cluster.cache.remove_pod(("", "pod-1-0"))
     (other,) = cluster.algorithm.schedule_one(cluster.pod("other")).failures
-    assert "3 No preemption victims plan for incoming pod" in other.message
+    assert "3 No preemption victims found for incoming pod" in other.message
     assert cluster.algorithm.schedule_one(pod).bindings == [(pod, "node-1")]
 
 

@@ -69,7 +69,7 @@ class Cluster:
         async with asyncio.timeout(WAIT_S_MAX):
             await cache.wait_until_loaded()
             seen = cache.revision
-            items = [decode(kind, one.row.value, 0) for one in cache.entries()]
+            items = [decode(kind, entry.row.value, 0) for entry in cache.entries()]
             if found := [item for item in items if holds(item)]:
                 return found[0]
             async for events in cache.watch(seen):

@@ -47,7 +47,7 @@ def history(item: dict[str, Any], until_s: float = 100) -> list[tuple[float, str
 
 
 def conditions(item: dict[str, Any]) -> dict[str, str]:
-    return {one["type"]: one["status"] for one in item["status"]["conditions"]}
+    return {condition["type"]: condition["status"] for condition in item["status"]["conditions"]}
 
 
 def test_a_pod_runs_until_it_is_deleted() -> None:
