@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import httpx2
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
-from decube.parts.orchestrator.apiserver.policy_addresses.publisher import PolicyAddressPublisher
 from tests.support.node import EtcdProcess
 from tests.support.tools import require
 from tools.ports import free_port
@@ -29,6 +28,7 @@ from decube.parts.orchestrator.apiserver.audit import Auditor
 from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.request import ApiRequest
 from decube.parts.orchestrator.apiserver.http.responses import ChunkedResponse
+from decube.parts.orchestrator.apiserver.policy_addresses.publisher import PolicyAddressPublisher
 from decube.parts.orchestrator.apiserver.router import Router
 from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
 from decube.parts.orchestrator.health import Readiness
@@ -82,7 +82,7 @@ class Request(NamedTuple):
         return None if self.body is None else json.dumps(self.body).encode()
 
 
-class Answer(NamedTuple):
+class JsonResponse(NamedTuple):
     """The status and object of a response."""
 
     status: int
@@ -137,24 +137,24 @@ class RealApiServer(ServerProcess):
         while time.monotonic() < deadline:
             self.require_alive()
             try:
-                if self.answer(Request("GET", "/api/v1/namespaces/default")).status == 200:
+                if self.send(Request("GET", "/api/v1/namespaces/default")).status == 200:
                     return
             except OSError:
                 pass
             time.sleep(0.1)  # noqa: TID251 - polls another process
         raise AssertionError(f"kube-apiserver was not ready: {self.last_output()}")
 
-    def answer(self, request: Request) -> Answer:
+    def send(self, request: Request) -> JsonResponse:
         """Send a request."""
         headers = {**request.headers, "Authorization": f"Bearer {ADMIN_TOKEN}"}
         sent = urllib.request.Request(  # noqa: S310 - a fixed address
             f"{self.address}{request.path}", request.content, headers, method=request.method
         )
         try:
-            with urllib.request.urlopen(sent, context=self._context, timeout=20) as found:  # noqa: S310
-                return Answer(found.status, json.load(found))
+            with urllib.request.urlopen(sent, context=self._context, timeout=20) as response:  # noqa: S310
+                return JsonResponse(response.status, json.load(response))
         except urllib.error.HTTPError as error:
-            return Answer(error.code, json.load(error))
+            return JsonResponse(error.code, json.load(error))
 
 
 class Owners(Open):
@@ -172,9 +172,9 @@ class Owners(Open):
         """Return the owner."""
         return OWNER
 
-    def check(self, user: User, wanted: Attributes) -> None:  # noqa: ARG002
-        """Refuse the forbidden verbs."""
-        if wanted.permission.verb in self.forbidden:
+    def check(self, user: User, attributes: Attributes) -> None:  # noqa: ARG002
+        """Deny the forbidden verbs."""
+        if attributes.permission.verb in self.forbidden:
             raise Denied("this verb is forbidden")
 
 
@@ -186,44 +186,44 @@ async def _nothing() -> dict[str, Any]:
 class OwnApi:
     """The orchestrator's API on a store, without a port.
 
-    `is_reviewed`: admission plugins, webhooks and policies look at requests.
+    `with_admission`: admission plugins, webhooks and policies run on each write.
     """
 
     def __init__(
-        self, store: Store, *, is_reviewed: bool = False, limits: InFlightLimits = DEFAULT_LIMITS
+        self, store: Store, *, with_admission: bool = False, limits: InFlightLimits = DEFAULT_LIMITS
     ) -> None:
         clock = self.clock = ManualClock()
         leases = NodeLeaseStore(store, clock, lambda: True)
-        self.guard, self.feeds = Owners(), WatchCaches(leases)
-        known = Listers(leases, self.feeds, clock)
-        reviewing = known if is_reviewed else None
-        self.resources = Registry(leases, clock, SequentialIds(), leases, listers=reviewing)
-        routes = Router(
+        self.guard, self.watch_caches = Owners(), WatchCaches(leases)
+        listers = Listers(leases, self.watch_caches, clock)
+        admission_listers = listers if with_admission else None
+        self.registry = Registry(leases, clock, SequentialIds(), leases, listers=admission_listers)
+        router = Router(
             leases,
-            self.resources,
-            self.feeds,
-            listers=known,
+            self.registry,
+            self.watch_caches,
+            listers=listers,
             guard=self.guard,
             clock=clock,
             token_key=TokenKey("x" * 32),
             certificates=NodeCertificateSigner("x" * 32),
             usage=UsageCache(clock),
-            addresses=PolicyAddressPublisher(self.feeds),
+            addresses=PolicyAddressPublisher(self.watch_caches),
             links=AgentLinks(SequentialIds()),
             readiness=Readiness(store, self.guard.wait_until_ready, clock),
             limits=limits,
         )
-        self._routes = routes
-        api = KubernetesApi(routes, Auditor(self.guard), Drain())
+        self._router = router
+        api = KubernetesApi(router, Auditor(self.guard), Drain())
         self._client = httpx2.AsyncClient(
             transport=httpx2.ASGITransport(api), base_url="http://api"
         )
 
     async def start(self) -> None:
-        """Follow the store, and create the namespace `default`."""
-        self._following = asyncio.create_task(self.feeds.run())
+        """Start the watch caches, and create the namespace `default`."""
+        self._caching = asyncio.create_task(self.watch_caches.run())
         default: Mapping[str, Any] = {"metadata": {"name": "default"}}
-        await self.resources.create(kind_of("v1", "Namespace"), dict(default), WriteOptions())
+        await self.registry.create(kind_of("v1", "Namespace"), dict(default), WriteOptions())
 
     async def watch(
         self, path: str, query: str = "watch=1", accept: str = ""
@@ -231,14 +231,14 @@ class OwnApi:
         """Begin a watch and return its lines."""
         scope = {"raw_path": path.encode(), "query_string": query.encode(), "method": "GET"}
         headers = [(b"accept", accept.encode())]
-        incoming = ApiRequest({**scope, "headers": headers, "client": ("127.0.0.1", 1)}, _nothing)
-        found = await self._routes.route(incoming)
-        assert isinstance(found, ChunkedResponse)
-        return found.content
+        request = ApiRequest({**scope, "headers": headers, "client": ("127.0.0.1", 1)}, _nothing)
+        response = await self._router.route(request)
+        assert isinstance(response, ChunkedResponse)
+        return response.content
 
-    async def answer(self, request: Request) -> Answer:
+    async def send(self, request: Request) -> JsonResponse:
         """Send a request."""
-        found = await self._client.request(
+        response = await self._client.request(
             request.method, request.path, content=request.content, headers=request.headers
         )
-        return Answer(found.status_code, found.json())
+        return JsonResponse(response.status_code, response.json())

@@ -37,8 +37,8 @@ class ControlPlane:
 
     def __init__(self, store: Store) -> None:
         self.store, self.clock = store, SystemClock()
-        self.api = OwnApi(store, is_reviewed=True)
-        self.feeds = self.api.feeds
+        self.api = OwnApi(store, with_admission=True)
+        self.feeds = self.api.watch_caches
         known = Listers(store, self.feeds, self.clock)
         self.resources = Registry(store, self.clock, RandomIds(), listers=known)
         self.supervisor = Supervisor(self.clock)

@@ -1,4 +1,4 @@
-"""Sends objects to a real kube-apiserver and to DeCube, and compares what both store or refuse."""
+"""Sends objects to a real kube-apiserver and to DeCube, and compares what both store or reject."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ")
 _RANDOM: Final = re.compile(r"^(kube-api-access-|generated-)[a-z0-9]{5}$")
 
 
-class Answer(NamedTuple):
+class Outcome(NamedTuple):
     """An HTTP status, and the object or `Status`."""
 
     code: int
@@ -81,7 +81,7 @@ class RealApiServer(ServerProcess):
         super().__init__(command, "", directory / "kube-apiserver.log")
 
     def wait_until_ready(self) -> None:
-        """Wait until it answers."""
+        """Wait until it is ready."""
         wait_until(lambda: self.call("GET", "/readyz").code == 200, "the API server is ready")
 
     def start(self) -> None:
@@ -96,28 +96,28 @@ class RealApiServer(ServerProcess):
 
     def call(
         self, method: str, path: str, body: object = None, media: str = "application/json"
-    ) -> Answer:
-        """Send a request. Without an answer the code is 0."""
+    ) -> Outcome:
+        """Send a request. Without a response the code is 0."""
         headers = {"Authorization": f"Bearer {_TOKEN}", "Content-Type": media}
         connection = http.client.HTTPSConnection(
             "127.0.0.1", self._port, timeout=10, context=self._context
         )
         try:
             connection.request(method, path, None if body is None else json.dumps(body), headers)
-            answer = connection.getresponse()
-            content = answer.read()
+            response = connection.getresponse()
+            content = response.read()
         except OSError:
-            return Answer(0, {})
+            return Outcome(0, {})
         finally:
             connection.close()
         is_object = content.startswith(b"{")
-        return Answer(answer.status, json.loads(content) if is_object else {})
+        return Outcome(response.status, json.loads(content) if is_object else {})
 
-    def create(self, kind: ResourceKind, item: Object) -> Answer:
+    def create(self, kind: ResourceKind, item: Object) -> Outcome:
         """Create an object."""
         return self.call("POST", _path(kind), item)
 
-    def change(self, kind: ResourceKind, name: str, patch: Object) -> Answer:
+    def change(self, kind: ResourceKind, name: str, patch: Object) -> Outcome:
         """Apply a merge patch."""
         part = patch.pop("subresource", "")
         path = f"{_path(kind)}/{name}{part and '/'}{part}"
@@ -127,30 +127,30 @@ class RealApiServer(ServerProcess):
 class OurApi:
     """DeCube's objects, with the same methods."""
 
-    def __init__(self, resources: Registry) -> None:
-        self._resources = resources
+    def __init__(self, registry: Registry) -> None:
+        self._registry = registry
 
-    async def create(self, kind: ResourceKind, item: Object) -> Answer:
+    async def create(self, kind: ResourceKind, item: Object) -> Outcome:
         """Create an object."""
         item = deepcopy(item)
         if kind.is_namespaced:
             item.setdefault("metadata", {})["namespace"] = NAMESPACE
         try:
-            return Answer(201, await self._resources.create(kind, item, WriteOptions()))
-        except StatusError as refused:
-            return Answer(refused.code, refused.status())
+            return Outcome(201, await self._registry.create(kind, item, WriteOptions()))
+        except StatusError as error:
+            return Outcome(error.code, error.status())
 
-    async def change(self, kind: ResourceKind, name: str, patch: Object) -> Answer:
+    async def change(self, kind: ResourceKind, name: str, patch: Object) -> Outcome:
         """Apply a merge patch."""
         options = WriteOptions(subresource=patch.pop("subresource", ""))
-        place = (NAMESPACE if kind.is_namespaced else "", name)
+        key = (NAMESPACE if kind.is_namespaced else "", name)
         try:
-            found = await self._resources.update(
-                kind, place, lambda item: apply_merge_patch(item, patch), options
+            found = await self._registry.update(
+                kind, key, lambda item: apply_merge_patch(item, patch), options
             )
-        except StatusError as refused:
-            return Answer(refused.code, refused.status())
-        return Answer(200, found)
+        except StatusError as error:
+            return Outcome(error.code, error.status())
+        return Outcome(200, found)
 
 
 def _path(kind: ResourceKind) -> str:
@@ -173,30 +173,30 @@ async def differences(real: RealApiServer, ours: OurApi, case: Object) -> list[t
         (real.change(kind, name, dict(patch)), await ours.change(kind, name, dict(patch)))
         for patch in patches
     ]
-    compared = [(comparable(one), comparable(other)) for one, other in found]
-    return [(one, other) for one, other in compared if one != other]
+    compared = [(comparable(expected), comparable(actual)) for expected, actual in found]
+    return [(expected, actual) for expected, actual in compared if expected != actual]
 
 
-def comparable(answer: Answer) -> Any:  # noqa: ANN401 - any JSON
-    """Return what must be equal: an object without ids and times, or the causes of a refusal."""
-    content = answer.content
+def comparable(response: Outcome) -> Any:  # noqa: ANN401 - any JSON
+    """Return what must be equal: an object without ids and times, or the causes of an error."""
+    content = response.content
     if content.get("kind") != "Status":
         metadata = content.get("metadata", {})
         kept = {key: value for key, value in metadata.items() if key not in _NOT_COMPARED}
         if content.get("kind") == "Service":
             content = {**content, "spec": _without_reserved(content["spec"])}
         return _without_chance({**content, "metadata": kept})
-    causes = [
+    errors = [
         (
-            cause.get("field", ""),
-            cause.get("reason", ""),
-            _newer(cause["message"].partition("\n")[0]),
+            error.get("field", ""),
+            error.get("reason", ""),
+            _newer(error["message"].partition("\n")[0]),
         )
-        for cause in content.get("details", {}).get("causes", ())
+        for error in content.get("details", {}).get("causes", ())
     ]
     # Kubernetes reads maps in any order, and its message repeats the causes.
-    text = sorted(set(causes)) or content["message"]
-    return answer.code, content["reason"], text
+    text = sorted(set(errors)) or content["message"]
+    return response.code, content["reason"], text
 
 
 def _without_reserved(spec: Object) -> Object:

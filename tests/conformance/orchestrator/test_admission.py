@@ -84,16 +84,16 @@ async def test_webhooks_get_the_object_of_a_subresource(
     answers: list[Any] = []
     reviews: list[Any] = []
     async with embedded() as store:
-        own = OwnApi(store, is_reviewed=True)
+        own = OwnApi(store, with_admission=True)
         await own.start()
         for request in configurations:
-            assert real.answer(request).status == 201
-            assert (await own.answer(request)).status == 201
+            assert real.send(request).status == 201
+            assert (await own.send(request)).status == 201
         # The real server learns its configurations after a moment.
         probe = Request("POST", f"{DEPLOYMENTS}?dryRun=All", REQUESTS[0].body)
         while len(webhooks.received) < 2:
-            real.answer(probe)
-        for send in (real.answer, own.answer):
+            real.send(probe)
+        for send in (real.send, own.send):
             webhooks.received.clear()
             found = [send(request) for request in REQUESTS]
             answers.append([one if isinstance(one, tuple) else await one for one in found])

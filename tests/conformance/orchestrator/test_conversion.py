@@ -108,14 +108,14 @@ async def test_objects_are_converted_for_reads_and_writes(
     status = {"status": {**names, "conditions": [condition]}}
     box = {"apiVersion": "example.com/v1beta1", "kind": "Box", "metadata": {"name": "a"}}
     async with embedded() as store:
-        own = OwnApi(store, is_reviewed=True)
+        own = OwnApi(store, with_admission=True)
         await own.start()
         create = Request("POST", DEFINITIONS, definition(webhooks))
-        assert real.answer(create).status == 201
-        assert (await own.answer(create)).status == 201
+        assert real.send(create).status == 201
+        assert (await own.send(create)).status == 201
         established = Request("PATCH", f"{DEFINITIONS}/boxes.example.com/status", status, MERGE)
-        assert (await own.answer(established)).status == 200
-        while real.answer(Request("GET", NEW)).status != 200:
+        assert (await own.send(established)).status == 200
+        while real.send(Request("GET", NEW)).status != 200:
             pass  # the real server needs a moment
         for request in (
             Request("POST", OLD, {**box, "spec": {"size": "1x2"}}),
@@ -128,18 +128,18 @@ async def test_objects_are_converted_for_reads_and_writes(
             Request("PATCH", f"{OLD}/a", {"spec": {"size": "wrong"}}, MERGE),
             Request("GET", f"{NEW}/a"),
         ):
-            expected, found = real.answer(request), await own.answer(request)
+            expected, found = real.send(request), await own.send(request)
             assert (found.status, compared(found.item)) == (
                 expected.status,
                 compared(expected.item),
             ), request
         lines = await own.watch(OLD)
         assert json.loads(await anext(lines))["object"]["spec"] == {"size": "3x5"}
-        await own.answer(Request("PATCH", f"{NEW}/a", {"spec": {"height": 6}}, MERGE))
+        await own.send(Request("PATCH", f"{NEW}/a", {"spec": {"height": 6}}, MERGE))
         change = json.loads(await anext(lines))
         assert (change["type"], change["object"]["spec"]) == ("MODIFIED", {"size": "3x6"})
         await lines.aclose()
         key = b"/decube/kubernetes/example.com/boxes/default/a"
         (row,) = (await store.range(RangeRequest(range=KeyRange(key)))).kvs
         assert json.loads(row.value)["spec"] == {"width": 3, "height": 6}
-        assert (await own.answer(Request("DELETE", f"{OLD}/a"))).status == 200
+        assert (await own.send(Request("DELETE", f"{OLD}/a"))).status == 200

@@ -9,7 +9,7 @@ from random import Random  # noqa: TID251 - repeatable
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.api_servers import Answer, OwnApi, RealApiServer, Request
+from tests.support.api_servers import JsonResponse, OwnApi, RealApiServer, Request
 from tests.support.stores import embedded
 
 if TYPE_CHECKING:
@@ -39,10 +39,10 @@ class Pair:
         self._real = real
         self._own = own
 
-    async def check(self, *requests: Request) -> Answer:
+    async def check(self, *requests: Request) -> JsonResponse:
         """Send requests in this order, and return the last answer of the real server."""
         for request in requests:
-            answers = self._real.answer(request), await self._own.answer(request)
+            answers = self._real.send(request), await self._own.send(request)
             real, own = (
                 json.dumps(compared(one), indent=1, sort_keys=True).splitlines() for one in answers
             )
@@ -52,7 +52,7 @@ class Pair:
 
     def complete(self, path: str, item: dict[str, Any]) -> dict[str, Any]:
         """Return an object with all defaults of the real server."""
-        status, found = self._real.answer(Request("POST", f"{path}?dryRun=All", item))
+        status, found = self._real.send(Request("POST", f"{path}?dryRun=All", item))
         assert status == 201, found
         found.pop("status", None)
         for name in SERVERS_OWN:
@@ -68,7 +68,7 @@ async def pair(real: RealApiServer) -> AsyncIterator[Pair]:
         yield Pair(real, own)
 
 
-def compared(answer: Answer) -> dict[str, Any]:
+def compared(answer: JsonResponse) -> dict[str, Any]:
     """Return the managers of an object, or a refusal."""
     if answer.status >= 400:
         item = copy.deepcopy(answer.item)

@@ -86,21 +86,21 @@ async def test_pods_are_refused_like_in_kubernetes(
         for spec in specs
     ]
     async with embedded() as store:
-        own = OwnApi(store, is_reviewed=True)
+        own = OwnApi(store, with_admission=True)
         await own.start()
         for request in (namespace, account):
-            assert real.answer(request).status == (await own.answer(request)).status == 201
-        wait_until(lambda: real.answer(pods[2]).status == 403, "the namespace is known")
+            assert real.send(request).status == (await own.send(request)).status == 201
+        wait_until(lambda: real.send(pods[2]).status == 403, "the namespace is known")
         for pod in pods:
-            expected, found = real.answer(pod), await own.answer(pod)
+            expected, found = real.send(pod), await own.send(pod)
             assert found.item.get("message") == expected.item.get("message")
             assert found.status == expected.status
 
 
 async def test_wrong_labels_are_refused_like_in_kubernetes(real: RealApiServer) -> None:
     async with embedded() as store:
-        own = OwnApi(store, is_reviewed=True)
+        own = OwnApi(store, with_admission=True)
         await own.start()
         for labels in ({LABEL: "strict"}, {f"{LABEL}-version": "1.30"}):
             sent = Request("POST", NAMESPACES, {"metadata": {"name": "odd", "labels": labels}})
-            assert await own.answer(sent) == real.answer(sent)
+            assert await own.send(sent) == real.send(sent)

@@ -45,15 +45,15 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
 @pytest.fixture
 async def own() -> AsyncIterator[OwnApi]:
     async with embedded() as store:
-        made = OwnApi(store, is_reviewed=True)
+        made = OwnApi(store, with_admission=True)
         await made.start()
         yield made
 
 
 @pytest.mark.parametrize("sent", REFUSED, ids=lambda sent: f"{sent.method} {sent.path}")
-async def test_wrong_options_are_refused(real: RealApiServer, own: OwnApi, sent: Request) -> None:
+async def test_wrong_options_are_rejected(real: RealApiServer, own: OwnApi, sent: Request) -> None:
     """They were ignored: a misspelt `Orphan` deleted what it was to keep."""
-    found, expected = await own.answer(sent), real.answer(sent)
+    found, expected = await own.send(sent), real.send(sent)
     assert found.status == expected.status
     assert (
         found.item["message"].split("invalid: ")[-1]
@@ -77,8 +77,8 @@ async def test_a_deletion_returns_the_same_kind(
     """All but pods were a `Status`, which typed clients read as an empty object."""
     created = Request("POST", path, {"metadata": {"name": "gone"}, **fields})
     deleted = Request("DELETE", f"{path}/gone")
-    assert (await own.answer(created)).status == real.answer(created).status == 201
-    assert (await own.answer(deleted)).item["kind"] == real.answer(deleted).item["kind"]
+    assert (await own.send(created)).status == real.send(created).status == 201
+    assert (await own.send(deleted)).item["kind"] == real.send(deleted).item["kind"]
 
 
 async def test_an_ingress_gets_the_default_class(own: OwnApi) -> None:
@@ -89,8 +89,8 @@ async def test_an_ingress_gets_the_default_class(own: OwnApi) -> None:
     }
     usual = {"metadata": metadata, "spec": {"controller": "example.com/any"}}
     ingress = {"metadata": {"name": "web"}, "spec": {"rules": [{"host": "example.com"}]}}
-    await own.answer(Request("POST", f"{group}/ingressclasses", usual))
-    found = await own.answer(Request("POST", f"{group}/namespaces/default/ingresses", ingress))
+    await own.send(Request("POST", f"{group}/ingressclasses", usual))
+    found = await own.send(Request("POST", f"{group}/namespaces/default/ingresses", ingress))
     assert found.item["spec"]["ingressClassName"] == "usual"
 
 
@@ -100,22 +100,22 @@ async def test_fields_select_the_same_objects(real: RealApiServer, own: OwnApi) 
     pod = {"restartPolicy": "Never", "containers": [{"name": "a", "image": "a"}]}
     for path, spec in ((services, {"clusterIP": "None"}), (jobs, {"template": {"spec": pod}})):
         created = Request("POST", path, {"metadata": {"name": "selected"}, "spec": spec})
-        assert (await own.answer(created)).status == real.answer(created).status == 201
+        assert (await own.send(created)).status == real.send(created).status == 201
     for path, selector, count in (
         (services, "spec.clusterIP!=None", 0),
         (services, "spec.type=ClusterIP", 1),
         (jobs, "status.successful=0", 1),
     ):
         sent = Request("GET", f"{path}?fieldSelector=metadata.name=selected,{selector}")
-        assert len((await own.answer(sent)).item["items"]) == count
-        assert len(real.answer(sent).item["items"]) == count
+        assert len((await own.send(sent)).item["items"]) == count
+        assert len(real.send(sent).item["items"]) == count
 
 
 async def test_a_list_is_never_older_than_its_client_wants(own: OwnApi) -> None:
-    found = await own.answer(Request("GET", f"{MAPS}?resourceVersion=1000000"))
+    found = await own.send(Request("GET", f"{MAPS}?resourceVersion=1000000"))
     assert found.status == 504
     assert found.item["details"]["causes"][0]["reason"] == "ResourceVersionTooLarge"
-    assert (await own.answer(Request("GET", f"{MAPS}?resourceVersion=1"))).status == 200
+    assert (await own.send(Request("GET", f"{MAPS}?resourceVersion=1"))).status == 200
 
 
 @pytest.mark.parametrize(
@@ -143,9 +143,7 @@ async def test_budgets_protect_the_same_pods(  # noqa: PLR0913, PLR0917 - the ca
     budget = {"selector": {"matchLabels": {"app": name}}, "unhealthyPodEvictionPolicy": policy}
     counts = {"observedGeneration": 1, "currentHealthy": healthy, "desiredHealthy": 1}
     eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}}
-    await own.answer(
-        Request("POST", f"{DEFAULT}/serviceaccounts", {"metadata": {"name": "default"}})
-    )
+    await own.send(Request("POST", f"{DEFAULT}/serviceaccounts", {"metadata": {"name": "default"}}))
     for sent in (
         Request("POST", f"{DEFAULT}/pods", {"metadata": metadata, "spec": spec}),
         Request("PATCH", f"{pod}/status", {"status": status}, MERGE),
@@ -153,10 +151,13 @@ async def test_budgets_protect_the_same_pods(  # noqa: PLR0913, PLR0917 - the ca
         Request("PATCH", f"{budgets}/{name}/status", {"status": counts}, MERGE),
         Request("POST", f"{pod}/eviction", eviction),
     ):
-        assert (await own.answer(sent)).status == real.answer(sent).status
+        assert (await own.send(sent)).status == real.send(sent).status
     found, expected = (
-        [(one["type"], one.get("reason")) for one in answer.item["status"]["conditions"]]
-        for answer in (await own.answer(Request("GET", pod)), real.answer(Request("GET", pod)))
+        [
+            (condition["type"], condition.get("reason"))
+            for condition in response.item["status"]["conditions"]
+        ]
+        for response in (await own.send(Request("GET", pod)), real.send(Request("GET", pod)))
     )
     assert found == expected
 
@@ -169,7 +170,7 @@ async def test_an_update_creates_the_same_kinds(
 ) -> None:
     """None was created, though programs take their leases like that."""
     sent = Request("PUT", f"{path}/put", {"metadata": {"name": "put", "resourceVersion": "2"}})
-    assert (await own.answer(sent)).status == real.answer(sent).status
+    assert (await own.send(sent)).status == real.send(sent).status
 
 
 async def test_a_json_patch_replaces_a_missing_field(real: RealApiServer, own: OwnApi) -> None:
@@ -179,12 +180,12 @@ async def test_a_json_patch_replaces_a_missing_field(real: RealApiServer, own: O
         Request("POST", MAPS, {"metadata": {"name": "patched"}}),
         Request("PATCH", f"{MAPS}/patched", operations, "application/json-patch+json"),
     ):
-        assert (await own.answer(sent)).item.get("data") == real.answer(sent).item.get("data")
+        assert (await own.send(sent)).item.get("data") == real.send(sent).item.get("data")
 
 
 async def test_the_priority_classes_of_the_system_stay(real: RealApiServer, own: OwnApi) -> None:
     path, name = "/apis/scheduling.k8s.io/v1/priorityclasses", "system-node-critical"
-    wait_until(lambda: real.answer(Request("GET", f"{path}/{name}")).status == 200, "it exists")
-    await own.answer(Request("POST", path, {"metadata": {"name": name}, "value": 2_000_001_000}))
+    wait_until(lambda: real.send(Request("GET", f"{path}/{name}")).status == 200, "it exists")
+    await own.send(Request("POST", path, {"metadata": {"name": name}, "value": 2_000_001_000}))
     deletion = Request("DELETE", f"{path}/{name}")
-    assert await own.answer(deletion) == real.answer(deletion)
+    assert await own.send(deletion) == real.send(deletion)

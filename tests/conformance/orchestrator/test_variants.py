@@ -1,4 +1,4 @@
-"""Generated variants of valid objects are stored or refused as by a real kube-apiserver.
+"""Generated variants of valid objects are stored or rejected as by a real kube-apiserver.
 
 A variant lacks one field of its original, or has another value there.
 """
@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.service import Registry
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.support.kubernetes_api import Answer
+    from tests.support.kubernetes_api import Outcome
 
     from decube.parts.orchestrator.model.metadata import Object
 
@@ -56,58 +56,61 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
         yield server
 
 
-def variants(value: Any, at: str = "") -> Iterator[tuple[str, Any]]:  # noqa: ANN401 - any JSON
+def variants(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:  # noqa: ANN401 - any JSON
     """Return what was changed, and the changed value."""
-    if at:
-        others = (other for other in OTHER_VALUES[type(value)] if other != value)
-        yield from ((f"{at} = {other!r}", other) for other in others)
+    if path:
+        others = (variant for variant in OTHER_VALUES[type(value)] if variant != value)
+        yield from ((f"{path} = {variant!r}", variant) for variant in others)
     if isinstance(value, dict):
         for name, part in value.items():
-            yield f"{at}.{name} removed", {key: one for key, one in value.items() if key != name}
-            for change, other in variants(part, f"{at}.{name}"):
-                yield change, {**value, name: other}
+            yield (
+                f"{path}.{name} removed",
+                {key: kept for key, kept in value.items() if key != name},
+            )
+            for change, variant in variants(part, f"{path}.{name}"):
+                yield change, {**value, name: variant}
     elif isinstance(value, list):
-        for place, part in enumerate(value):
-            for change, other in variants(part, f"{at}[{place}]"):
-                yield change, [*value[:place], other, *value[place + 1 :]]
+        for index, part in enumerate(value):
+            for change, variant in variants(part, f"{path}[{index}]"):
+                yield change, [*value[:index], variant, *value[index + 1 :]]
 
 
-def essence(answer: Answer, *, with_causes: bool) -> object:
-    """Return an object, or the fields and reasons of a refusal. Their texts differ by release."""
-    found = comparable(answer)
+def essence(response: Outcome, *, with_causes: bool) -> object:
+    """Return an object, or the fields and reasons of an error. Their texts differ by release."""
+    found = comparable(response)
     if isinstance(found, dict):
         if found["kind"] == "StatefulSet":
             # Only newer releases have this default.
             found["spec"]["updateStrategy"].get("rollingUpdate", {}).pop("maxUnavailable", None)
         return json.loads(UID.sub("UID", json.dumps(found)))
-    code, reason, causes = found
+    code, reason, errors = found
     return (
         code,
         reason,
-        sorted({cause[:2] for cause in causes}) if code == 422 and with_causes else [],
+        sorted({error[:2] for error in errors}) if code == 422 and with_causes else [],
     )
 
 
 @pytest.mark.parametrize("original", ORIGINALS, ids=lambda original: original["kind"])
-async def test_variants_get_the_answers_of_kubernetes(
+async def test_variants_get_the_responses_of_kubernetes(
     real: RealApiServer, original: Object
 ) -> None:
     about = {name: original[name] for name in ("apiVersion", "kind")}
     content = {name: value for name, value in original.items() if name not in about}
     kind, differences = kind_of(about["apiVersion"], about["kind"]), []
     async with embedded() as store:
-        resources = Registry(store, ManualClock(), SequentialIds())
+        registry = Registry(store, ManualClock(), SequentialIds())
         namespace = {"metadata": {"name": NAMESPACE}}
-        await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
-        ours = OurApi(resources)
+        await registry.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
+        ours = OurApi(registry)
         for number, (change, variant) in enumerate([("nothing", content), *variants(content)]):
             item = {**about, "metadata": {"name": f"variant-{number}"}, **variant}
             with_causes = not (kind.kind in OTHER_CAUSES and OTHER_CAUSES[kind.kind].match(change))
-            answers = real.create(kind, item), await ours.create(kind, item)
-            if not answers[0].code:
+            responses = real.create(kind, item), await ours.create(kind, item)
+            if not responses[0].code:
                 real.require_alive()
                 continue  # it closes the connection for a few variants
-            expected, found = (essence(one, with_causes=with_causes) for one in answers)
+            expected, found = (essence(response, with_causes=with_causes) for response in responses)
             if found != expected and change not in NOT_COMPARED:
                 differences.append(f"{change}\nreal: {expected}\nours: {found}")
     assert not differences, "\n\n".join(differences)

@@ -164,12 +164,12 @@ async def test_damaged_objects_fail_alone(seed: int) -> None:
 
         for kind in _KINDS:
             for accept in ("application/json", _TABLE):
-                listed = await plane.api.answer(Request("GET", _url(kind), accept=accept))
+                listed = await plane.api.send(Request("GET", _url(kind), accept=accept))
                 assert listed.status == 200, (kind.group_resource, listed.item)
         for path in ("/apis", "/openapi/v3", "/openapi/v3/apis/example.com/v1"):
-            assert (await plane.api.answer(Request("GET", path))).status == 200, path
+            assert (await plane.api.send(Request("GET", path))).status == 200, path
         pod = sample("Pod", "limited", "first")
-        created = await plane.api.answer(Request("POST", _url(kind_named("Pod"), "first"), pod))
+        created = await plane.api.send(Request("POST", _url(kind_named("Pod"), "first"), pod))
         assert created.status in (201, 403), created.item
         problems = plane.supervisor.problems()
         assert not [problem for problem in problems if "restarts" in problem]
@@ -178,7 +178,7 @@ async def test_damaged_objects_fail_alone(seed: int) -> None:
         for kind, key in damaged:
             namespace, name = kind.parse_key(key)
             path = f"{_url(kind, namespace)}/{name}?gracePeriodSeconds=0"
-            deleted = await plane.api.answer(Request("DELETE", path))
+            deleted = await plane.api.send(Request("DELETE", path))
             assert deleted.status in (200, 404), (key, deleted.item)
         await plane.until(lambda: not plane.feeds.unreadable(), "no unreadable row is left")
 

@@ -152,7 +152,7 @@ async def api() -> AsyncIterator[OwnApi]:
             stored = template({"name": f"t{size}"}, env=named(size))
             assert (await send(api, "POST", f"{TEMPLATES}?", stored)).status_code == 201
         yield api
-        api._following.cancel()
+        api._caching.cancel()
 
 
 @pytest.mark.parametrize("name", WRITES)

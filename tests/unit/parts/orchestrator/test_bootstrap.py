@@ -17,13 +17,13 @@ async def test_the_range_of_service_addresses_is_shown() -> None:
     """The ServiceCIDR `kubernetes` was missing, so clients did not know the range."""
     kind = kind_of("networking.k8s.io/v1", "ServiceCIDR")
     async with embedded() as store:
-        resources = Registry(store, ManualClock(), RandomIds())
-        await create_system_objects(resources, store)
-        first = await resources.get(kind, "", "kubernetes")
-        await create_system_objects(resources, store)
-        assert await resources.get(kind, "", "kubernetes") == first
+        registry = Registry(store, ManualClock(), RandomIds())
+        await create_system_objects(registry, store)
+        first = await registry.get(kind, "", "kubernetes")
+        await create_system_objects(registry, store)
+        assert await registry.get(kind, "", "kubernetes") == first
     assert first["spec"] == {"cidrs": ["10.96.0.0/12"]}
-    assert [one["status"] for one in first["status"]["conditions"]] == ["True"]
+    assert [condition["status"] for condition in first["status"]["conditions"]] == ["True"]
 
 
 async def test_admission_does_not_keep_a_server_from_leading() -> None:
@@ -36,9 +36,9 @@ async def test_admission_does_not_keep_a_server_from_leading() -> None:
         },
         "ValidatingAdmissionPolicyBinding": {"policyName": "none", "validationActions": ["Deny"]},
     }
-    async with registry_with_admission() as resources, embedded() as store:
-        await create_system_objects(resources, store)
+    async with registry_with_admission() as registry, embedded() as store:
+        await create_system_objects(registry, store)
         for kind, spec in specs.items():
             item = {"metadata": {"name": "none"}, "spec": spec}
-            await resources.create(kind_of(ADMISSION_API_VERSION, kind), item, WriteOptions())
-        await create_system_objects(resources, store)
+            await registry.create(kind_of(ADMISSION_API_VERSION, kind), item, WriteOptions())
+        await create_system_objects(registry, store)

@@ -27,13 +27,13 @@ class RequestMetrics:
         self._monotonic_s = clock.monotonic_s
         self._requests = Counter(
             "apiserver_request",
-            "Answered requests for objects of the Kubernetes API",
+            "Completed requests for objects of the Kubernetes API",
             (*_LABELS, "code"),
             registry=None,
         )
         self._durations = Histogram(
             "apiserver_request_duration_seconds",
-            "Time from a request to the end of its answer, watches left out",
+            "Time from a request to the end of its response, watches left out",
             _LABELS,
             registry=None,
             buckets=_BUCKETS_S,

@@ -223,9 +223,11 @@ class Router:
                 with_warnings(response, options.warnings)
             return response
         if not (is_review(target) or target.subresource == "token"):
-            return await self._writes.handle(target, request.query, content, content_type, options)
+            return await self._writes.handle(target, request, options)
         if negotiate_representation(request.header(b"accept")) == "Table":
-            raise StatusError("NotAcceptable", "the answer to a question cannot be a table")
+            raise StatusError(
+                "NotAcceptable", "a review or token request cannot be returned as a table"
+            )
         sent = (await decode_body(content, content_type)).object()
         if target.subresource == "token":
             result = await self._token_requests.handle(target, sent, options)

@@ -82,17 +82,17 @@ _SUMMARIES: Final = msgspec.json.Decoder(_Summary)
 def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
     """Reduce a row to a `_Summary`. An unreadable row gets the hash of its value as identity."""
     try:
-        item = _OBJECTS.decode(value)
-        if item.encrypted and encryption is not None:
-            item = _OBJECTS.decode(encryption.decrypt(item.encrypted, "secret", key))
+        stored = _OBJECTS.decode(value)
+        if stored.encrypted and encryption is not None:
+            stored = _OBJECTS.decode(encryption.decrypt(stored.encrypted, "secret", key))
     except (msgspec.DecodeError, UnicodeDecodeError, UnknownSecret, UnreadableValue):
-        item = _Object()
-    identity, is_token = item.metadata.uid, item.type == _TOKEN_TYPE
-    if is_token and item.data is not None:
-        identity += hashlib.sha256(item.data.token.encode()).hexdigest()
-    node = item.spec.node_name if item.spec is not None else ""
+        stored = _Object()
+    identity, is_token = stored.metadata.uid, stored.type == _TOKEN_TYPE
+    if is_token and stored.data is not None:
+        identity += hashlib.sha256(stored.data.token.encode()).hexdigest()
+    node = stored.spec.node_name if stored.spec is not None else ""
     identity = identity or hashlib.sha256(value).hexdigest()
-    return msgspec.json.encode(_Summary(identity, node, is_token, bool(item.metadata.uid)))
+    return msgspec.json.encode(_Summary(identity, node, is_token, bool(stored.metadata.uid)))
 
 
 def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
@@ -166,15 +166,15 @@ def _plan_nodes(
 def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: RecoveryPlan) -> None:
     for prefix in (_ACCOUNTS, _SECRETS, PODS, _NODES):
         for key, value in below(prefix, rollback.restored).items():
-            item = _SUMMARIES.decode(value)
-            is_same = key in later and _SUMMARIES.decode(later[key]).identity == item.identity
+            restored = _SUMMARIES.decode(value)
+            is_same = key in later and _SUMMARIES.decode(later[key]).identity == restored.identity
             if is_same or key in plan.writes:
                 continue
             _revoke(key, rollback, plan)
             if prefix == _ACCOUNTS:
                 message = "is back, but its earlier tokens stay revoked"
                 plan.report("serviceaccount", name_in(key, prefix), "revoked", message)
-            elif item.is_token:
+            elif restored.is_token:
                 message = "its token stays revoked: create the Secret again for a new one"
                 plan.report("secret", name_in(key, prefix), "revoked", message)
 
@@ -202,11 +202,11 @@ def _plan_bindings(
             plan.writes[key] = None
             plan.report(kind, name, "removed", f"the snapshot lacks its namespace {namespace}")
             continue
-        item = decode_object(value)
-        subjects = item["subjects"] if isinstance(item.get("subjects"), list) else []
+        binding = decode_object(value)
+        subjects = binding["subjects"] if isinstance(binding.get("subjects"), list) else []
         kept = [subject for subject in subjects if _namespace_of(subject) not in removed]
         if kept != subjects:
-            plan.writes[key] = msgspec.json.encode({**item, "subjects": kept})
+            plan.writes[key] = msgspec.json.encode({**binding, "subjects": kept})
             message = "loses the service accounts of namespaces that the snapshot lacks"
             plan.report(kind, name, "revoked", message)
 

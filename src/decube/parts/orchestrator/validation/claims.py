@@ -46,10 +46,8 @@ def validate_claim_spec(spec: PersistentVolumeClaimSpec, path: str, errors: Fiel
         errors.required(f"{path}.accessModes", "at least 1 access mode is required")
     validate_label_selector(spec.get("selector"), f"{path}.selector", errors)
     validate_access_modes(modes, f"{path}.accessModes", errors)
-    size, size_path = (
-        spec["resources"].get("requests", {}).get("storage"),
-        f"{path}.resources[storage]",
-    )
+    size = spec["resources"].get("requests", {}).get("storage")
+    size_path = f"{path}.resources[storage]"
     if size is None:
         errors.required(size_path)
     elif parse_quantity(size).nano <= 0:

@@ -72,25 +72,27 @@ def validate_containers(pod: PodContext, path: str, errors: FieldErrors) -> None
     if not spec.get("containers"):
         errors.required(f"{path}.containers")
     for index, container in enumerate(spec.get("containers") or ()):
-        field_path = f"{path}.containers[{index}]"
-        _validate_container(container, pod, field_path, errors)
-        _validate_unique_name(container["name"], names, field_path, errors)
-        validate_probes(container, spec["terminationGracePeriodSeconds"], field_path, errors)
-        _validate_restart_policy(container, field_path, errors)
+        container_path = f"{path}.containers[{index}]"
+        _validate_container(container, pod, container_path, errors)
+        _validate_unique_name(container["name"], names, container_path, errors)
+        validate_probes(container, spec["terminationGracePeriodSeconds"], container_path, errors)
+        _validate_restart_policy(container, container_path, errors)
     _validate_host_ports(spec.get("containers") or (), f"{path}.containers", errors)
     for index, container in enumerate(spec.get("initContainers", ())):
-        field_path = f"{path}.initContainers[{index}]"
-        _validate_container(container, pod, field_path, errors)
-        _validate_restart_policy(container, field_path, errors)
-        _validate_unique_name(container["name"], names, field_path, errors)
+        container_path = f"{path}.initContainers[{index}]"
+        _validate_container(container, pod, container_path, errors)
+        _validate_restart_policy(container, container_path, errors)
+        _validate_unique_name(container["name"], names, container_path, errors)
         _validate_host_ports([container], f"{path}.initContainers", errors)
         if is_sidecar(container):
-            validate_probes(container, spec["terminationGracePeriodSeconds"], field_path, errors)
+            validate_probes(
+                container, spec["terminationGracePeriodSeconds"], container_path, errors
+            )
             continue
         for name in ("lifecycle", *PROBES):
             if name in container:
                 detail = "may not be set for init containers without restartPolicy=Always"
-                errors.forbidden(f"{field_path}.{name}", detail)
+                errors.forbidden(f"{container_path}.{name}", detail)
     _validate_ephemeral_containers(pod, names, f"{path}.ephemeralContainers", errors)
 
 
@@ -123,26 +125,26 @@ def _validate_container(
     _validate_resize_policy(container, pod.spec, f"{path}.resizePolicy", errors)
     if context := container.get("securityContext"):
         has_host_users = pod.spec.get("hostUsers", True)
-        field_path = f"{path}.securityContext"
+        context_path = f"{path}.securityContext"
         validate_container_security_context(
-            context, field_path, errors, has_host_users=has_host_users
+            context, context_path, errors, has_host_users=has_host_users
         )
 
 
 def _validate_ports(ports: list[ContainerPort], path: str, errors: FieldErrors) -> None:
     names: set[str] = set()
     for index, port in enumerate(ports):
-        field_path = f"{path}[{index}]"
+        port_path = f"{path}[{index}]"
         if name := port.get("name"):
-            validate_port_name(name, f"{field_path}.name", errors)
-            _validate_unique_name(name, names, field_path, errors)
+            validate_port_name(name, f"{port_path}.name", errors)
+            _validate_unique_name(name, names, port_path, errors)
         if port["containerPort"]:
-            validate_port(port["containerPort"], f"{field_path}.containerPort", errors)
+            validate_port(port["containerPort"], f"{port_path}.containerPort", errors)
         else:
-            errors.required(f"{field_path}.containerPort")
+            errors.required(f"{port_path}.containerPort")
         if "hostPort" in port:
-            validate_port(port["hostPort"], f"{field_path}.hostPort", errors)
-        validate_enum(port["protocol"], PROTOCOLS, f"{field_path}.protocol", errors)
+            validate_port(port["hostPort"], f"{port_path}.hostPort", errors)
+        validate_enum(port["protocol"], PROTOCOLS, f"{port_path}.protocol", errors)
 
 
 def _validate_host_ports(containers: Sequence[Container], path: str, errors: FieldErrors) -> None:
@@ -202,12 +204,12 @@ def _validate_ephemeral_containers(
     """Validate `ephemeralContainers`. `names` holds the names of the other containers."""
     targets = frozenset(names)
     for index, container in enumerate(pod.spec.get("ephemeralContainers", ())):
-        field_path = f"{path}[{index}]"
-        _validate_container(container, pod, field_path, errors)
-        _validate_unique_name(container["name"], names, field_path, errors)
+        container_path = f"{path}[{index}]"
+        _validate_container(container, pod, container_path, errors)
+        _validate_unique_name(container["name"], names, container_path, errors)
         target = container.get("targetContainerName")
         if target and target not in targets:
-            errors.not_found(f"{field_path}.targetContainerName", target)
+            errors.not_found(f"{container_path}.targetContainerName", target)
         forbidden: list[str] = [name for name in _FORBIDDEN_FOR_EPHEMERAL if name in container]
         forbidden += ["resources"] * bool(container.get("resources"))
         forbidden += [
@@ -217,4 +219,4 @@ def _validate_ephemeral_containers(
             if name in mount
         ]
         for name in forbidden:
-            errors.forbidden(f"{field_path}.{name}", "cannot be set for an Ephemeral Container")
+            errors.forbidden(f"{container_path}.{name}", "cannot be set for an Ephemeral Container")

@@ -87,12 +87,16 @@ def test_an_autoscaler_shows_its_load(
 ) -> None:
     """`kubectl get hpa` had no column with the load, which people look for."""
     specs = [
-        {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "x", one: 50}}}
-        for one in metrics
+        {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "x", field: 50}}}
+        for field in metrics
     ]
-    found = [{"type": "Resource", "resource": {"name": "cpu", "current": one}} for one in current]
+    found = [
+        {"type": "Resource", "resource": {"name": "cpu", "current": value}} for value in current
+    ]
     scaler = {"spec": {"metrics": specs}, "status": {"currentMetrics": found}}
-    columns = {one.name: one for one in AUTOSCALER_COLUMNS["horizontalpodautoscalers.autoscaling"]}
+    columns = {
+        column.name: column for column in AUTOSCALER_COLUMNS["horizontalpodautoscalers.autoscaling"]
+    }
     assert columns["Targets"].cell(scaler, NOW) == wanted
 
 

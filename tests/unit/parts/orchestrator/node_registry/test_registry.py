@@ -46,7 +46,7 @@ def test_a_wrong_timeout_has_no_effect(tmp_path: Path, text: str, seconds: float
 
 
 @pytest.mark.parametrize(
-    ("content", "fault"),
+    ("content", "problem"),
     [
         ("nodes: []", "has no nodes"),
         ("nodes: [{ip: 10.0.0.1, port: 1}]", r"nodes\[0\].name"),
@@ -55,10 +55,10 @@ def test_a_wrong_timeout_has_no_effect(tmp_path: Path, text: str, seconds: float
         ("nodes: [", "cannot read"),
     ],
 )
-def test_a_wrong_list_is_refused(tmp_path: Path, content: str, fault: str) -> None:
+def test_a_wrong_list_is_rejected(tmp_path: Path, content: str, problem: str) -> None:
     file = tmp_path / "nodes.yaml"
     file.write_text(content)
-    with pytest.raises(Invalid, match=fault):
+    with pytest.raises(Invalid, match=problem):
         read_node_inventory({"MUBE_APISERVER_CONFIG": str(file)})
 
 

@@ -82,10 +82,10 @@ class ReadHandler:
             return Response(
                 200, await offload(weight, response_json, kind, row.value, row.mod_revision)
             )
-        item = await offload(weight, decode, kind, row.value, row.mod_revision)
+        obj = await offload(weight, decode, kind, row.value, row.mod_revision)
         if representation == "PartialObjectMetadata":
-            return json_response(partial_object_metadata(item))
-        version = {"resourceVersion": item["metadata"]["resourceVersion"]}
+            return json_response(partial_object_metadata(obj))
+        version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
         return json_response(self.table(target, query, [row], version))
 
     def _store_of(self, target: Target) -> Store:
@@ -239,33 +239,31 @@ class _WatchEncoder:
     def _encode_row(self, event_type: str, row: KeyValue) -> bytes:
         kind = self._target.kind
         if self._representation == "object":
-            item: Any = msgspec.Raw(response_json(kind, row.value, row.mod_revision))
+            obj: Any = msgspec.Raw(response_json(kind, row.value, row.mod_revision))
         elif self._representation == "PartialObjectMetadata":
-            item = partial_object_metadata(decode(kind, row.value, row.mod_revision))
+            obj = partial_object_metadata(decode(kind, row.value, row.mod_revision))
         else:
             metadata = {"resourceVersion": str(row.mod_revision)}
-            item = self._reads.table(self._target, self._query, [row], metadata)
+            obj = self._reads.table(self._target, self._query, [row], metadata)
             if not self._sends_columns:
-                item["columnDefinitions"] = None
+                obj["columnDefinitions"] = None
             self._sends_columns = False
-        return msgspec.json.encode({"type": event_type, "object": item}) + b"\n"
+        return msgspec.json.encode({"type": event_type, "object": obj}) + b"\n"
 
     def bookmark(self, revision: int, *, is_initial_end: bool = False) -> bytes:
         metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
         if is_initial_end:
             metadata["annotations"] = {"k8s.io/initial-events-end": "true"}
         kind = self._target.kind
-        item: Any = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
+        obj: Any = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
         if self._representation == "PartialObjectMetadata":
-            item = partial_object_metadata(item)
+            obj = partial_object_metadata(obj)
         elif self._representation == "Table":
             # Typed clients drop the annotations of a Table, so an empty row repeats them.
-            rows = (
-                [{"cells": [], "object": partial_object_metadata(item)}] if is_initial_end else []
-            )
-            item = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}
-            item |= {"columnDefinitions": None, "rows": rows}
-        return msgspec.json.encode({"type": "BOOKMARK", "object": item}) + b"\n"
+            rows = [{"cells": [], "object": partial_object_metadata(obj)}] if is_initial_end else []
+            obj = {"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": metadata}
+            obj |= {"columnDefinitions": None, "rows": rows}
+        return msgspec.json.encode({"type": "BOOKMARK", "object": obj}) + b"\n"
 
 
 async def _single_chunk(line: bytes) -> AsyncGenerator[bytes]:

@@ -72,7 +72,7 @@ class ResourceMetricsHandler:
             return json_response(_table(items, self._clock.now(), request.query))
         head = {"kind": target.kind.list_kind, "apiVersion": target.kind.api_version}
         if representation == "PartialObjectMetadata":
-            items = [partial_object_metadata(item) for item in items]
+            items = [partial_object_metadata(metrics) for metrics in items]
             head = {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
         if target.name:
             return json_response(items[0])
@@ -85,10 +85,10 @@ class ResourceMetricsHandler:
         await cache.wait_until_loaded()
         if target.name:
             entry = cache.get(kind.key(*target.key))
-            item = None if entry is None else self._metrics_of(target, entry)
-            if item is None:
+            metrics = None if entry is None else self._metrics_of(target, entry)
+            if metrics is None:
                 raise not_found(target.kind, target.name)
-            return [item]
+            return [metrics]
         selection = parse_predicate(
             kind, query.get("labelSelector", ""), query.get("fieldSelector", "")
         )
@@ -99,7 +99,7 @@ class ResourceMetricsHandler:
             for entry in sorted(entries, key=lambda entry: entry.row.key)
             if selection.matches(entry.row, entry.view)
         ]
-        return [item for item in items if item is not None]
+        return [metrics for metrics in items if metrics is not None]
 
     def _metrics_of(self, target: Target, entry: Entry[ObjectView]) -> Object | None:
         """Return the `NodeMetrics` or `PodMetrics` of an object, None without a recent report."""
@@ -149,8 +149,8 @@ def _format_usage(used: ContainerUsage | NodeUsage) -> dict[str, str]:
 def _total_cell(resource: str) -> Cell:
     """Return the table cell that sums one resource over containers, such as `250m` or `64Mi`."""
 
-    def read(item: Object, _: datetime) -> str:
-        containers = item.get("containers", [item])
+    def read(metrics: Object, _: datetime) -> str:
+        containers = metrics.get("containers", [metrics])
         used = [parse_quantity(container["usage"][resource]) for container in containers]
         total = Quantity(sum(quantity.nano for quantity in used))
         return f"{total.milli}m" if resource == "cpu" else f"{total.value // _MI}Mi"
@@ -170,10 +170,10 @@ def _table(items: list[Object], now: datetime, query: Query) -> dict[str, Any]:
     is_complete = query.get("includeObject") == "Object"
     rows = [
         {
-            "cells": [column.cell(item, now) for column in _COLUMNS],
-            "object": item if is_complete else partial_object_metadata(item),
+            "cells": [column.cell(metrics, now) for column in _COLUMNS],
+            "object": metrics if is_complete else partial_object_metadata(metrics),
         }
-        for item in items
+        for metrics in items
     ]
     return {
         "kind": "Table",

@@ -30,7 +30,8 @@ from decube.parts.orchestrator.validation.metadata import ensure_name_and_namesp
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.apiserver.http.request_info import Target
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
@@ -62,48 +63,31 @@ class WriteHandler:
         self._registry = registry
         self._renewals = renewals
 
-    async def handle(
-        self,
-        target: Target,
-        query: Query,
-        content: bytes,
-        content_type: str,
-        options: WriteOptions,
-    ) -> Response:
-        """Serve a `create`, `update` or `patch` request. Raises `StatusError`."""
+    async def handle(self, target: Target, request: ApiRequest, options: WriteOptions) -> Response:
+        """Serve a `create`, `update` or `patch` whose body has been read. Raises `StatusError`."""
         if target.kind is LEASES and target.verb == "update" and target.namespace == NODE_LEASES:
-            return await self._update_node_lease(target, query, content, content_type, options)
-        return await self._write(target, query, content, content_type, options)
+            return await self._update_node_lease(target, request, options)
+        return await self._write(target, request, options)
 
     async def _update_node_lease(
-        self,
-        target: Target,
-        query: Query,
-        content: bytes,
-        content_type: str,
-        options: WriteOptions,
+        self, target: Target, request: ApiRequest, options: WriteOptions
     ) -> Response:
         """Update a node's Lease, on a fast path if only `renewTime` changes."""
-        key, renewal = LEASES.key(*target.key), parse_renewal(content, content_type, options)
+        key = LEASES.key(*target.key)
+        renewal = parse_renewal(request.content, request.header(b"content-type"), options)
         if renewal is not None and (lease := await self._renewals.renew(key, renewal)):
             return json_response(lease)
-        response = await self._write(target, query, content, content_type, options)
+        response = await self._write(target, request, options)
         if renewal is not None and not options.warnings:
             self._renewals.remember(key, renewal)
         return response
 
-    async def _write(
-        self,
-        target: Target,
-        query: Query,
-        content: bytes,
-        content_type: str,
-        options: WriteOptions,
-    ) -> Response:
+    async def _write(self, target: Target, request: ApiRequest, options: WriteOptions) -> Response:
+        content_type = request.header(b"content-type")
         is_apply = target.verb == "patch" and content_type.partition(";")[0].strip() == APPLY_PATCH
         if target.verb == "patch":
-            validate_patch_options(query, is_apply=is_apply)
-        body = await decode_body(content, content_type)
+            validate_patch_options(request.query, is_apply=is_apply)
+        body = await decode_body(request.content, content_type)
         options.patch_weight = patch_weight(body)
         options.strict_errors += body.strict_errors
         if is_apply:

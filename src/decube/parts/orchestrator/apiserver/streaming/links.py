@@ -125,7 +125,7 @@ class AgentLinks:
             async with asyncio.timeout(_OPEN_S_MAX):
                 return await pending
         except TimeoutError as error:
-            message = f'the agent of node "{node}" did not answer in time'
+            message = f'the agent of node "{node}" did not respond in time'
             raise StatusError("ServiceUnavailable", message) from error
         except asyncio.CancelledError:
             if pending.done() and not pending.cancelled():

@@ -129,7 +129,7 @@ _EVENTS: Final = (
 )
 _BINDINGS: Final = (
     NAME,
-    Column("Role", lambda item, _: "{kind}/{name}".format(**item["roleRef"])),
+    Column("Role", lambda obj, _: "{kind}/{name}".format(**obj["roleRef"])),
     AGE,
     Column("Users", _subjects("User"), is_wide=True),
     Column("Groups", _subjects("Group"), is_wide=True),
@@ -159,7 +159,7 @@ CLUSTER_COLUMNS: Final = {
     "events.events.k8s.io": _EVENTS,
     "configmaps": (
         NAME,
-        Column("Data", lambda item, _: len(item.get("data", ())) + len(item.get("binaryData", ()))),
+        Column("Data", lambda obj, _: len(obj.get("data", ())) + len(obj.get("binaryData", ()))),
         AGE,
     ),
     "secrets": (NAME, Column("Type", field_cell("type")), Column("Data", count_cell("data")), AGE),

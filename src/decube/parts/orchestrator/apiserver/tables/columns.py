@@ -82,10 +82,10 @@ def field_cell(path: str, default: Any = "") -> Cell:  # noqa: ANN401 - any valu
     """Return a cell function that reads the field at a dotted path, such as `spec.type`."""
     names = path.split(".")
 
-    def read(item: Any, _: datetime) -> Any:  # noqa: ANN401 - any JSON
+    def read(value: Any, _: datetime) -> Any:  # noqa: ANN401 - any JSON
         for name in names:
-            item = item.get(name) if isinstance(item, dict) else None
-        return default if item is None or item == "" else item
+            value = value.get(name) if isinstance(value, dict) else None
+        return default if value is None or value == "" else value
 
     return read
 
@@ -93,7 +93,7 @@ def field_cell(path: str, default: Any = "") -> Cell:  # noqa: ANN401 - any valu
 def count_cell(path: str) -> Cell:
     """Return a cell function that counts the entries of the list or map at a dotted path."""
     read = field_cell(path, ())
-    return lambda item, now: len(read(item, now))
+    return lambda obj, now: len(read(obj, now))
 
 
 def container_columns(path: str) -> tuple[Column, Column]:
@@ -101,7 +101,7 @@ def container_columns(path: str) -> tuple[Column, Column]:
     read = field_cell(f"{path}.containers", ())
 
     def joined(field: str) -> Cell:
-        return lambda item, now: ",".join(container.get(field, "") for container in read(item, now))
+        return lambda obj, now: ",".join(container.get(field, "") for container in read(obj, now))
 
     return (
         Column("Containers", joined("name"), is_wide=True),
@@ -113,9 +113,9 @@ def selector_column(path: str, *, name: str = "Selector", is_wide: bool = True) 
     """Return a column that shows the label selector at a dotted path."""
     read = field_cell(path, {})
 
-    def cell(item: Object, now: datetime) -> str:
+    def cell(obj: Object, now: datetime) -> str:
         try:
-            formatted = str(msgspec.convert(read(item, now), LabelSelector).selector())
+            formatted = str(msgspec.convert(read(obj, now), LabelSelector).selector())
         except (Invalid, msgspec.ValidationError):
             return "<error>"
         # One value reads better as `a=b`.
@@ -127,8 +127,10 @@ def selector_column(path: str, *, name: str = "Selector", is_wide: bool = True) 
 def join_truncated(values: Iterable[str]) -> str:
     """Join the first three values with commas, followed by `+ N more...` for the rest."""
     entries = list(values)
-    shown = ",".join(entries[:_SHOWN_MAX]) or NONE
-    return f"{shown} + {len(entries) - _SHOWN_MAX} more..." if len(entries) > _SHOWN_MAX else shown
+    joined = ",".join(entries[:_SHOWN_MAX]) or NONE
+    return (
+        f"{joined} + {len(entries) - _SHOWN_MAX} more..." if len(entries) > _SHOWN_MAX else joined
+    )
 
 
 NAME: Final = Column("Name", field_cell("metadata.name"))

@@ -77,30 +77,30 @@ def _row(
 ) -> dict[str, Any]:
     is_complete = include == "Object" or kind.group_resource != "pods"
     decoder = _FULL_DECODER if is_complete else PRINTED_POD_DECODER
-    item = decode(kind, row.value, row.mod_revision, decoder)
-    printed = event_to_core(item) if kind.group == EVENTS_GROUP else item
+    obj = decode(kind, row.value, row.mod_revision, decoder)
+    printed = event_to_core(obj) if kind.group == EVENTS_GROUP else obj
     table_row: dict[str, Any] = {"cells": [_safe_cell(column, printed, now) for column in columns]}
     if include == "Object":
-        table_row["object"] = item
+        table_row["object"] = obj
     elif include != "None":
-        item["metadata"].pop("managedFields", None)
-        table_row["object"] = partial_object_metadata(item)
+        obj["metadata"].pop("managedFields", None)
+        table_row["object"] = partial_object_metadata(obj)
     return table_row
 
 
-def _safe_cell(column: Column, item: Object, now: datetime) -> object:
+def _safe_cell(column: Column, obj: Object, now: datetime) -> object:
     try:
-        return column.cell(item, now)
+        return column.cell(obj, now)
     except Exception:  # noqa: BLE001 - one malformed field must not fail the table
         return "<invalid>"
 
 
-def partial_object_metadata(item: Object) -> Object:
+def partial_object_metadata(obj: Object) -> Object:
     """Return an object as `PartialObjectMetadata`."""
     return {
         "kind": "PartialObjectMetadata",
         "apiVersion": "meta.k8s.io/v1",
-        "metadata": item["metadata"],
+        "metadata": obj["metadata"],
     }
 
 
@@ -124,8 +124,8 @@ def _custom_column(column: PrinterColumn) -> Column:
 
 
 def _json_path_cell(column: PrinterColumn) -> Cell:
-    def cell(item: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
-        values = find_values(item, column.json_path)
+    def cell(obj: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
+        values = find_values(obj, column.json_path)
         return _cell_value(values[0], column.type, now) if values else None
 
     return cell

@@ -140,7 +140,7 @@ EXTENSION_COLUMNS: Final = {
         Column("AttachRequired", field_cell("spec.attachRequired", default=True), "boolean"),
         Column("PodInfoOnMount", field_cell("spec.podInfoOnMount", default=False), "boolean"),
         Column("StorageCapacity", field_cell("spec.storageCapacity", default=False), "boolean"),
-        Column("Modes", lambda item, _: ",".join(item["spec"].get("volumeLifecycleModes") or ())),
+        Column("Modes", lambda obj, _: ",".join(obj["spec"].get("volumeLifecycleModes") or ())),
         AGE,
     ),
     "volumeattachments.storage.k8s.io": (
@@ -154,7 +154,7 @@ EXTENSION_COLUMNS: Final = {
     "ipaddresses.networking.k8s.io": (NAME, Column("ParentRef", _parent), AGE),
     "servicecidrs.networking.k8s.io": (
         NAME,
-        Column("CIDRs", lambda item, _: ",".join(item["spec"].get("cidrs") or ())),
+        Column("CIDRs", lambda obj, _: ",".join(obj["spec"].get("cidrs") or ())),
         AGE,
     ),
     "resourceclaims.resource.k8s.io": (NAME, Column("State", _claim_state), AGE),

@@ -14,6 +14,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     join_truncated,
     selector_column,
 )
+from decube.parts.orchestrator.model.metadata import is_terminating
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -101,9 +102,8 @@ def _access_modes(obj: Object, _: datetime) -> str:
     return ",".join(short for mode, short in _ACCESS_MODE_ABBREVIATIONS.items() if mode in modes)
 
 
-def _phase(item: Object, now: datetime) -> str:
-    is_deleted = bool(item["metadata"].get("deletionTimestamp"))
-    return "Terminating" if is_deleted else str(field_cell("status.phase")(item, now))
+def _phase(obj: Object, now: datetime) -> str:
+    return "Terminating" if is_terminating(obj) else str(field_cell("status.phase")(obj, now))
 
 
 def _claim(volume: PersistentVolume, _: datetime) -> str:
@@ -138,8 +138,8 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         NAME,
         Column("Class", field_cell("spec.ingressClassName", NONE)),
         Column("Hosts", _hosts),
-        Column("Address", lambda item, _: ",".join(_load_balancer_addresses(item))),
-        Column("Ports", lambda item, _: "80, 443" if item["spec"].get("tls") else "80"),
+        Column("Address", lambda obj, _: ",".join(_load_balancer_addresses(obj))),
+        Column("Ports", lambda obj, _: "80, 443" if obj["spec"].get("tls") else "80"),
         AGE,
     ),
     "ingressclasses.networking.k8s.io": (

@@ -35,10 +35,10 @@ def _count(name: str, path: str) -> Column:
     return Column(name, field_cell(path, 0), "integer")
 
 
-def _ready(item: Object, now: datetime) -> str:
+def _ready(obj: Object, now: datetime) -> str:
     desired, ready = (
-        field_cell("spec.replicas", 0)(item, now),
-        field_cell("status.readyReplicas", 0)(item, now),
+        field_cell("spec.replicas", 0)(obj, now),
+        field_cell("status.readyReplicas", 0)(obj, now),
     )
     return f"{ready}/{desired}"
 
@@ -117,11 +117,11 @@ WORKLOAD_COLUMNS: Final = {
         _count("Available", "status.numberAvailable"),
         Column(
             "Node Selector",
-            lambda item, now: (
+            lambda obj, now: (
                 ",".join(
                     f"{key}={value}"
                     for key, value in field_cell("spec.template.spec.nodeSelector", {})(
-                        item, now
+                        obj, now
                     ).items()
                 )
                 or NONE
@@ -181,8 +181,8 @@ def _format_metric(metric: dict[str, Any], current: dict[str, Any]) -> str:
     if target.get("averageValue") is not None:
         return f"{name}: {measured.get('averageValue', _UNKNOWN)}/{target['averageValue']}"
     percent = measured.get("averageUtilization")
-    shown = _UNKNOWN if percent is None else f"{percent}%"
-    return f"{name}: {shown}/{target.get('averageUtilization')}%"
+    utilization = _UNKNOWN if percent is None else f"{percent}%"
+    return f"{name}: {utilization}/{target.get('averageUtilization')}%"
 
 
 def _autoscaler_targets(autoscaler: Object, _: datetime) -> str:
@@ -191,8 +191,8 @@ def _autoscaler_targets(autoscaler: Object, _: datetime) -> str:
     measured = [*current, *[{}] * (len(metrics) - len(current))]
     formatted = [_format_metric(*pair) for pair in zip(metrics, measured, strict=False)]
     more = len(formatted) - _METRICS_SHOWN_MAX
-    shown = ", ".join(formatted[:_METRICS_SHOWN_MAX]) or NONE
-    return f"{shown} + {more} more..." if more > 0 else shown
+    current_values = ", ".join(formatted[:_METRICS_SHOWN_MAX]) or NONE
+    return f"{current_values} + {more} more..." if more > 0 else current_values
 
 
 AUTOSCALER_COLUMNS: Final = {
@@ -200,7 +200,7 @@ AUTOSCALER_COLUMNS: Final = {
         NAME,
         Column(
             "Reference",
-            lambda item, _: "{kind}/{name}".format(**item["spec"]["scaleTargetRef"]),
+            lambda obj, _: "{kind}/{name}".format(**obj["spec"]["scaleTargetRef"]),
         ),
         Column("Targets", _autoscaler_targets),
         Column("MinPods", field_cell("spec.minReplicas", "<unset>")),

@@ -99,10 +99,10 @@ def _validate_endpoint(
 
 
 def _validate_address(
-    address: str, address_type: str, path: str, number: int, errors: FieldErrors
+    address: str, address_type: str, path: str, index: int, errors: FieldErrors
 ) -> None:
     """Validate one address of an endpoint as IPv4, IPv6 or FQDN, according to `address_type`."""
-    version, field_path = _IP_VERSIONS.get(address_type), f"{path}[{number}]"
+    version, field_path = _IP_VERSIONS.get(address_type), f"{path}[{index}]"
     if version is None:
         if address_type == "FQDN":
             validate_format(address, formats.subdomain, field_path, errors)

@@ -61,9 +61,9 @@ async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() 
                 Target(VOLUME_ATTACHMENTS, verb, name=attachment) for verb in ("get", "update")
             ]
             return [
-                f"{one.verb} {one.kind.resource} {one.name}"
-                for one in targets
-                if access.allows(agent(node), one, {})
+                f"{target.verb} {target.kind.resource} {target.name}"
+                for target in targets
+                if access.allows(agent(node), target, {})
             ]
 
         assert allowed("a") == [

@@ -1,11 +1,11 @@
-"""Objects that a list would have are deleted together."""
+"""`deletecollection` deletes the objects that the same list returns."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.api_servers import Answer, OwnApi, Request
+from tests.support.api_servers import JsonResponse, OwnApi, Request
 from tests.support.stores import embedded
 
 if TYPE_CHECKING:
@@ -21,35 +21,35 @@ async def api() -> AsyncIterator[OwnApi]:
         await made.start()
         for name, team in (("a", "red"), ("b", "red"), ("c", "blue")):
             metadata = {"name": name, "labels": {"team": team}}
-            await made.answer(Request("POST", MAPS, {"metadata": metadata}))
+            await made.send(Request("POST", MAPS, {"metadata": metadata}))
         yield made
 
 
-def names(answer: Answer) -> list[str]:
-    assert answer.status == 200, answer.item
-    assert answer.item["kind"] == "ConfigMapList"
-    return [item["metadata"]["name"] for item in answer.item["items"]]
+def names(response: JsonResponse) -> list[str]:
+    assert response.status == 200, response.item
+    assert response.item["kind"] == "ConfigMapList"
+    return [item["metadata"]["name"] for item in response.item["items"]]
 
 
 async def test_the_selected_objects_of_a_collection_are_deleted(api: OwnApi) -> None:
     """The answer to such a request was 415."""
-    deleted = await api.answer(Request("DELETE", f"{MAPS}?labelSelector=team%3Dred"))
+    deleted = await api.send(Request("DELETE", f"{MAPS}?labelSelector=team%3Dred"))
     assert names(deleted) == ["a", "b"]
-    assert names(await api.answer(Request("GET", MAPS))) == ["c"]
+    assert names(await api.send(Request("GET", MAPS))) == ["c"]
 
 
 async def test_a_dry_run_deletes_nothing(api: OwnApi) -> None:
-    deleted = await api.answer(Request("DELETE", MAPS, {"dryRun": ["All"]}))
-    assert names(deleted) == names(await api.answer(Request("GET", MAPS))) == ["a", "b", "c"]
+    deleted = await api.send(Request("DELETE", MAPS, {"dryRun": ["All"]}))
+    assert names(deleted) == names(await api.send(Request("GET", MAPS))) == ["a", "b", "c"]
 
 
-async def test_the_answer_to_a_large_deletion_is_sent_in_pieces(api: OwnApi) -> None:
+async def test_the_response_to_a_large_deletion_is_chunked(api: OwnApi) -> None:
     """All deleted objects were in memory, and the answer, too."""
     expected = ["a", "b", "c"]
     for number in range(20):
         name, text = f"large-{number:02}", "x" * 50_000
         body = {"metadata": {"name": name}, "data": {"text": text}}
-        assert (await api.answer(Request("POST", MAPS, body))).status == 201
+        assert (await api.send(Request("POST", MAPS, body))).status == 201
         expected.append(name)
-    assert names(await api.answer(Request("DELETE", MAPS))) == expected
-    assert names(await api.answer(Request("GET", MAPS))) == []
+    assert names(await api.send(Request("DELETE", MAPS))) == expected
+    assert names(await api.send(Request("GET", MAPS))) == []

@@ -1,4 +1,4 @@
-"""A node's next renewal is recognized by its text, and answered like its first one."""
+"""A repeated renewal of a node's Lease takes a fast path with the same result."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ class Node:
         """Renew it and return the status."""
         time = f"2026-01-01T00:00:{second:02}.000000Z"
         sent = {**self.lease, "spec": {**self.lease["spec"], "renewTime": time, **spec}}
-        answer = await self.api._client.put(f"{PATH}/n1", json=sent)
-        if answer.status_code == 200:
-            self.lease = answer.json()
-        return answer.status_code
+        response = await self.api._client.put(f"{PATH}/n1", json=sent)
+        if response.status_code == 200:
+            self.lease = response.json()
+        return response.status_code
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ async def node() -> AsyncIterator[Node]:
         api = OwnApi(store)
         await api.start()
         spaces = kind_of("v1", "Namespace")
-        await api.resources.create(
+        await api.registry.create(
             spaces, {"metadata": {"name": NODE_LEASE_NAMESPACE}}, WriteOptions()
         )
         made = Node(api)
@@ -56,7 +56,7 @@ async def node() -> AsyncIterator[Node]:
         yield made
 
 
-async def test_repeated_renewals_are_answered_like_the_first_one(node: Node) -> None:
+async def test_repeated_renewals_are_handled_like_the_first_one(node: Node) -> None:
     first = node.lease
     for second in (2, 3, 4):
         assert await node.renew(second) == 200
@@ -67,13 +67,13 @@ async def test_repeated_renewals_are_answered_like_the_first_one(node: Node) -> 
 
 
 async def test_a_change_between_renewals_is_written(node: Node) -> None:
-    before = node.lease["metadata"]["resourceVersion"]
+    old = node.lease["metadata"]["resourceVersion"]
     assert await node.renew(2, leaseDurationSeconds=40) == 200
     assert node.lease["spec"]["leaseDurationSeconds"] == 40
-    assert node.lease["metadata"]["resourceVersion"] != before
+    assert node.lease["metadata"]["resourceVersion"] != old
 
 
-async def test_a_renewal_of_a_lease_that_others_changed_or_deleted_is_refused(node: Node) -> None:
+async def test_a_renewal_of_a_lease_that_others_changed_or_deleted_is_rejected(node: Node) -> None:
     await node.renew(2)
     other = {"metadata": {"labels": {"a": "b"}}}
     headers = {"Content-Type": "application/merge-patch+json"}
@@ -83,6 +83,6 @@ async def test_a_renewal_of_a_lease_that_others_changed_or_deleted_is_refused(no
     assert await node.renew(4) == 404
 
 
-async def test_a_time_that_does_not_exist_is_refused(node: Node) -> None:
+async def test_a_time_that_does_not_exist_is_rejected(node: Node) -> None:
     await node.renew(2)
     assert await node.renew(61) == 400

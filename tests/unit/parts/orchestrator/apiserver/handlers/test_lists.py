@@ -1,4 +1,4 @@
-"""Lists of more than one piece are sent while they are read."""
+"""Large lists are sent in chunks while they are read."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ async def api(store: Store) -> OwnApi:
     await made.start()
     for name in NAMES:
         body = {"metadata": {"name": name}, "data": {"text": TEXT}}
-        assert (await made.answer(Request("POST", MAPS, body))).status == 201
+        assert (await made.send(Request("POST", MAPS, body))).status == 201
     return made
 
 
@@ -82,13 +82,13 @@ async def test_large_objects_after_small_ones_are_read_in_pieces(store: Store) -
     ],
 )
 async def test_a_long_list_has_each_form(api: OwnApi, accept: str, items: str, kind: str) -> None:
-    complete = (await api.answer(Request("GET", MAPS, accept=accept))).item
+    complete = (await api.send(Request("GET", MAPS, accept=accept))).item
     assert complete["kind"] == kind
     assert [(row.get("object") or row)["metadata"]["name"] for row in complete[items]] == NAMES
-    first = (await api.answer(Request("GET", f"{MAPS}?limit=20", accept=accept))).item
+    first = (await api.send(Request("GET", f"{MAPS}?limit=20", accept=accept))).item
     assert first["metadata"]["remainingItemCount"] == 4
     token = first["metadata"]["continue"]
-    rest = (await api.answer(Request("GET", f"{MAPS}?continue={token}", accept=accept))).item
+    rest = (await api.send(Request("GET", f"{MAPS}?continue={token}", accept=accept))).item
     assert first[items] + rest[items] == complete[items]
     assert rest["metadata"] == complete["metadata"]
     assert first.keys() == rest.keys() == complete.keys()
@@ -96,14 +96,14 @@ async def test_a_long_list_has_each_form(api: OwnApi, accept: str, items: str, k
 
 async def test_a_list_can_go_on_when_its_history_is_gone(api: OwnApi, store: Store) -> None:
     """A client had to list everything again, which could take too long each time."""
-    first = (await api.answer(Request("GET", f"{MAPS}?limit=20"))).item["metadata"]
+    first = (await api.send(Request("GET", f"{MAPS}?limit=20"))).item["metadata"]
     body = {"metadata": {"name": "map-30"}}
-    assert (await api.answer(Request("POST", MAPS, body))).status == 201
+    assert (await api.send(Request("POST", MAPS, body))).status == 201
     await store.compact(Revision(int(first["resourceVersion"]) + 1))
-    refused = await api.answer(Request("GET", f"{MAPS}?limit=3&continue={first['continue']}"))
-    assert (refused.status, refused.item["reason"]) == (410, "Expired")
-    token = refused.item["metadata"]["continue"]
-    rest = (await api.answer(Request("GET", f"{MAPS}?limit=3&continue={token}"))).item
+    rejected = await api.send(Request("GET", f"{MAPS}?limit=3&continue={first['continue']}"))
+    assert (rejected.status, rejected.item["reason"]) == (410, "Expired")
+    token = rejected.item["metadata"]["continue"]
+    rest = (await api.send(Request("GET", f"{MAPS}?limit=3&continue={token}"))).item
     assert [item["metadata"]["name"] for item in rest["items"]] == NAMES[20:23]
     assert rest["metadata"]["remainingItemCount"] == 2
     assert int(rest["metadata"]["resourceVersion"]) > int(first["resourceVersion"])
@@ -111,7 +111,7 @@ async def test_a_list_can_go_on_when_its_history_is_gone(api: OwnApi, store: Sto
 
 
 async def test_a_watch_from_an_old_revision_ends_with_an_event(api: OwnApi) -> None:
-    """It was refused with 410, on which some clients give up. A real server sends an event."""
-    answer = await api.answer(Request("GET", f"{MAPS}?watch=true&resourceVersion=1"))
-    assert (answer.status, answer.item["type"]) == (200, "ERROR")
-    assert answer.item["object"]["reason"] == "Expired"
+    """It was rejected with 410, on which some clients give up. A real server sends an event."""
+    response = await api.send(Request("GET", f"{MAPS}?watch=true&resourceVersion=1"))
+    assert (response.status, response.item["type"]) == (200, "ERROR")
+    assert response.item["object"]["reason"] == "Expired"

@@ -8,7 +8,7 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from tests.support.api_servers import Answer, OwnApi, Request
+from tests.support.api_servers import JsonResponse, OwnApi, Request
 from tests.support.stores import embedded
 
 from decube.kit.certificates import read_certificates
@@ -25,7 +25,7 @@ async def api() -> AsyncIterator[OwnApi]:
         made = OwnApi(store)
         await made.start()
         system = {"metadata": {"name": "kube-system"}}
-        await made.resources.create(kind_of("v1", "Namespace"), system, WriteOptions())
+        await made.registry.create(kind_of("v1", "Namespace"), system, WriteOptions())
         yield made
 
 
@@ -37,21 +37,21 @@ def request_of(key: ec.EllipticCurvePrivateKey) -> str:
 KEY = ec.generate_private_key(ec.SECP256R1())
 
 
-async def join(api: OwnApi, token: str, node: str = "new", request: str = "") -> Answer:
+async def join(api: OwnApi, token: str, node: str = "new", request: str = "") -> JsonResponse:
     body = {"node": node, "request": request or request_of(KEY)}
-    return await api.answer(Request("POST", "/decube/v1/node-certificates", body, token=token))
+    return await api.send(Request("POST", "/decube/v1/node-certificates", body, token=token))
 
 
 async def token(api: OwnApi, **wanted: object) -> str:
-    made = await api.answer(Request("POST", "/decube/v1/node-tokens", wanted))
+    made = await api.send(Request("POST", "/decube/v1/node-tokens", wanted))
     assert made.status == 201
     found: str = made.item["token"]
     return found
 
 
 async def test_a_token_gives_a_certificate_for_a_node(api: OwnApi) -> None:
-    answer = await join(api, await token(api))
-    (certificate,) = read_certificates(answer.item["certificate"].encode())
+    response = await join(api, await token(api))
+    (certificate,) = read_certificates(response.item["certificate"].encode())
     assert certificate.subject.rfc4514_string() == "CN=system:node:new,O=system:nodes"
     assert certificate.public_key() == KEY.public_key()
 
@@ -63,7 +63,7 @@ async def test_tokens_are_limited(api: OwnApi) -> None:
     texts["wrong"] = (await join(api, any_name.replace(".", ".x", 1))).item["message"]
     texts["request"] = (await join(api, any_name, request="x")).item["message"]
     node = {"metadata": {"name": "old"}}
-    await api.resources.create(kind_of("v1", "Node"), node, WriteOptions())
+    await api.registry.create(kind_of("v1", "Node"), node, WriteOptions())
     texts["in use"] = (await join(api, any_name, "old")).item["message"]
     await api.clock.advance(61)
     texts["late"] = (await join(api, any_name)).item["message"]
@@ -81,6 +81,6 @@ async def test_a_malformed_token_does_not_stop_the_others(api: OwnApi) -> None:
     """Creating any token failed with an internal error until the Secret was deleted."""
     metadata = {"name": "node-token-bad", "namespace": "kube-system"}
     secret = {"metadata": metadata, "type": "decube.io/node-token", "data": {"hash": "/w=="}}
-    await api.resources.create(kind_of("v1", "Secret"), secret, WriteOptions())
+    await api.registry.create(kind_of("v1", "Secret"), secret, WriteOptions())
     assert (await join(api, "bad.x.y")).status == 401
     assert (await join(api, await token(api))).status == 201

@@ -34,24 +34,24 @@ async def api_with_a_pod() -> AsyncIterator[OwnApi]:
     async with embedded() as store:
         api = OwnApi(store)
         await api.start()
-        await api.answer(Request("POST", "/api/v1/nodes", {"metadata": {"name": "one"}}))
+        await api.send(Request("POST", "/api/v1/nodes", {"metadata": {"name": "one"}}))
         spec = {"nodeName": "one", "containers": [{"name": "a", "image": "a"}]}
         pod = {"metadata": {"name": "web", "labels": {"app": "web"}}, "spec": spec}
-        created = await api.answer(Request("POST", "/api/v1/namespaces/default/pods", pod))
+        created = await api.send(Request("POST", "/api/v1/namespaces/default/pods", pod))
         revision = int(created.item["metadata"]["resourceVersion"])
         for kind in ("Node", "Pod"):
-            await api.feeds.of(kind_of("v1", kind)).cache.wait_until(revision)  # type: ignore[arg-type]
+            await api.watch_caches.of(kind_of("v1", kind)).cache.wait_until(revision)  # type: ignore[arg-type]
         yield api
 
 
 async def test_reports_are_shown() -> None:
     async with api_with_a_pod() as api:
-        assert (await api.answer(Request("GET", f"{METRICS}/nodes"))).item["items"] == []
-        assert (await api.answer(Request("POST", REPORTS, report()))).status == 201
-        node = (await api.answer(Request("GET", f"{METRICS}/nodes/one"))).item
-        pods = (await api.answer(Request("GET", f"{METRICS}/pods?labelSelector=app%3Dweb"))).item
-        others = (await api.answer(Request("GET", f"{METRICS}/pods?labelSelector=app%3Da"))).item
-        rows = (await api.answer(Request("GET", f"{METRICS}/pods", accept=TABLE))).item["rows"]
+        assert (await api.send(Request("GET", f"{METRICS}/nodes"))).item["items"] == []
+        assert (await api.send(Request("POST", REPORTS, report()))).status == 201
+        node = (await api.send(Request("GET", f"{METRICS}/nodes/one"))).item
+        pods = (await api.send(Request("GET", f"{METRICS}/pods?labelSelector=app%3Dweb"))).item
+        others = (await api.send(Request("GET", f"{METRICS}/pods?labelSelector=app%3Da"))).item
+        rows = (await api.send(Request("GET", f"{METRICS}/pods", accept=TABLE))).item["rows"]
     assert node["usage"] == {"cpu": "2", "memory": "1Gi"}
     assert (node["kind"], node["window"]) == ("NodeMetrics", "10s")
     assert (pods["kind"], others["items"]) == ("PodMetricsList", [])
@@ -65,15 +65,15 @@ async def test_reports_are_shown() -> None:
 
 async def test_what_nobody_measured_is_not_found() -> None:
     async with api_with_a_pod() as api:
-        await api.answer(Request("POST", REPORTS, report("gone")))
+        await api.send(Request("POST", REPORTS, report("gone")))
         for path in ("nodes/two", "namespaces/default/pods/web", "namespaces/default/pods/gone"):
-            found = await api.answer(Request("GET", f"{METRICS}/{path}"))
+            found = await api.send(Request("GET", f"{METRICS}/{path}"))
             assert (found.status, found.item["reason"]) == (404, "NotFound")
 
 
 async def test_a_wrong_report_says_what_is_wrong() -> None:
     async with api_with_a_pod() as api:
         wrong = {"nodes": [used("one", -1, 0, windowSeconds=10)]}
-        found = await api.answer(Request("POST", REPORTS, wrong))
+        found = await api.send(Request("POST", REPORTS, wrong))
     assert found.status == 400
     assert "$.nodes[0].cpuNanoCores" in found.item["message"]

@@ -26,17 +26,17 @@ async def test_unknown_and_repeated_fields_have_their_paths(validation: str) -> 
     async with embedded() as store:
         api = OwnApi(store)
         await api.start()
-        answer = await api._client.post(
+        response = await api._client.post(
             f"/apis/apps/v1/namespaces/default/deployments?fieldValidation={validation}",
             content=BODY,
             headers={"Content-Type": "application/json"},
         )
     if validation == "Strict":
-        assert answer.status_code == 400
-        assert answer.json()["message"].endswith(f"strict decoding error: {', '.join(FAULTS)}")
+        assert response.status_code == 400
+        assert response.json()["message"].endswith(f"strict decoding error: {', '.join(FAULTS)}")
     else:
-        assert answer.status_code == 201
-        found = answer.headers.get_list("warning")
+        assert response.status_code == 201
+        found = response.headers.get_list("warning")
         assert found == ['299 - "' + text.replace('"', '\\"') + '"' for text in FAULTS]
 
 
@@ -56,24 +56,24 @@ data:
 
 
 async def test_a_strict_apply_with_repeated_keys_names_their_lines() -> None:
-    """The object was created before the refusal, or the whole text was unreadable."""
+    """The object was created before the error, or the whole text was unreadable."""
     async with embedded() as store:
         api = OwnApi(store)
         await api.start()
         path = "/api/v1/namespaces/default/configmaps/a"
         options = {"fieldManager": "me", "fieldValidation": "Strict"}
         for content in (TWICE, json.dumps(TWICE_IN_JSON).replace("other", "port")):
-            answer = await api._client.patch(
+            response = await api._client.patch(
                 path, params=options, content=content, headers={"Content-Type": APPLY}
             )
-            assert answer.status_code == 400
-            assert re.search(r'line \d: key "port" already set in map$', answer.json()["message"])
+            assert response.status_code == 400
+            assert re.search(r'line \d: key "port" already set in map$', response.json()["message"])
             assert (await api._client.get(path)).status_code == 404
-        answer = await api._client.patch(
+        response = await api._client.patch(
             path, params={"fieldManager": "me"}, content=TWICE, headers={"Content-Type": APPLY}
         )
-    assert answer.json()["data"] == {"port": "33:33"}
-    assert answer.headers["warning"] == r'299 - "line 6: key \"port\" already set in map"'
+    assert response.json()["data"] == {"port": "33:33"}
+    assert response.headers["warning"] == r'299 - "line 6: key \"port\" already set in map"'
 
 
 async def test_a_strict_merge_patch_has_no_repeated_fields() -> None:
@@ -81,10 +81,10 @@ async def test_a_strict_merge_patch_has_no_repeated_fields() -> None:
     async with embedded() as store:
         api = OwnApi(store)
         await api.start()
-        answer = await api._client.patch(
+        response = await api._client.patch(
             "/api/v1/namespaces/default?fieldValidation=Strict",
             content='{"metadata": {"labels": {"a": "b", "a": "c"}}}',
             headers={"Content-Type": "application/merge-patch+json"},
         )
-    assert answer.status_code == 400
-    assert answer.json()["message"].endswith('duplicate field "metadata.labels.a"')
+    assert response.status_code == 400
+    assert response.json()["message"].endswith('duplicate field "metadata.labels.a"')

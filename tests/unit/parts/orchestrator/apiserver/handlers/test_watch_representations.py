@@ -1,4 +1,4 @@
-"""Watches in their less common forms."""
+"""Watches as tables, as metadata only, and by the deprecated URL."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ async def api() -> AsyncIterator[OwnApi]:
     async with embedded() as store:
         made = OwnApi(store)
         await made.start()
-        await made.answer(Request("POST", MAPS, {"metadata": {"name": "old"}}))
+        await made.send(Request("POST", MAPS, {"metadata": {"name": "old"}}))
         yield made
 
 
@@ -40,13 +40,13 @@ async def test_bookmarks_have_the_form_of_the_other_events(api: OwnApi, form: st
     """They had the kind of the objects, which informers of metadata cannot read."""
     accept = f"application/json;as={form};v=v1;g=meta.k8s.io"
     found = await first(await api.watch(MAPS, f"{INITIAL}true", accept), 2)
-    assert [one["kind"] for one in found] == [form, form]
+    assert [watched["kind"] for watched in found] == [form, form]
     assert found[1]["metadata"]["annotations"] == {"k8s.io/initial-events-end": "true"}
 
 
 async def test_a_watch_can_begin_without_the_present_objects(api: OwnApi) -> None:
     watch = await api.watch(MAPS, f"{INITIAL}false")
-    await api.answer(Request("POST", MAPS, {"metadata": {"name": "new"}}))
+    await api.send(Request("POST", MAPS, {"metadata": {"name": "new"}}))
     assert (await first(watch, 1))[0]["metadata"]["name"] == "new"
 
 

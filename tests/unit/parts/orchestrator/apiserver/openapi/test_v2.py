@@ -25,7 +25,7 @@ def definition(schema: dict[str, Any]) -> Any:  # noqa: ANN401 - any JSON
     found = v2_document(catalogue)["definitions"]["com.example.v1.Widget"]
     assert found.pop("x-kubernetes-group-version-kind")[0]["kind"] == "Widget"
     fields = found.get("properties", {})
-    return {**found, **{name: one for name, one in fields.items() if name in "abc"}}
+    return {**found, **{name: field for name, field in fields.items() if name in "abc"}}
 
 
 def test_custom_kinds_have_types() -> None:

@@ -17,9 +17,9 @@ def pod(**container: object) -> dict[str, Any]:
 
 
 def test_an_object_has_the_form_that_kubernetes_returns() -> None:
-    resources = {"limits": {"cpu": 0.5, "memory": "1024Mi"}, "requests": {}}
+    registry = {"limits": {"cpu": 0.5, "memory": "1024Mi"}, "requests": {}}
     found = normalize(
-        pod(name="a", image="", args=[], resources=resources), "core/v1.Pod", UnknownFields()
+        pod(name="a", image="", args=[], resources=registry), "core/v1.Pod", UnknownFields()
     )
     container = {"name": "a", "resources": {"limits": {"cpu": "500m", "memory": "1Gi"}}}
     assert found == {"metadata": {}, "spec": {"containers": [container]}, "status": {}}
@@ -51,16 +51,16 @@ def test_zero_is_kept_where_it_means_something() -> None:
     assert "minReadySeconds" not in found["spec"]
 
 
-def test_unknown_fields_are_reported_with_their_place() -> None:
+def test_unknown_fields_are_reported_with_their_path() -> None:
     unknown = UnknownFields()
     normalize({**pod(name="a", imgae="x"), "kindd": "Pod"}, "core/v1.Pod", unknown)
     assert unknown.paths == ["spec.containers[0].imgae", "kindd"]
 
 
-def test_a_wrong_type_names_its_place() -> None:
-    with pytest.raises(WrongType) as refused:
+def test_a_wrong_type_names_its_path() -> None:
+    with pytest.raises(WrongType) as rejected:
         normalize({"spec": {"replicas": "3"}}, DEPLOYMENT, UnknownFields())
-    assert str(refused.value) == (
+    assert str(rejected.value) == (
         "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type "
         "int32"
     )

@@ -45,6 +45,6 @@ def test_a_negative_number_is_decoded() -> None:
     "content",
     [b"\x0a", b"\x0a\x05a", b"\x0b", b"\x80" * 11, b"\x08\x01", field(1, field(1, b"\xff"))],
 )
-def test_other_bytes_are_refused(content: bytes) -> None:
+def test_other_bytes_are_rejected(content: bytes) -> None:
     with pytest.raises(MalformedProtobuf):
         decode(envelope("v1", "ConfigMap", content))

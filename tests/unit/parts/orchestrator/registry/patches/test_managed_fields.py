@@ -29,7 +29,7 @@ def config_map(**data: str) -> dict[str, Any]:
 
 async def apply(api: OwnApi, manager: str, **data: str) -> tuple[int, dict[str, Any]]:
     path = f"{MAPS}/a?fieldManager={manager}"
-    status, item = await api.answer(Request("PATCH", path, config_map(**data), APPLY))
+    status, item = await api.send(Request("PATCH", path, config_map(**data), APPLY))
     return status, item
 
 
@@ -43,14 +43,14 @@ def managers(item: dict[str, Any]) -> dict[str, list[str]]:
 
 async def test_a_client_without_a_manager_gets_the_name_of_its_program(api: OwnApi) -> None:
     agent = "kube-scheduler/v1.37.3 (linux/amd64) kubernetes/abc"
-    _, item = await api.answer(Request("POST", MAPS, config_map(x="1"), user_agent=agent))
+    _, item = await api.send(Request("POST", MAPS, config_map(x="1"), user_agent=agent))
     assert managers(item) == {"kube-scheduler": [".", "f:x"]}
 
 
 async def test_an_update_takes_fields_from_other_managers(api: OwnApi) -> None:
-    await api.answer(Request("POST", MAPS, config_map(x="1", y="1"), user_agent="one"))
+    await api.send(Request("POST", MAPS, config_map(x="1", y="1"), user_agent="one"))
     change = Request("PATCH", f"{MAPS}/a", {"data": {"x": "2"}}, MERGE, "two")
-    _, item = await api.answer(change)
+    _, item = await api.send(change)
     assert managers(item) == {"one": [".", "f:y"], "two": ["f:x"]}
 
 
@@ -81,11 +81,11 @@ async def test_a_field_of_another_manager_is_a_conflict(api: OwnApi) -> None:
 
 
 async def test_old_updates_are_merged(api: OwnApi) -> None:
-    await api.answer(Request("POST", MAPS, config_map(x="1"), user_agent="first"))
+    await api.send(Request("POST", MAPS, config_map(x="1"), user_agent="first"))
     for number in range(12):
         change = {"data": {f"k{number}": "1"}}
         path = f"{MAPS}/a?fieldManager=m{number:02}"
-        _, item = await api.answer(Request("PATCH", path, change, MERGE))
+        _, item = await api.send(Request("PATCH", path, change, MERGE))
     found = managers(item)
     assert len(found) == 10
     assert {"f:k0", "f:k1", "f:k2"} <= set(found["ancient-changes"])
@@ -120,7 +120,7 @@ async def test_a_configuration_of_another_type_is_refused(
 ) -> None:
     path = f"{MAPS}/a?fieldManager=one"
     for _ in range(2):
-        status, refusal = await api.answer(
+        status, refusal = await api.send(
             Request("PATCH", path, {**config_map(x="1"), **changes}, APPLY)
         )
         assert status in {400, 422}, refusal
@@ -133,11 +133,11 @@ async def test_an_applied_scale_without_a_number_is_zero(api: OwnApi) -> None:
     containers = [{"name": "c", "image": "i"}]
     template = {"metadata": {"labels": labels}, "spec": {"containers": containers}}
     spec = {"selector": {"matchLabels": labels}, "template": template, "replicas": 4}
-    await api.answer(Request("POST", sets, {"metadata": {"name": "s"}, "spec": spec}))
+    await api.send(Request("POST", sets, {"metadata": {"name": "s"}, "spec": spec}))
     scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "s"}}
     path = f"{sets}/s/scale?fieldManager=one&force=true"
     for sent, number in (({"replicas": 3}, 3), ({}, 0)):
-        _, item = await api.answer(Request("PATCH", path, {**scale, "spec": sent}, APPLY))
+        _, item = await api.send(Request("PATCH", path, {**scale, "spec": sent}, APPLY))
         assert item["spec"] == {"replicas": number}
 
 
@@ -150,4 +150,4 @@ async def test_malformed_managed_fields_of_a_client_are_ignored(
     _, first = await apply(api, "one", x="1")
     entry = {**first["metadata"]["managedFields"][0], "fieldsV1": fields}
     change = {"metadata": {"managedFields": [entry]}}
-    assert await api.answer(Request("PATCH", f"{MAPS}/a", change, MERGE)) == (200, first)
+    assert await api.send(Request("PATCH", f"{MAPS}/a", change, MERGE)) == (200, first)

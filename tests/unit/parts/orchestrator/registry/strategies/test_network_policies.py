@@ -1,4 +1,4 @@
-"""NetworkPolicies get the defaults and refusals of Kubernetes."""
+"""NetworkPolicies get the defaults and errors of Kubernetes."""
 
 from __future__ import annotations
 
@@ -85,7 +85,7 @@ def test_directions_and_protocols_have_defaults() -> None:
 )
 def test_rules_are_checked(rule: dict[str, Any], faults: dict[str, str]) -> None:
     """Anything was accepted."""
-    causes = FieldErrors()
-    POLICIES.validate({"spec": {"podSelector": {}, "ingress": [rule]}}, causes)
+    errors = FieldErrors()
+    POLICIES.validate({"spec": {"podSelector": {}, "ingress": [rule]}}, errors)
     expected = {f"spec.ingress[0].{field}": text for field, text in faults.items()}
-    assert {cause.field: cause.message for cause in causes} == expected
+    assert {error.field: error.message for error in errors} == expected

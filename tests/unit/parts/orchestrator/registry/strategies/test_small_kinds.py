@@ -1,4 +1,4 @@
-"""Kinds with few rules get the refusals of Kubernetes."""
+"""Kinds with few rules get the errors of Kubernetes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ REQUESTS = strategy_of(kind_of("certificates.k8s.io/v1", "CertificateSigningRequ
 
 
 @pytest.mark.parametrize(
-    ("name", "fault"),
+    ("name", "problem"),
     [
         ("10.9.8.7", ""),
         ("fe80::42:1dff:fe84:f9e2", ""),
@@ -26,19 +26,19 @@ REQUESTS = strategy_of(kind_of("certificates.k8s.io/v1", "CertificateSigningRequ
         ("web", "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)"),
     ],
 )
-def test_an_address_is_its_name(name: str, fault: str) -> None:
-    """Names of IPv6 addresses were refused, because they have colons."""
-    assert ADDRESSES.validate_name(name) == fault
+def test_an_address_is_its_name(name: str, problem: str) -> None:
+    """Names of IPv6 addresses were rejected, because they have colons."""
+    assert ADDRESSES.validate_name(name) == problem
 
 
 def test_an_address_belongs_to_one_object() -> None:
-    causes = FieldErrors()
-    ADDRESSES.validate_create({"spec": {}}, causes)
+    errors = FieldErrors()
+    ADDRESSES.validate_create({"spec": {}}, errors)
     item = {"spec": {"parentRef": {"resource": "services", "name": "a"}}}
     other = {"spec": {"parentRef": {"resource": "services", "name": "b"}}}
-    ADDRESSES.validate_update(item, item, causes)
-    ADDRESSES.validate_update(item, other, causes)
-    assert [cause.field for cause in causes] == ["spec.parentRef", "spec.parentRef"]
+    ADDRESSES.validate_update(item, item, errors)
+    ADDRESSES.validate_update(item, other, errors)
+    assert [error.field for error in errors] == ["spec.parentRef", "spec.parentRef"]
 
 
 @pytest.mark.parametrize(
@@ -51,9 +51,9 @@ def test_an_address_belongs_to_one_object() -> None:
     ],
 )
 def test_a_range_is_valid(ranges: list[str], fields: list[str]) -> None:
-    causes = FieldErrors()
-    RANGES.validate_create({"spec": {"cidrs": ranges}}, causes)
-    assert [cause.field for cause in causes] == fields
+    errors = FieldErrors()
+    RANGES.validate_create({"spec": {"cidrs": ranges}}, errors)
+    assert [error.field for error in errors] == fields
 
 
 def request(*conditions: str, certificate: str = "") -> dict[str, Any]:
@@ -79,10 +79,10 @@ def test_a_request_for_a_certificate_names_its_creator() -> None:
 
 def test_only_the_url_for_approvals_approves() -> None:
     """A client that could only write the status could approve its own request."""
-    causes = FieldErrors()
-    REQUESTS.validate_status_update(request("Approved"), request(), causes)
-    REQUESTS.validate_status_update(request("Failed", certificate="YQ=="), request(), causes)
-    assert [cause.field for cause in causes] == ["status.conditions"]
+    errors = FieldErrors()
+    REQUESTS.validate_status_update(request("Approved"), request(), errors)
+    REQUESTS.validate_status_update(request("Failed", certificate="YQ=="), request(), errors)
+    assert [error.field for error in errors] == ["status.conditions"]
     item = request("Approved")
     REQUESTS.prepare_for_subresource_update(item, request(), "approval")
     assert item["status"]["conditions"] == request("Approved")["status"]["conditions"]
@@ -91,22 +91,22 @@ def test_only_the_url_for_approvals_approves() -> None:
 @pytest.mark.parametrize("kind", ["FlowSchema", "PriorityLevelConfiguration"])
 def test_metadata_can_change_with_the_status(kind: str) -> None:
     """Annotations in a change of the status were ignored for these kinds."""
-    rules = strategy_of(kind_of("flowcontrol.apiserver.k8s.io/v1", kind))
+    strategy = strategy_of(kind_of("flowcontrol.apiserver.k8s.io/v1", kind))
     item = {"metadata": {"name": "a", "annotations": {"b": "c"}}, "spec": {}, "status": {}}
-    rules.prepare_for_status_update(item, {"metadata": {"name": "a"}, "spec": {}})
+    strategy.prepare_for_status_update(item, {"metadata": {"name": "a"}, "spec": {}})
     assert item["metadata"] == {"name": "a", "annotations": {"b": "c"}}
 
 
 def test_the_name_of_a_role_can_have_colons() -> None:
     """Charts could not create their roles for system components."""
-    rules = strategy_of(kind_of("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"))
-    assert rules.validate_name("metrics-server:system:auth-delegator") == ""
+    strategy = strategy_of(kind_of("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"))
+    assert strategy.validate_name("metrics-server:system:auth-delegator") == ""
     item = {"roleRef": {"name": "view"}, "subjects": [{"kind": "User", "name": "mia"}]}
-    rules.set_defaults(item)
+    strategy.set_defaults(item)
     assert item == {
         "roleRef": {"name": "view", "apiGroup": "rbac.authorization.k8s.io"},
         "subjects": [{"kind": "User", "name": "mia", "apiGroup": "rbac.authorization.k8s.io"}],
     }
-    causes = FieldErrors()
-    rules.validate_transition({**item, "roleRef": {"name": "admin"}}, item, causes)
-    assert [cause.field for cause in causes] == ["roleRef"]
+    errors = FieldErrors()
+    strategy.validate_transition({**item, "roleRef": {"name": "admin"}}, item, errors)
+    assert [error.field for error in errors] == ["roleRef"]

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 
-RULES = strategy_of(kind_of("certificates.k8s.io/v1", "ClusterTrustBundle"))
+STRATEGY = strategy_of(kind_of("certificates.k8s.io/v1", "ClusterTrustBundle"))
 VALIDITY = Validity(datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=1))
 AUTHORITY = make_authority("a", VALIDITY)
 LEAF = issue(AUTHORITY.signer(), LeafRequest("b", (), server=False, client=True), VALIDITY)
@@ -24,7 +24,7 @@ def bundle(name: str, signer: str = "", text: str = ROOT) -> dict[str, Any]:
 
 
 @pytest.mark.parametrize(
-    ("name", "signer", "fault"),
+    ("name", "signer", "problem"),
     [
         ("roots", "", ""),
         ("example.com:web:roots", "example.com/web", ""),
@@ -33,16 +33,16 @@ def bundle(name: str, signer: str = "", text: str = ROOT) -> dict[str, Any]:
         ("example.com:web:Roots", "example.com/web", "lowercase RFC 1123 subdomain"),
     ],
 )
-def test_the_name_begins_with_that_of_the_signer(name: str, signer: str, fault: str) -> None:
-    """Bundles of signers were refused, because their names have colons."""
-    causes = FieldErrors()
-    assert RULES.validate_name(name) == ""
-    RULES.validate_create(bundle(name, signer), causes)
-    assert [fault in str(cause) for cause in causes] == [True] * bool(fault)
+def test_the_name_begins_with_that_of_the_signer(name: str, signer: str, problem: str) -> None:
+    """Bundles of signers were rejected, because their names have colons."""
+    errors = FieldErrors()
+    assert STRATEGY.validate_name(name) == ""
+    STRATEGY.validate_create(bundle(name, signer), errors)
+    assert [problem in str(error) for error in errors] == [True] * bool(problem)
 
 
 @pytest.mark.parametrize(
-    ("text", "fault"),
+    ("text", "problem"),
     [
         ("", "at least one trust anchor"),
         ("-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "parse as X.509"),
@@ -50,16 +50,16 @@ def test_the_name_begins_with_that_of_the_signer(name: str, signer: str, fault: 
         (ROOT + ROOT, "duplicate trust anchor (indices [0 1])"),
     ],
 )
-def test_a_bundle_has_authorities(text: str, fault: str) -> None:
-    causes = FieldErrors()
-    RULES.validate_create(bundle("a", text=text), causes)
-    RULES.validate_update(bundle("a", text=text), bundle("a"), causes)
-    assert [fault in str(cause) for cause in causes] == [True, True]
+def test_a_bundle_has_authorities(text: str, problem: str) -> None:
+    errors = FieldErrors()
+    STRATEGY.validate_create(bundle("a", text=text), errors)
+    STRATEGY.validate_update(bundle("a", text=text), bundle("a"), errors)
+    assert [problem in str(error) for error in errors] == [True, True]
 
 
 def test_a_bundle_keeps_its_signer() -> None:
-    causes = FieldErrors()
-    RULES.validate_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a/b", ""), causes)
-    assert not causes
-    RULES.validate_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a:b"), causes)
-    assert [cause.field for cause in causes] == ["spec.signerName"]
+    errors = FieldErrors()
+    STRATEGY.validate_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a/b", ""), errors)
+    assert not errors
+    STRATEGY.validate_update(bundle("a:b:c", "a/b"), bundle("a:b:c", "a:b"), errors)
+    assert [error.field for error in errors] == ["spec.signerName"]

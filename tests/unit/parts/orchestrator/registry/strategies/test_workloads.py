@@ -1,4 +1,4 @@
-"""Workloads get the defaults and refusals of a real kube-apiserver."""
+"""Workloads get the defaults and errors of a real kube-apiserver."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ async def resources() -> AsyncIterator[Registry]:
         yield made
 
 
-async def create(resources: Registry, kind: str, spec: Object) -> Object:
+async def create(registry: Registry, kind: str, spec: Object) -> Object:
     item = {"metadata": {"name": "a", "namespace": "a"}, "spec": spec}
-    return await resources.create(kind_of(GROUPS.get(kind, "apps/v1"), kind), item, WriteOptions())
+    return await registry.create(kind_of(GROUPS.get(kind, "apps/v1"), kind), item, WriteOptions())
 
 
 @pytest.mark.parametrize(
-    ("kind", "spec", "causes"),
+    ("kind", "spec", "errors"),
     [
         ("Deployment", {**APP, "replicas": -1}, ["spec.replicas: Invalid value: -1: must be"]),
         (
@@ -115,37 +115,37 @@ async def create(resources: Registry, kind: str, spec: Object) -> Object:
         ),
     ],
 )
-async def test_an_invalid_spec_has_all_causes(
-    resources: Registry, kind: str, spec: Object, causes: list[str]
+async def test_an_invalid_spec_has_all_errors(
+    registry: Registry, kind: str, spec: Object, errors: list[str]
 ) -> None:
-    with pytest.raises(StatusError) as refused:
-        await create(resources, kind, spec)
-    found = [f"{one['field']}: {one['message']}" for one in refused.value.details["causes"]]
-    assert len(found) == len(causes)
-    for text, start in zip(found, causes, strict=True):
+    with pytest.raises(StatusError) as rejected:
+        await create(registry, kind, spec)
+    found = [f"{cause['field']}: {cause['message']}" for cause in rejected.value.details["causes"]]
+    assert len(found) == len(errors)
+    for text, start in zip(found, errors, strict=True):
         assert text.startswith(start)
 
 
-async def test_a_job_selects_its_own_pods(resources: Registry) -> None:
-    made = await create(resources, "Job", JOB)
+async def test_a_job_selects_its_own_pods(registry: Registry) -> None:
+    made = await create(registry, "Job", JOB)
     uid = made["metadata"]["uid"]
     assert made["spec"]["selector"] == {"matchLabels": {"batch.kubernetes.io/controller-uid": uid}}
     assert made["metadata"]["labels"] == made["spec"]["template"]["metadata"]["labels"]
     assert (made["spec"]["completions"], made["spec"]["backoffLimit"]) == (1, 6)
 
 
-async def test_annotations_of_a_deployment_are_counted_as_changes(resources: Registry) -> None:
-    await create(resources, "Deployment", APP)
+async def test_annotations_of_a_deployment_are_counted_as_changes(registry: Registry) -> None:
+    await create(registry, "Deployment", APP)
 
     def annotate(item: Object) -> Object:
         return {**item, "metadata": {**item["metadata"], "annotations": {"a": "b"}}}
 
-    kind, place = kind_of("apps/v1", "Deployment"), ("a", "a")
+    kind, key = kind_of("apps/v1", "Deployment"), ("a", "a")
     status = WriteOptions(subresource="status")
-    assert (await resources.update(kind, place, annotate, status))["metadata"]["generation"] == 1
-    removed = await resources.update(
+    assert (await registry.update(kind, key, annotate, status))["metadata"]["generation"] == 1
+    removed = await registry.update(
         kind,
-        place,
+        key,
         lambda item: {**item, "metadata": {"name": "a", "namespace": "a"}},
         WriteOptions(),
     )
@@ -162,9 +162,9 @@ async def test_annotations_of_a_deployment_are_counted_as_changes(resources: Reg
     ],
 )
 async def test_some_fields_cannot_change(
-    resources: Registry, kind: str, spec: Object, field: str
+    registry: Registry, kind: str, spec: Object, field: str
 ) -> None:
-    made = await create(resources, kind, spec)
+    made = await create(registry, kind, spec)
     template = {**made["spec"]["template"], "metadata": {"labels": {**LABELS, "b": "c"}}}
     values: Object = {
         "selector": {"matchLabels": {"app": "a", "b": "c"}},
@@ -177,7 +177,7 @@ async def test_some_fields_cannot_change(
     }
     changes = {field: values[field], **({"template": template} if field == "selector" else {})}
     with pytest.raises(StatusError, match=f"spec.{field}: .*field is immutable"):
-        await resources.update(
+        await registry.update(
             kind_of(GROUPS.get(kind, "apps/v1"), kind),
             ("a", "a"),
             lambda item: {**item, "spec": {**item["spec"], **changes}},

@@ -26,18 +26,18 @@ def pod(**spec: object) -> dict[str, Any]:
     return item
 
 
-def causes_of_change(before: dict[str, Any], **spec: object) -> list[str]:
-    item, causes = deepcopy(before), FieldErrors()
+def update_errors(old: dict[str, Any], **spec: object) -> list[str]:
+    item, errors = deepcopy(old), FieldErrors()
     item["spec"] |= spec
-    PODS.prepare_for_update(item, before)
-    PODS.validate_update(item, before, causes)
-    return [cause.field for cause in causes]
+    PODS.prepare_for_update(item, old)
+    PODS.validate_update(item, old, errors)
+    return [error.field for error in errors]
 
 
 def test_a_small_pod_is_valid_with_its_defaults() -> None:
-    item, causes = pod(), FieldErrors()
-    PODS.validate_create(item, causes)
-    assert causes == []
+    item, errors = pod(), FieldErrors()
+    PODS.validate_create(item, errors)
+    assert errors == []
     assert item["status"] == {"phase": "Pending", "qosClass": "BestEffort"}
     assert item["spec"]["containers"][0]["imagePullPolicy"] == "Always"
 
@@ -75,19 +75,19 @@ def test_resources_decide_the_quality_of_service(
 
 
 def test_only_few_fields_of_a_pod_can_change() -> None:
-    before = pod(activeDeadlineSeconds=10)
-    image = [{**before["spec"]["containers"][0], "image": "nginx:2"}]
-    assert causes_of_change(before, containers=image, activeDeadlineSeconds=5) == []
-    assert causes_of_change(before, activeDeadlineSeconds=20) == ["spec.activeDeadlineSeconds"]
-    assert causes_of_change(before, restartPolicy="Never") == ["spec"]
-    assert causes_of_change(before, containers=None) == ["spec.containers", "spec.containers"]
-    assert causes_of_change(before, tolerations=[{"operator": "Exists"}]) == ["spec.tolerations"]
+    old = pod(activeDeadlineSeconds=10)
+    image = [{**old["spec"]["containers"][0], "image": "nginx:2"}]
+    assert update_errors(old, containers=image, activeDeadlineSeconds=5) == []
+    assert update_errors(old, activeDeadlineSeconds=20) == ["spec.activeDeadlineSeconds"]
+    assert update_errors(old, restartPolicy="Never") == ["spec"]
+    assert update_errors(old, containers=None) == ["spec.containers", "spec.containers"]
+    assert update_errors(old, tolerations=[{"operator": "Exists"}]) == ["spec.tolerations"]
 
 
 def test_a_pod_without_containers_stays_a_record() -> None:
     record = {"metadata": {}, "spec": {"containers": None, "nodeName": "a"}, "status": {}}
-    assert causes_of_change(record) == []
-    assert causes_of_change(record, containers=[{"name": "a"}]) == ["spec"]
+    assert update_errors(record) == []
+    assert update_errors(record, containers=[{"name": "a"}]) == ["spec"]
     assert PODS.grace_period_s(record, None) == 0
 
 
@@ -100,13 +100,13 @@ def test_a_pod_stops_slowly_only_on_a_node() -> None:
     assert PODS.grace_period_s(running, 5) == 0
 
 
-def test_a_template_is_checked_with_its_place() -> None:
+def test_a_template_is_checked_with_its_path() -> None:
     template: dict[str, Any] = {"spec": {"containers": [{"name": "A", "image": "nginx"}]}}
     template = normalize(template, "core/v1.PodTemplateSpec", UnknownFields())
-    causes = FieldErrors()
+    errors = FieldErrors()
     default_pod_spec(template["spec"])
-    validate_pod_template(template, "spec.template", causes)
-    assert [cause.field for cause in causes] == ["spec.template.spec.containers[0].name"]
+    validate_pod_template(template, "spec.template", errors)
+    assert [error.field for error in errors] == ["spec.template.spec.containers[0].name"]
 
 
 def test_a_pod_level_limit_defaults_the_request_to_that_of_the_containers() -> None:
@@ -115,11 +115,11 @@ def test_a_pod_level_limit_defaults_the_request_to_that_of_the_containers() -> N
     container = {"name": "main", "image": "a", "resources": {"requests": {"cpu": "100m"}}}
     created = pod(resources={"limits": limits}, containers=[container])
     assert created["spec"]["resources"]["requests"] == {"cpu": "100m", "memory": "1Gi"}
-    assert causes_of_change(created, resources={"limits": limits}) == []
-    assert causes_of_change(created, resources={"limits": {"cpu": "3"}}) == ["spec"]
+    assert update_errors(created, resources={"limits": limits}) == []
+    assert update_errors(created, resources={"limits": {"cpu": "3"}}) == ["spec"]
 
 
 def test_a_pod_stored_without_pod_level_requests_can_be_updated() -> None:
     stored = pod(resources={"limits": {"cpu": "2"}})
     stored["spec"]["resources"].pop("requests", None)
-    assert causes_of_change(stored, activeDeadlineSeconds=5) == []
+    assert update_errors(stored, activeDeadlineSeconds=5) == []

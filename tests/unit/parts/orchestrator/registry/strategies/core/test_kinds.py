@@ -1,4 +1,4 @@
-"""The small core kinds get Kubernetes' defaults and refusals."""
+"""The small core kinds get Kubernetes' defaults and errors."""
 
 from __future__ import annotations
 
@@ -20,22 +20,22 @@ def made(kind: str, **fields: object) -> tuple[dict[str, Any], list[str]]:
     sent = {**names, "metadata": {"name": "a", "namespace": "default"}, **fields}
     item = normalize(sent, type_of("v1", kind), UnknownFields())
     item["metadata"]["creationTimestamp"] = "2026-01-02T03:04:05Z"
-    rules, causes = strategy_of(kind_of("v1", kind)), FieldErrors()
-    rules.set_defaults(item)
-    rules.prepare_for_create(item)
-    rules.validate_create(item, causes)
-    return item, [cause.field for cause in causes]
+    strategy, errors = strategy_of(kind_of("v1", kind)), FieldErrors()
+    strategy.set_defaults(item)
+    strategy.prepare_for_create(item)
+    strategy.validate_create(item, errors)
+    return item, [error.field for error in errors]
 
 
-def changed(kind: str, before: dict[str, Any], **spec: object) -> tuple[dict[str, Any], list[str]]:
+def changed(kind: str, old: dict[str, Any], **spec: object) -> tuple[dict[str, Any], list[str]]:
     """Return an object after a change of its spec, and the fields that are wrong."""
-    item, causes = deepcopy(before), FieldErrors()
+    item, errors = deepcopy(old), FieldErrors()
     item["spec"] |= spec
-    rules = strategy_of(kind_of("v1", kind))
-    rules.set_defaults(item)
-    rules.prepare_for_update(item, before)
-    rules.validate_update(item, before, causes)
-    return item, [cause.field for cause in causes]
+    strategy = strategy_of(kind_of("v1", kind))
+    strategy.set_defaults(item)
+    strategy.prepare_for_update(item, old)
+    strategy.validate_update(item, old, errors)
+    return item, [error.field for error in errors]
 
 
 def test_plain_texts_of_a_secret_are_encoded() -> None:
@@ -54,49 +54,49 @@ def test_a_namespace_has_its_name_as_a_label() -> None:
 
 
 def test_only_finalize_changes_the_finalizers_of_a_namespace() -> None:
-    before, _ = made("Namespace")
-    rules, item = strategy_of(NAMESPACES), {**deepcopy(before), "spec": {}}
-    rules.prepare_for_subresource_update(item, before, "finalize")
+    old, _ = made("Namespace")
+    strategy, item = strategy_of(NAMESPACES), {**deepcopy(old), "spec": {}}
+    strategy.prepare_for_subresource_update(item, old, "finalize")
     assert item["spec"] == {}
-    rules.prepare_for_update(item, before)
-    assert item["spec"] == before["spec"]
+    strategy.prepare_for_update(item, old)
+    assert item["spec"] == old["spec"]
 
 
 def test_a_service_keeps_the_addresses_that_were_reserved() -> None:
-    before, _ = made("Service", spec={"type": "NodePort", "ports": [{"port": 80}]})
-    before["spec"] |= {"clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"]}
-    before["spec"]["ports"][0]["nodePort"] = 30080
-    sent = {name: value for name, value in before["spec"].items() if "cluster" not in name}
-    item = {**before, "spec": {**sent, "ports": [{"port": 80, "targetPort": 8080}]}}
+    old, _ = made("Service", spec={"type": "NodePort", "ports": [{"port": 80}]})
+    old["spec"] |= {"clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"]}
+    old["spec"]["ports"][0]["nodePort"] = 30080
+    sent = {name: value for name, value in old["spec"].items() if "cluster" not in name}
+    item = {**old, "spec": {**sent, "ports": [{"port": 80, "targetPort": 8080}]}}
     strategy_of(SERVICES).set_defaults(item)
-    strategy_of(SERVICES).prepare_for_update(item, before)
+    strategy_of(SERVICES).prepare_for_update(item, old)
     assert item["spec"]["clusterIPs"] == ["10.96.0.5"]
     assert item["spec"]["ports"][0]["nodePort"] == 30080
-    _, faults = changed("Service", before, clusterIP="10.96.0.6", clusterIPs=["10.96.0.6"])
+    _, faults = changed("Service", old, clusterIP="10.96.0.6", clusterIPs=["10.96.0.6"])
     assert faults == ["spec.clusterIPs[0]"]
 
 
 def test_an_external_name_has_no_address() -> None:
-    before, _ = made("Service", spec={"ports": [{"port": 80, "nodePort": 0}]})
-    before["spec"] |= {"clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"]}
-    item, faults = changed("Service", before, type="ExternalName", externalName="example.com")
+    old, _ = made("Service", spec={"ports": [{"port": 80, "nodePort": 0}]})
+    old["spec"] |= {"clusterIP": "10.96.0.5", "clusterIPs": ["10.96.0.5"]}
+    item, faults = changed("Service", old, type="ExternalName", externalName="example.com")
     assert item["spec"].keys().isdisjoint({"clusterIP", "clusterIPs", "ipFamilies"})
     assert faults == []
 
 
 def test_a_bound_claim_can_only_grow() -> None:
     spec = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}}
-    before, faults = made("PersistentVolumeClaim", spec=spec)
-    before["status"] = {"phase": "Bound", "capacity": {"storage": "2Gi"}}
+    old, faults = made("PersistentVolumeClaim", spec=spec)
+    old["status"] = {"phase": "Bound", "capacity": {"storage": "2Gi"}}
     assert faults == []
 
     def resized(size: str) -> list[str]:
-        resources = {"requests": {"storage": size}}
-        return changed("PersistentVolumeClaim", before, resources=resources)[1]
+        registry = {"requests": {"storage": size}}
+        return changed("PersistentVolumeClaim", old, resources=registry)[1]
 
     assert resized("3Gi") == []
     assert resized("1Gi") == ["spec.resources.requests.storage"]
-    assert changed("PersistentVolumeClaim", before, accessModes=["ReadWriteMany"])[1] == ["spec"]
+    assert changed("PersistentVolumeClaim", old, accessModes=["ReadWriteMany"])[1] == ["spec"]
 
 
 @pytest.mark.parametrize(

@@ -15,19 +15,19 @@ from decube.parts.orchestrator.model.errors import StatusError
 PODS = "/api/v1/pods"
 
 
-def test_requests_above_a_limit_are_refused_until_others_end() -> None:
+def test_requests_above_a_limit_are_rejected_until_others_end() -> None:
     """The number of lists and watches had no limit."""
     limit = InFlightLimiter("lists", running_max=3, per_user_max=2)
     with limit.running("a"):
         with limit.running("a"):
             with (
-                pytest.raises(StatusError, match='"a" runs 2 lists') as refused,
+                pytest.raises(StatusError, match='"a" runs 2 lists') as rejected,
                 limit.running("a"),
             ):
                 pass
-            answer = error_response(refused.value)
-            assert answer.status == 429
-            assert (b"retry-after", b"1") in answer.headers
+            response = error_response(rejected.value)
+            assert response.status == 429
+            assert (b"retry-after", b"1") in response.headers
             with (
                 limit.running("b"),
                 pytest.raises(StatusError, match="runs 3 lists"),
@@ -38,18 +38,18 @@ def test_requests_above_a_limit_are_refused_until_others_end() -> None:
             pass
 
 
-async def test_lists_and_watches_above_their_limits_are_refused() -> None:
+async def test_lists_and_watches_above_their_limits_are_rejected() -> None:
     async with embedded() as store:
         api = OwnApi(store, limits=InFlightLimits(lists=2, watches=1))
         await api.start()
-        assert (await api.answer(Request("GET", PODS))).status == 200
-        lists = await asyncio.gather(*(api.answer(Request("GET", PODS)) for _ in range(3)))
-        assert sorted(answer.status for answer in lists) == [200, 200, 429]
-        assert (await api.answer(Request("GET", PODS))).status == 200
+        assert (await api.send(Request("GET", PODS))).status == 200
+        lists = await asyncio.gather(*(api.send(Request("GET", PODS)) for _ in range(3)))
+        assert sorted(response.status for response in lists) == [200, 200, 429]
+        assert (await api.send(Request("GET", PODS))).status == 200
         watch = Request("GET", f"{PODS}?watch=true")
-        watches = [asyncio.create_task(api.answer(watch)) for _ in range(2)]
+        watches = [asyncio.create_task(api.send(watch)) for _ in range(2)]
         (ended,), (running,) = await asyncio.wait(watches, return_when=asyncio.FIRST_COMPLETED)
-        refused = ended.result()
-        assert (refused.status, refused.item["reason"]) == (429, "TooManyRequests")
-        assert refused.item["details"] == {"retryAfterSeconds": 1}
+        rejected = ended.result()
+        assert (rejected.status, rejected.item["reason"]) == (429, "TooManyRequests")
+        assert rejected.item["details"] == {"retryAfterSeconds": 1}
         running.cancel()

@@ -29,10 +29,10 @@ async def test_a_status_comes_with_annotations(
     async with embedded() as store:
         api = OwnApi(store)
         await api.start()
-        await api.answer(Request("POST", path, {"metadata": {"name": "a"}, "spec": spec}))
+        await api.send(Request("POST", path, {"metadata": {"name": "a"}, "spec": spec}))
         patch = {"metadata": {"annotations": {"by": "me"}}, "status": {}}
         media = "application/merge-patch+json"
-        patched = await api.answer(Request("PATCH", f"{path}/a/status", patch, media))
+        patched = await api.send(Request("PATCH", f"{path}/a/status", patch, media))
     assert patched.status == 200, patched.item
     assert patched.item["metadata"].get("annotations") == annotations
 
@@ -45,14 +45,14 @@ async def test_a_request_for_a_certificate_is_approved_by_its_own_url() -> None:
     async with embedded() as store:
         api = OwnApi(store)
         await api.start()
-        await api.answer(Request("POST", requests, {"metadata": {"name": "a"}, "spec": spec}))
+        await api.send(Request("POST", requests, {"metadata": {"name": "a"}, "spec": spec}))
         media = "application/merge-patch+json"
-        patched = await api.answer(Request("PATCH", f"{requests}/a/approval", approval, media))
+        patched = await api.send(Request("PATCH", f"{requests}/a/approval", approval, media))
     assert patched.status == 200, patched.item
-    assert [one["type"] for one in patched.item["status"]["conditions"]] == ["Approved"]
+    assert [condition["type"] for condition in patched.item["status"]["conditions"]] == ["Approved"]
 
 
-async def test_the_answer_to_a_question_is_no_table() -> None:
+async def test_a_review_cannot_be_a_table() -> None:
     """It was an object, which a client that wants a table cannot read."""
     reviews = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
     question = {"spec": {"nonResourceAttributes": {"path": "/", "verb": "get"}}}
@@ -62,5 +62,5 @@ async def test_the_answer_to_a_question_is_no_table() -> None:
         request = Request(
             "POST", reviews, question, accept="application/json;as=Table;g=meta.k8s.io"
         )
-        assert (await api.answer(request)).status == 406
-        assert (await api.answer(Request("POST", reviews, question))).status == 201
+        assert (await api.send(request)).status == 406
+        assert (await api.send(Request("POST", reviews, question))).status == 201

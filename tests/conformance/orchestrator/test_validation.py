@@ -1,4 +1,4 @@
-"""Core objects get the defaults, and the refusals, of a real kube-apiserver."""
+"""Core objects get the defaults, and the errors, of a real kube-apiserver."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
     "cases",
     [pytest.param(list(yaml.safe_load_all(file.read_text())), id=file.stem) for file in FILES],
 )
-async def test_objects_are_stored_and_refused_like_in_kubernetes(
+async def test_objects_are_stored_and_rejected_like_in_kubernetes(
     real: RealApiServer, cases: list[Object]
 ) -> None:
     async with embedded() as store:
-        resources = Registry(store, ManualClock(), SequentialIds())
+        registry = Registry(store, ManualClock(), SequentialIds())
         namespace = {"metadata": {"name": NAMESPACE}}
-        await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
-        ours = OurApi(resources)
+        await registry.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
+        ours = OurApi(registry)
         found = [pair for case in cases for pair in await differences(real, ours, case)]
-    assert not found, "\n\n".join(f"real: {one}\nours: {other}" for one, other in found)
+    assert not found, "\n\n".join(f"real: {expected}\nours: {actual}" for expected, actual in found)
