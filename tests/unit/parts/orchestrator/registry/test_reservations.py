@@ -11,7 +11,7 @@ from tests.support.stores import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds, SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, SERVICES, kind_of
+from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NAMESPACES, SERVICES
 from decube.parts.orchestrator.registry import reservations
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
@@ -29,71 +29,69 @@ PORT = {"port": 80}
 @pytest.fixture
 async def store() -> AsyncIterator[Store]:
     async with embedded() as opened:
-        resources = Registry(opened, ManualClock(), SequentialIds())
+        registry = Registry(opened, ManualClock(), SequentialIds())
         namespace = {"metadata": {"name": "default"}}
-        await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
+        await registry.create(NAMESPACES, namespace, WriteOptions())
         yield opened
 
 
 @pytest.fixture
-def resources(store: Store) -> Registry:
+def registry(store: Store) -> Registry:
     return Registry(store, ManualClock(), RandomIds())
 
 
-async def create(resources: Registry, name: str, **spec: object) -> dict[str, Any]:
+async def create(registry: Registry, name: str, **spec: object) -> dict[str, Any]:
     """Create a Service and return its spec."""
     item = {
         "metadata": {"name": name, "namespace": "default"},
         "spec": {"ports": [PORT], **spec},
     }
-    found: dict[str, Any] = (await resources.create(SERVICES, item, WriteOptions()))["spec"]
-    return found
+    result: dict[str, Any] = (await registry.create(SERVICES, item, WriteOptions()))["spec"]
+    return result
 
 
-async def change(resources: Registry, name: str, **spec: object) -> dict[str, Any]:
+async def change(registry: Registry, name: str, **spec: object) -> dict[str, Any]:
     def changed(item: Object) -> Object:
         return {**item, "spec": {**item["spec"], **spec}}
 
-    found = await resources.update(SERVICES, ("default", name), changed, WriteOptions())
-    spec = found["spec"]
+    result = await registry.update(SERVICES, ("default", name), changed, WriteOptions())
+    spec = result["spec"]
     return spec
 
 
 async def reserved(store: Store) -> set[str]:
-    """Return the reservations without their common start."""
+    """Return the reservations without their key prefix."""
     start = "/decube/kubernetes/reserved/"
-    found = await store.range(RangeRequest(range=KeyRange.prefix(start.encode())))
-    return {row.key.decode().removeprefix(start) for row in found.kvs}
+    result = await store.range(RangeRequest(range=KeyRange.prefix(start.encode())))
+    return {row.key.decode().removeprefix(start) for row in result.kvs}
 
 
 async def test_a_deleted_service_returns_its_address_and_ports(
-    store: Store, resources: Registry
+    store: Store, registry: Registry
 ) -> None:
-    made = await create(resources, "a", type="LoadBalancer", externalTrafficPolicy="Local")
-    ports = (made["ports"][0]["nodePort"], made["healthCheckNodePort"])
+    created = await create(registry, "a", type="LoadBalancer", externalTrafficPolicy="Local")
+    ports = (created["ports"][0]["nodePort"], created["healthCheckNodePort"])
     assert await reserved(store) == {
-        f"cluster-ips/{made['clusterIP']}",
+        f"cluster-ips/{created['clusterIP']}",
         *(f"node-ports/{port}" for port in ports),
     }
-    await resources.delete(SERVICES, "default", "a", DeleteOptions())
+    await registry.delete(SERVICES, "default", "a", DeleteOptions())
     assert await reserved(store) == set()
 
 
-async def test_another_type_returns_what_it_does_not_need(
-    store: Store, resources: Registry
-) -> None:
-    made = await create(resources, "a", type="NodePort")
-    found = await change(resources, "a", type="ClusterIP")
-    assert found["clusterIP"] == made["clusterIP"]
-    assert await reserved(store) == {f"cluster-ips/{made['clusterIP']}"}
-    await change(resources, "a", type="ExternalName", externalName="example.com")
+async def test_another_type_returns_what_it_does_not_need(store: Store, registry: Registry) -> None:
+    created = await create(registry, "a", type="NodePort")
+    result = await change(registry, "a", type="ClusterIP")
+    assert result["clusterIP"] == created["clusterIP"]
+    assert await reserved(store) == {f"cluster-ips/{created['clusterIP']}"}
+    await change(registry, "a", type="ExternalName", externalName="example.com")
     assert await reserved(store) == set()
-    found = await change(resources, "a", type="ClusterIP", externalName="")
-    assert await reserved(store) == {f"cluster-ips/{found['clusterIP']}"}
+    result = await change(registry, "a", type="ClusterIP", externalName="")
+    assert await reserved(store) == {f"cluster-ips/{result['clusterIP']}"}
 
 
 @pytest.mark.parametrize(
-    ("spec", "text"),
+    ("spec", "message"),
     [
         pytest.param(
             {"clusterIP": "10.96.0.7"},
@@ -118,18 +116,18 @@ async def test_another_type_returns_what_it_does_not_need(
         ),
     ],
 )
-async def test_what_another_service_has_is_refused(
-    store: Store, resources: Registry, spec: dict[str, Any], text: str
+async def test_an_unavailable_ip_or_port_is_rejected(
+    store: Store, registry: Registry, spec: dict[str, Any], message: str
 ) -> None:
     ports = [{**PORT, "nodePort": 30007}]
-    await create(resources, "a", type="NodePort", clusterIP="10.96.0.7", ports=ports)
+    await create(registry, "a", type="NodePort", clusterIP="10.96.0.7", ports=ports)
     before = await reserved(store)
-    with pytest.raises(StatusError, match=text):
-        await create(resources, "b", **spec)
+    with pytest.raises(StatusError, match=message):
+        await create(registry, "b", **spec)
     assert await reserved(store) == before
 
 
-async def test_two_servers_never_give_the_same_numbers(
+async def test_two_servers_never_give_the_same_cluster_ip(
     store: Store, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Two servers share ranges that have exactly enough numbers."""
@@ -138,48 +136,52 @@ async def test_two_servers_never_give_the_same_numbers(
     servers = [Registry(store, ManualClock(), RandomIds()) for _ in range(2)]
 
     async def fill(server: int) -> list[str]:
-        made = [await create(servers[server], f"{'ab'[server]}{number}") for number in range(6)]
-        return [spec["clusterIP"] for spec in made]
+        created = [await create(servers[server], f"{'ab'[server]}{number}") for number in range(6)]
+        return [spec["clusterIP"] for spec in created]
 
-    found = [address for part in await asyncio.gather(fill(0), fill(1)) for address in part]
-    assert len(set(found)) == 12
-    with pytest.raises(StatusError, match="range is full") as refused:
+    result = [
+        address
+        for addresses_of_server in await asyncio.gather(fill(0), fill(1))
+        for address in addresses_of_server
+    ]
+    assert len(set(result)) == 12
+    with pytest.raises(StatusError, match="range is full") as raised:
         await create(servers[0], "one-too-many")
-    assert refused.value.code == 500
+    assert raised.value.code == 500
 
 
-async def test_protocols_of_one_port_share_the_node_port(resources: Registry) -> None:
+async def test_protocols_of_one_port_share_the_node_port(registry: Registry) -> None:
     ports = [
         {"name": "udp", "port": 53, "protocol": "UDP"},
         {"name": "tcp", "port": 53, "nodePort": 30053},
         {"name": "metrics", "port": 9153},
     ]
-    made = await create(resources, "dns", type="NodePort", ports=ports)
-    numbers = [port["nodePort"] for port in made["ports"]]
+    created = await create(registry, "dns", type="NodePort", ports=ports)
+    numbers = [port["nodePort"] for port in created["ports"]]
     assert numbers[:2] == [30053, 30053]
     assert numbers[2] != 30053
 
 
-async def test_headless_services_have_no_address(store: Store, resources: Registry) -> None:
-    made = await create(resources, "a", clusterIP="None", selector={"app": "a"})
-    assert made["clusterIPs"] == ["None"]
+async def test_headless_services_have_no_address(store: Store, registry: Registry) -> None:
+    created = await create(registry, "a", clusterIP="None", selector={"app": "a"})
+    assert created["clusterIPs"] == ["None"]
     assert await reserved(store) == set()
 
 
-async def test_an_address_has_an_object_that_names_its_service(resources: Registry) -> None:
+async def test_an_address_has_an_object_that_names_its_service(registry: Registry) -> None:
     """Clients could not find out which Service has an address."""
-    made = await create(resources, "a")
-    item = await resources.get(IP_ADDRESSES, "", made["clusterIP"])
+    created = await create(registry, "a")
+    item = await registry.get(IP_ADDRESSES, "", created["clusterIP"])
     parent = {"resource": "services", "namespace": "default", "name": "a"}
     assert item["spec"] == {"parentRef": parent}
-    await resources.delete(SERVICES, "default", "a", DeleteOptions())
+    await registry.delete(SERVICES, "default", "a", DeleteOptions())
     with pytest.raises(StatusError, match="not found"):
-        await resources.get(IP_ADDRESSES, "", made["clusterIP"])
+        await registry.get(IP_ADDRESSES, "", created["clusterIP"])
 
 
-async def test_an_address_that_belongs_to_something_else_is_not_given(resources: Registry) -> None:
+async def test_an_address_that_belongs_to_something_else_is_not_given(registry: Registry) -> None:
     parent = {"resource": "gateways", "group": "example.com", "name": "a"}
     item = {"metadata": {"name": "10.96.0.9"}, "spec": {"parentRef": parent}}
-    await resources.create(IP_ADDRESSES, item, WriteOptions())
+    await registry.create(IP_ADDRESSES, item, WriteOptions())
     with pytest.raises(StatusError, match="provided IP is already allocated"):
-        await create(resources, "a", clusterIP="10.96.0.9")
+        await create(registry, "a", clusterIP="10.96.0.9")

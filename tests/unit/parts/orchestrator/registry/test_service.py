@@ -11,7 +11,7 @@ from tests.support.stores import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, REPLICA_SETS
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.store.delegating import DelegatingStore
@@ -23,113 +23,112 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.store.types import TxnResult
 
-NAMESPACES, MAPS = kind_of("v1", "Namespace"), kind_of("v1", "ConfigMap")
-SETS = kind_of("apps/v1", "ReplicaSet")
-
 
 @pytest.fixture
-async def resources() -> AsyncIterator[Registry]:
+async def registry() -> AsyncIterator[Registry]:
     async with embedded() as store:
-        made = Registry(store, ManualClock(), SequentialIds())
-        await made.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
-        yield made
+        registry = Registry(store, ManualClock(), SequentialIds())
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
+        yield registry
 
 
 def config_map(name: str = "a", **metadata: object) -> dict[str, Any]:
     return {"metadata": {"name": name, "namespace": "default", **metadata}, "data": {"x": "1"}}
 
 
-async def test_an_object_is_stored_once(resources: Registry) -> None:
-    made = await resources.create(MAPS, config_map(), WriteOptions())
-    assert made == await resources.get(MAPS, "default", "a")
-    with pytest.raises(StatusError, match='configmaps "a" already exists') as refused:
-        await resources.create(MAPS, config_map(), WriteOptions())
-    assert (refused.value.code, refused.value.reason) == (409, "AlreadyExists")
+async def test_an_object_is_stored_once(registry: Registry) -> None:
+    created = await registry.create(CONFIG_MAPS, config_map(), WriteOptions())
+    assert created == await registry.get(CONFIG_MAPS, "default", "a")
+    with pytest.raises(StatusError, match='configmaps "a" already exists') as raised:
+        await registry.create(CONFIG_MAPS, config_map(), WriteOptions())
+    assert (raised.value.code, raised.value.reason) == (409, "AlreadyExists")
 
 
-async def test_a_namespace_must_exist(resources: Registry) -> None:
-    await resources.create(MAPS, config_map("first"), WriteOptions())
+async def test_a_namespace_must_exist(registry: Registry) -> None:
+    await registry.create(CONFIG_MAPS, config_map("first"), WriteOptions())
     with pytest.raises(StatusError, match='namespaces "other" not found'):
-        await resources.create(MAPS, config_map(namespace="other"), WriteOptions())
-    await resources.delete(NAMESPACES, "", "default", DeleteOptions())
+        await registry.create(CONFIG_MAPS, config_map(namespace="other"), WriteOptions())
+    await registry.delete(NAMESPACES, "", "default", DeleteOptions())
     with pytest.raises(StatusError, match="namespace default because it is being terminated"):
-        await resources.create(MAPS, config_map(), WriteOptions())
+        await registry.create(CONFIG_MAPS, config_map(), WriteOptions())
 
 
-async def test_a_change_of_an_old_version_is_refused(resources: Registry) -> None:
-    made = await resources.create(MAPS, config_map(), WriteOptions())
+async def test_a_change_of_an_old_version_is_rejected(registry: Registry) -> None:
+    created = await registry.create(CONFIG_MAPS, config_map(), WriteOptions())
 
     def change(value: str) -> Callable[[Object], Object]:
-        return lambda _: {**made, "data": {"x": value}, "metadata": dict(made["metadata"])}
+        return lambda _: {**created, "data": {"x": value}, "metadata": dict(created["metadata"])}
 
-    changed = await resources.update(MAPS, ("default", "a"), change("2"), WriteOptions())
+    changed = await registry.update(CONFIG_MAPS, ("default", "a"), change("2"), WriteOptions())
     assert changed["data"] == {"x": "2"}
     with pytest.raises(StatusError, match="the object has been modified"):
-        await resources.update(MAPS, ("default", "a"), change("3"), WriteOptions())
+        await registry.update(CONFIG_MAPS, ("default", "a"), change("3"), WriteOptions())
 
 
-async def test_changes_at_the_same_time_are_all_kept(resources: Registry) -> None:
-    """Only the first one was written; the others were refused as changes of an old version."""
-    await resources.create(MAPS, config_map(), WriteOptions())
+async def test_changes_at_the_same_time_are_all_kept(registry: Registry) -> None:
+    """Only the first one was written; the others failed with a conflict."""
+    await registry.create(CONFIG_MAPS, config_map(), WriteOptions())
 
     async def label(name: str) -> None:
         def change(item: dict[str, Any]) -> dict[str, Any]:
             item["metadata"].setdefault("labels", {})[name] = "x"
             return item
 
-        await resources.update(MAPS, ("default", "a"), change, WriteOptions())
+        await registry.update(CONFIG_MAPS, ("default", "a"), change, WriteOptions())
 
     await asyncio.gather(*map(label, "abcde"))
-    found = await resources.get(MAPS, "default", "a")
-    assert sorted(found["metadata"]["labels"]) == ["a", "b", "c", "d", "e"]
+    result = await registry.get(CONFIG_MAPS, "default", "a")
+    assert sorted(result["metadata"]["labels"]) == ["a", "b", "c", "d", "e"]
 
 
-async def test_a_change_of_nothing_is_not_written(resources: Registry) -> None:
-    made = await resources.create(MAPS, config_map(), WriteOptions())
-    same = await resources.update(MAPS, ("default", "a"), lambda item: item, WriteOptions())
-    assert same == made
+async def test_a_change_of_nothing_is_not_written(registry: Registry) -> None:
+    created = await registry.create(CONFIG_MAPS, config_map(), WriteOptions())
+    same = await registry.update(CONFIG_MAPS, ("default", "a"), lambda item: item, WriteOptions())
+    assert same == created
 
 
-async def test_only_changes_of_the_spec_are_counted(resources: Registry) -> None:
+async def test_only_changes_of_the_spec_bump_the_generation(registry: Registry) -> None:
     labels = {"app": "a"}
     template = {
         "metadata": {"labels": labels},
         "spec": {"containers": [{"name": "a", "image": "a"}]},
     }
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template}
-    await resources.create(SETS, {**config_map(), "spec": spec, "data": None}, WriteOptions())
+    await registry.create(
+        REPLICA_SETS, {**config_map(), "spec": spec, "data": None}, WriteOptions()
+    )
 
     async def generation(options: WriteOptions, **fields: object) -> int:
-        found = await resources.update(
-            SETS, ("default", "a"), lambda item: {**item, **fields}, options
+        result = await registry.update(
+            REPLICA_SETS, ("default", "a"), lambda item: {**item, **fields}, options
         )
-        return int(found["metadata"]["generation"])
+        return int(result["metadata"]["generation"])
 
     assert await generation(WriteOptions(), spec={**spec, "replicas": 2}) == 2
     assert await generation(WriteOptions(subresource="status"), status={"replicas": 1}) == 2
-    assert (await resources.get(SETS, "default", "a"))["status"] == {"replicas": 1}
+    assert (await registry.get(REPLICA_SETS, "default", "a"))["status"] == {"replicas": 1}
 
 
-async def test_an_object_with_a_finalizer_stays_until_that_is_gone(resources: Registry) -> None:
+async def test_an_object_with_a_finalizer_stays_until_that_is_gone(registry: Registry) -> None:
     item = config_map(finalizers=["example.com/wait"])
-    await resources.create(MAPS, item, WriteOptions())
-    marked, is_gone = await resources.delete(MAPS, "default", "a", DeleteOptions())
+    await registry.create(CONFIG_MAPS, item, WriteOptions())
+    marked, is_gone = await registry.delete(CONFIG_MAPS, "default", "a", DeleteOptions())
     assert (marked["metadata"]["deletionGracePeriodSeconds"], is_gone) == (0, False)
 
     def finish(item: dict[str, Any]) -> dict[str, Any]:
         del item["metadata"]["finalizers"]
         return item
 
-    await resources.update(MAPS, ("default", "a"), finish, WriteOptions())
+    await registry.update(CONFIG_MAPS, ("default", "a"), finish, WriteOptions())
     with pytest.raises(StatusError, match="not found"):
-        await resources.get(MAPS, "default", "a")
+        await registry.get(CONFIG_MAPS, "default", "a")
 
 
-async def test_an_invalid_object_has_all_causes(resources: Registry) -> None:
+async def test_an_invalid_object_has_all_causes(registry: Registry) -> None:
     item = config_map("A", labels={"-": "x"})
-    with pytest.raises(StatusError) as refused:
-        await resources.create(MAPS, item, WriteOptions())
-    assert [one["field"] for one in refused.value.details["causes"]] == [
+    with pytest.raises(StatusError) as raised:
+        await registry.create(CONFIG_MAPS, item, WriteOptions())
+    assert [cause["field"] for cause in raised.value.details["causes"]] == [
         "metadata.name",
         "metadata.labels",
     ]
@@ -140,17 +139,17 @@ class Rival(DelegatingStore):
 
     async def txn(self, request: Txn) -> TxnResult:
         for write in request.success:
-            if isinstance(write, Put) and write.key.startswith(MAPS.key_prefix.encode()):
+            if isinstance(write, Put) and write.key.startswith(CONFIG_MAPS.key_prefix.encode()):
                 await self._store.txn(Txn(success=(write,)))
         return await self._store.txn(request)
 
 
 async def test_a_name_that_cannot_be_generated_is_the_reason() -> None:
-    """The refusal said that the namespace changes all the time."""
+    """The error said that the namespace changes all the time."""
     async with embedded() as store:
-        resources = Registry(Rival(store), ManualClock(), SequentialIds())
-        await resources.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
+        registry = Registry(Rival(store), ManualClock(), SequentialIds())
+        await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
         item = {"metadata": {"generateName": "a-", "namespace": "default"}}
-        with pytest.raises(StatusError, match="not able to generate a unique name") as refused:
-            await resources.create(MAPS, item, WriteOptions())
-    assert refused.value.reason == "AlreadyExists"
+        with pytest.raises(StatusError, match="not able to generate a unique name") as raised:
+            await registry.create(CONFIG_MAPS, item, WriteOptions())
+    assert raised.value.reason == "AlreadyExists"

@@ -10,28 +10,27 @@ in `renewTime` is neither decoded nor validated.
 """
 
 from __future__ import annotations
+
+from hashlib import blake2b
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+import msgspec
+
 from decube.parts.orchestrator.model.kinds import LEASES
-from decube.parts.orchestrator.model.schema.values import SCALAR_READERS
-from decube.parts.orchestrator.model.schema.values import WrongType
+from decube.parts.orchestrator.model.schema.values import SCALAR_READERS, WrongType
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.store.delegating import DelegatingStore
-from decube.store.types import KeyRange
-from decube.store.types import RangeRequest
-from hashlib import blake2b
-from typing import Final
-from typing import NamedTuple
-from typing import TYPE_CHECKING
-import msgspec
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import Callable
+
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Lease
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue
-    from decube.store.types import RangeResult
+    from decube.store.types import KeyValue, RangeResult
 
 NODE_LEASE_NAMESPACE: Final = "kube-node-lease"
 _KEY_PREFIX: Final = LEASES.key(NODE_LEASE_NAMESPACE, "")

@@ -85,7 +85,10 @@ class CustomResourceStrategy(Strategy[Object]):
             for replicas in find_values(obj, path):
                 if type(replicas) is not int:
                     go_type = _GO_TYPES.get(type(replicas), "map[string]interface {}")
-                    detail = f"{path} accessor error: {replicas} is of the type {go_type}, expected int64"
+                    detail = (
+                        f"{path} accessor error: {replicas} is of the type {go_type}, "
+                        "expected int64"
+                    )
                     errors.invalid(path, 0, detail)
                 elif replicas < 0:
                     errors.invalid(path, replicas, "should be a non-negative integer")

@@ -1,4 +1,4 @@
-"""Webhooks on a real HTTPS server change and check objects before they are stored."""
+"""Webhooks on a real HTTPS server mutate and validate objects before they are stored."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tools.ports import free_port
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, kind_of
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.metadata import Object
 
-MAPS = kind_of("v1", "ConfigMap")
 VERSION = "admissionregistration.k8s.io/v1"
 
 
@@ -38,40 +37,40 @@ def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer
 
 
 @asynccontextmanager
-async def resources_with(kind: str, *hooks: dict[str, Any]) -> AsyncIterator[Registry]:
+async def registry_with(kind: str, *hooks: dict[str, Any]) -> AsyncIterator[Registry]:
     """Open a store with a namespace and a configuration."""
     async with embedded() as store, asyncio.TaskGroup() as tasks:
-        feeds, clock = WatchCaches(store), SystemClock()
-        running = tasks.create_task(feeds.run())
-        resources = Registry(store, clock, RandomIds(), listers=Listers(store, feeds, clock))
+        watch_caches, clock = WatchCaches(store), SystemClock()
+        running = tasks.create_task(watch_caches.run())
+        registry = Registry(store, clock, RandomIds(), listers=Listers(store, watch_caches, clock))
         namespace = {"metadata": {"name": "default"}}
-        await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
+        await registry.create(NAMESPACES, namespace, WriteOptions())
         configuration = {"metadata": {"name": "tested"}, "webhooks": list(hooks)}
         kind_of_hooks = kind_of(VERSION, f"{kind}WebhookConfiguration")
-        await resources.create(kind_of_hooks, configuration, WriteOptions())
-        yield resources
+        await registry.create(kind_of_hooks, configuration, WriteOptions())
+        yield registry
         running.cancel()
 
 
-async def create(resources: Registry, name: str = "a", **labels: str) -> Object:
+async def create(registry: Registry, name: str = "a", **labels: str) -> Object:
     item = {
         "metadata": {"name": name, "namespace": "default", "labels": labels},
         "data": {"a": "1"},
     }
-    return await resources.create(MAPS, item, WriteOptions())
+    return await registry.create(CONFIG_MAPS, item, WriteOptions())
 
 
-async def refusal(resources: Registry, name: str = "a", **labels: str) -> str:
-    with pytest.raises(StatusError) as refused:
-        await create(resources, name, **labels)
-    return refused.value.message
+async def denial_message(registry: Registry, name: str = "a", **labels: str) -> str:
+    with pytest.raises(StatusError) as raised:
+        await create(registry, name, **labels)
+    return raised.value.message
 
 
 def add(name: str, value: str) -> dict[str, Any]:
     return patch({"op": "add", "path": f"/data/{name}", "value": value})
 
 
-async def test_webhooks_change_objects_and_are_asked_again(webhooks: WebhookServer) -> None:
+async def test_webhooks_change_objects_and_are_reinvoked(webhooks: WebhookServer) -> None:
     webhooks.received.clear()
     count = webhooks.hook(
         "/count",
@@ -79,9 +78,9 @@ async def test_webhooks_change_objects_and_are_asked_again(webhooks: WebhookServ
         reinvocationPolicy="IfNeeded",
     )
     second = webhooks.hook("/second", lambda _: add("b", "2"))
-    async with resources_with("Mutating", count, second) as resources:
-        made = await create(resources)
-    assert made["data"] == {"a": "1", "b": "2", "seen": "3"}
+    async with registry_with("Mutating", count, second) as registry:
+        created = await create(registry)
+    assert created["data"] == {"a": "1", "b": "2", "seen": "3"}
     assert [path for path, _ in webhooks.received] == ["/count", "/second", "/count"]
     request = webhooks.received[0][1]
     assert request["kind"] == {"group": "", "version": "v1", "kind": "ConfigMap"}
@@ -91,9 +90,9 @@ async def test_webhooks_change_objects_and_are_asked_again(webhooks: WebhookServ
 async def test_a_webhook_denies_a_request_in_kubernetes_words(webhooks: WebhookServer) -> None:
     status = {"message": "not today", "code": 403}
     hook = webhooks.hook("/deny", lambda _: {"allowed": False, "status": status})
-    async with resources_with("Validating", hook) as resources:
-        text = await refusal(resources)
-    assert text == 'admission webhook "deny.example.com" denied the request: not today'
+    async with registry_with("Validating", hook) as registry:
+        message = await denial_message(registry)
+    assert message == 'admission webhook "deny.example.com" denied the request: not today'
 
 
 async def test_webhooks_get_only_what_they_are_for(webhooks: WebhookServer) -> None:
@@ -104,11 +103,11 @@ async def test_webhooks_get_only_what_they_are_for(webhooks: WebhookServer) -> N
         ],
     }
     hook = webhooks.hook("/some", lambda _: {"allowed": False}, **chosen)
-    async with resources_with("Validating", hook) as resources:
-        await create(resources, "without-label")
-        await create(resources, "free", checked="yes")
-        text = await refusal(resources, "other", checked="yes")
-    assert text == 'admission webhook "some.example.com" denied the request without explanation'
+    async with registry_with("Validating", hook) as registry:
+        await create(registry, "without-label")
+        await create(registry, "free", checked="yes")
+        message = await denial_message(registry, "other", checked="yes")
+    assert message == 'admission webhook "some.example.com" denied the request without explanation'
 
 
 @pytest.mark.parametrize("policy", ["Fail", "Ignore"])
@@ -117,21 +116,21 @@ async def test_a_webhook_that_is_down_counts_by_its_failure_policy(
 ) -> None:
     hook = webhooks.hook("/down", lambda _: {}, failurePolicy=policy)
     hook["clientConfig"]["url"] = f"https://127.0.0.1:{free_port()}/down"
-    async with resources_with("Validating", hook) as resources:
+    async with registry_with("Validating", hook) as registry:
         if policy == "Ignore":
-            await create(resources)
+            await create(registry)
         else:
-            text = await refusal(resources)
-            assert 'failed calling webhook "down.example.com": failed to call webhook' in text
+            message = await denial_message(registry)
+            assert 'failed calling webhook "down.example.com": failed to call webhook' in message
 
 
-async def test_deletions_are_checked(webhooks: WebhookServer) -> None:
+async def test_deletions_are_validated(webhooks: WebhookServer) -> None:
     hook = webhooks.hook("/keep", lambda request: {"allowed": not request["oldObject"]})
     hook["rules"][0]["operations"] = ["DELETE"]
-    async with resources_with("Validating", hook) as resources:
-        await create(resources)
+    async with registry_with("Validating", hook) as registry:
+        await create(registry)
         with pytest.raises(StatusError, match="denied the request"):
-            await resources.delete(MAPS, "default", "a", DeleteOptions())
+            await registry.delete(CONFIG_MAPS, "default", "a", DeleteOptions())
 
 
 def test_endpoints_of_services_are_not_on_this_machine() -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.stores import embedded
 
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.registry.cache.node_listing import open_listing
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListQuery
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     from decube.store.protocol import Store
 
-POD = kind_of("v1", "Pod")
 ROUNDS = 20
 
 
@@ -34,57 +33,59 @@ async def store() -> AsyncIterator[Store]:
 async def write(store: Store, namespace: str, name: str, node: str, text: str = "") -> int:
     spec = {"nodeName": node, "containers": [{"name": "a"}], "text": text}
     item = {"metadata": {"namespace": namespace, "name": name, "uid": name}, "spec": spec}
-    put = Put(POD.key(namespace, name), encode(POD, item))
+    put = Put(PODS.key(namespace, name), encode(PODS, item))
     return (await store.txn(Txn(success=(put,)))).revision
 
 
-async def names(store: Store, feed: WatchCache, query: ListQuery) -> tuple[list[str], str]:
-    listing = open_listing(store, feed, query)
+async def names(store: Store, watch_cache: WatchCache, query: ListQuery) -> tuple[list[str], str]:
+    listing = open_listing(store, watch_cache, query)
     rows = await listing.next()
     assert listing.is_complete
-    return [POD.parse_key(row.key)[1] for row in rows], listing.token
+    return [PODS.parse_key(row.key)[1] for row in rows], listing.token
 
 
 async def test_a_list_has_all_earlier_writes(store: Store) -> None:
     """Each agent that started had the server read and decode the pods of all nodes."""
-    of_node = parse_predicate(POD, "", "spec.nodeName=one")
-    feed = WatchCache(store, POD)
-    running = asyncio.create_task(feed.run())
+    of_node = parse_predicate(PODS, "", "spec.nodeName=one")
+    watch_cache = WatchCache(store, PODS)
+    running = asyncio.create_task(watch_cache.run())
     expected = []
-    for number in range(ROUNDS):
-        await write(store, "a", f"other-{number}", "two")
-        await write(store, "a", f"pod-{number:02}", "one")
-        expected.append(f"pod-{number:02}")
-        assert await names(store, feed, ListQuery(selection=of_node)) == (expected, "")
+    for index in range(ROUNDS):
+        await write(store, "a", f"other-{index}", "two")
+        await write(store, "a", f"pod-{index:02}", "one")
+        expected.append(f"pod-{index:02}")
+        assert await names(store, watch_cache, ListQuery(selection=of_node)) == (expected, "")
     await write(store, "b", "elsewhere", "one")
-    assert (await names(store, feed, ListQuery(selection=of_node, namespace="a")))[0] == expected
+    assert (await names(store, watch_cache, ListQuery(selection=of_node, namespace="a")))[
+        0
+    ] == expected
     running.cancel()
 
 
 async def test_a_limited_list_continues(store: Store) -> None:
-    of_node = parse_predicate(POD, "", "spec.nodeName=one")
-    feed = WatchCache(store, POD)
-    running = asyncio.create_task(feed.run())
-    for number in range(5):
-        await write(store, "a", f"pod-{number}", "one")
-    first, token = await names(store, feed, ListQuery(selection=of_node, limit=3))
+    of_node = parse_predicate(PODS, "", "spec.nodeName=one")
+    watch_cache = WatchCache(store, PODS)
+    running = asyncio.create_task(watch_cache.run())
+    for index in range(5):
+        await write(store, "a", f"pod-{index}", "one")
+    first, token = await names(store, watch_cache, ListQuery(selection=of_node, limit=3))
     await write(store, "a", "pod-9", "one")
-    rest, end = await names(store, feed, ListQuery(selection=of_node, token=token))
+    rest, end = await names(store, watch_cache, ListQuery(selection=of_node, token=token))
     assert (first, rest, end) == (["pod-0", "pod-1", "pod-2"], ["pod-3", "pod-4"], "")
     running.cancel()
 
 
-async def test_large_pods_of_a_node_are_listed_in_pieces(store: Store) -> None:
-    """The answer had all of them in memory, up to 1.5 MiB for each."""
-    feed = WatchCache(store, POD)
-    running = asyncio.create_task(feed.run())
-    for number in range(5):
-        await write(store, "a", f"pod-{number}", "one", text="x" * CHUNK_BYTES)
-    of_node = parse_predicate(POD, "", "spec.nodeName=one")
-    listing = open_listing(store, feed, ListQuery(selection=of_node))
-    found = []
+async def test_large_pods_of_a_node_are_listed_in_chunks(store: Store) -> None:
+    """The response had all of them in memory, up to 1.5 MiB for each."""
+    watch_cache = WatchCache(store, PODS)
+    running = asyncio.create_task(watch_cache.run())
+    for index in range(5):
+        await write(store, "a", f"pod-{index}", "one", text="x" * CHUNK_BYTES)
+    of_node = parse_predicate(PODS, "", "spec.nodeName=one")
+    listing = open_listing(store, watch_cache, ListQuery(selection=of_node))
+    result = []
     while not listing.is_complete:
         (row,) = await listing.next()
-        found.append(POD.parse_key(row.key)[1])
-    assert found == [f"pod-{number}" for number in range(5)]
+        result.append(PODS.parse_key(row.key)[1])
+    assert result == [f"pod-{index}" for index in range(5)]
     running.cancel()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.stores import embedded
 
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.selection import parse_predicate
@@ -20,9 +20,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.watch_cache import Subscription
     from decube.store.protocol import Store
 
-MAP = kind_of("v1", "ConfigMap")
-EVERYTHING = parse_predicate(MAP, "", "")
-COUNT, TOGETHER, TEXT = 60, 10, "x" * 100_000
+EVERYTHING = parse_predicate(CONFIG_MAPS, "", "")
+COUNT, BATCH_SIZE, TEXT = 60, 10, "x" * 100_000
 
 
 @pytest.fixture
@@ -32,46 +31,48 @@ async def store() -> AsyncIterator[Store]:
 
 
 @pytest.fixture
-async def feed(store: Store) -> AsyncIterator[WatchCache]:
-    feed = WatchCache(store, MAP)
+async def watch_cache(store: Store) -> AsyncIterator[WatchCache]:
+    watch_cache = WatchCache(store, CONFIG_MAPS)
     async with asyncio.TaskGroup() as tasks:
-        running = tasks.create_task(feed.run())
-        await feed.wait_until_synced()
-        yield feed
+        running = tasks.create_task(watch_cache.run())
+        await watch_cache.wait_until_synced()
+        yield watch_cache
         running.cancel()
 
 
-async def write(store: Store, namespace: str, numbers: range) -> int:
+async def write(store: Store, namespace: str, indexes: range) -> int:
     """Write objects with one transaction, and return its revision."""
     puts = []
-    for number in numbers:
-        name = f"map-{number:02}"
+    for index in indexes:
+        name = f"map-{index:02}"
         item = {
             "metadata": {"namespace": namespace, "name": name, "uid": name},
             "data": {"text": TEXT},
         }
-        puts.append(Put(MAP.key(namespace, name), encode(MAP, item)))
+        puts.append(Put(CONFIG_MAPS.key(namespace, name), encode(CONFIG_MAPS, item)))
     return (await store.txn(Txn(success=tuple(puts)))).revision
 
 
 async def names(subscription: Subscription, count: int) -> list[str]:
-    found: list[str] = []
-    while len(found) < count:
-        changes = await subscription.next(30.0)
-        assert changes, found
-        found += [MAP.parse_key(change.after.row.key)[1] for change in changes if change.after]
-    return found
+    result: list[str] = []
+    while len(result) < count:
+        events = await subscription.next(30.0)
+        assert events, result
+        result += [CONFIG_MAPS.parse_key(event.after.row.key)[1] for event in events if event.after]
+    return result
 
 
-async def test_a_client_that_reads_late_gets_all_changes(store: Store, feed: WatchCache) -> None:
+async def test_a_client_that_reads_late_gets_all_changes(
+    store: Store, watch_cache: WatchCache
+) -> None:
     """Thousands of changes waited in memory for a client that did not read."""
-    subscription = await feed.subscribe("a", EVERYTHING, feed.revision)
+    subscription = await watch_cache.subscribe("a", EVERYTHING, watch_cache.revision)
     expected = []
-    for start in range(0, COUNT, TOGETHER):
-        revision = await write(store, "a", range(start, start + TOGETHER))
+    for start in range(0, COUNT, BATCH_SIZE):
+        revision = await write(store, "a", range(start, start + BATCH_SIZE))
         await write(store, "b", range(1))
-        expected += [f"map-{number:02}" for number in range(start, start + TOGETHER)]
-        while feed.revision <= revision:  # noqa: ASYNC110 - it has no event for others
+        expected += [f"map-{index:02}" for index in range(start, start + BATCH_SIZE)]
+        while watch_cache.revision <= revision:  # noqa: ASYNC110 - it has no event for others
             await asyncio.sleep(0.01)
         assert subscription.buffered_bytes < 5 * 1024 * 1024
     assert await names(subscription, COUNT) == expected
@@ -80,22 +81,22 @@ async def test_a_client_that_reads_late_gets_all_changes(store: Store, feed: Wat
 
 
 async def test_a_watch_begins_after_the_revision_that_its_client_has(
-    store: Store, feed: WatchCache
+    store: Store, watch_cache: WatchCache
 ) -> None:
-    seen = await write(store, "a", range(2))
+    revision = await write(store, "a", range(2))
     await write(store, "a", range(2, 4))
-    await feed.cache.wait_until(await write(store, "b", range(4, 5)))  # type: ignore[arg-type]
-    subscription = await feed.subscribe("a", EVERYTHING, seen)
+    await watch_cache.cache.wait_until(await write(store, "b", range(4, 5)))  # type: ignore[arg-type]
+    subscription = await watch_cache.subscribe("a", EVERYTHING, revision)
     assert await names(subscription, 2) == ["map-02", "map-03"]
     assert await subscription.next(0.0) == []
 
 
-async def test_a_client_that_is_ahead_of_the_feed_gets_only_later_changes(
-    store: Store, feed: WatchCache
+async def test_a_client_that_is_ahead_of_the_cache_gets_only_later_changes(
+    store: Store, watch_cache: WatchCache
 ) -> None:
     """A watch from the revision of a new object began with this object."""
-    seen = feed.revision + 1
-    subscription = await feed.subscribe("a", EVERYTHING, seen)
-    assert await write(store, "a", range(1)) == seen
+    revision = watch_cache.revision + 1
+    subscription = await watch_cache.subscribe("a", EVERYTHING, revision)
+    assert await write(store, "a", range(1)) == revision
     await write(store, "a", range(1, 2))
     assert await names(subscription, 1) == ["map-01"]

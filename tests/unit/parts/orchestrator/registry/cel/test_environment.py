@@ -37,7 +37,7 @@ DATA = {"self": {"items": [2, 1, 2], "text": "a1b22", "size": "1500m"}}
         "self.?text.hasValue() && !self.?other.hasValue() && self.?text.value() == 'a1b22'",
     ],
 )
-def test_a_function_answers_like_in_kubernetes(expression: str) -> None:
+def test_a_function_behaves_like_in_kubernetes(expression: str) -> None:
     assert compile_expression(expression, ("self",)).eval(data=DATA).plain_value() is True
 
 

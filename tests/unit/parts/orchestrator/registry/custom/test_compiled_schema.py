@@ -32,7 +32,7 @@ def test_defaults_cannot_expand_without_a_limit() -> None:
         prune_and_default([{}], StructuralSchema(schema), UnknownFields())
 
 
-def test_a_slow_pattern_is_not_tried_on_a_long_text() -> None:
+def test_a_slow_pattern_is_not_tried_on_a_long_string() -> None:
     with pytest.raises(StatusError, match="steps"):
         SchemaValidator(FieldErrors()).validate(
             "a" * 1_000_000, {"type": "string", "pattern": "a.{900}c"}
@@ -40,12 +40,12 @@ def test_a_slow_pattern_is_not_tried_on_a_long_text() -> None:
 
 
 def test_errors_are_limited() -> None:
-    causes = FieldErrors()
-    SchemaValidator(causes).validate(
+    errors = FieldErrors()
+    SchemaValidator(errors).validate(
         ["a"] * 5000, list_of({"enum": [f"b{n}" for n in range(1000)]})
     )
-    assert len(str(causes)) < 300_000
-    assert causes.reported()[-1].message == "Too many: further errors are omitted"
+    assert len(str(errors)) < 300_000
+    assert errors.reported()[-1].message == "Too many: further errors are omitted"
 
 
 @pytest.mark.parametrize(

@@ -24,7 +24,7 @@ SCHEMA = {"type": "object", "properties": {"spec": {"type": "object", "propertie
 
 
 @pytest.mark.parametrize(
-    ("expression", "fault"),
+    ("expression", "error"),
     [
         ("object.spec.size > 1 && object.metadata.name != ''", ""),
         ("object.spec.parts.all(one, one.name != '')", ""),
@@ -34,9 +34,9 @@ SCHEMA = {"type": "object", "properties": {"spec": {"type": "object", "propertie
         ("object.spec.by_name['a'] == 'b'", "no matching overload"),
     ],
 )
-def test_an_expression_suits_the_schema(expression: str, fault: str) -> None:
+def test_an_expression_suits_the_schema(expression: str, error: str) -> None:
     custom = CustomType("things.example.com", msgspec.Raw(msgspec.json.encode(SCHEMA)))
     kind = ResourceKind("example.com", "v1", "things", "Thing", True, (), custom=custom)  # noqa: FBT003
     (result,) = type_check(TypeCheckRequest((expression,), {"object": outline_of(kind)}))
-    assert fault in result.error
-    assert bool(fault) is bool(result.error)
+    assert error in result.error
+    assert bool(error) is bool(result.error)

@@ -68,12 +68,12 @@ async def test_an_apply_without_a_change_writes_nothing(api: OwnApi) -> None:
 
 async def test_a_field_of_another_manager_is_a_conflict(api: OwnApi) -> None:
     await apply(api, "one", x="1", y="1")
-    status, refusal = await apply(api, "two", x="2")
-    assert (status, refusal["message"]) == (
+    status, error = await apply(api, "two", x="2")
+    assert (status, error["message"]) == (
         409,
         'Apply failed with 1 conflict: conflict with "one": .data.x',
     )
-    assert refusal["details"]["causes"] == [
+    assert error["details"]["causes"] == [
         {"reason": "FieldManagerConflict", "message": 'conflict with "one"', "field": ".data.x"}
     ]
     status, item = await apply(api, "two&force=true", x="2")
@@ -82,19 +82,19 @@ async def test_a_field_of_another_manager_is_a_conflict(api: OwnApi) -> None:
 
 async def test_old_updates_are_merged(api: OwnApi) -> None:
     await api.send(Request("POST", MAPS, config_map(x="1"), user_agent="first"))
-    for number in range(12):
-        change = {"data": {f"k{number}": "1"}}
-        path = f"{MAPS}/a?fieldManager=m{number:02}"
+    for count in range(12):
+        change = {"data": {f"k{count}": "1"}}
+        path = f"{MAPS}/a?fieldManager=m{count:02}"
         _, item = await api.send(Request("PATCH", path, change, MERGE))
-    found = managers(item)
-    assert len(found) == 10
-    assert {"f:k0", "f:k1", "f:k2"} <= set(found["ancient-changes"])
+    result = managers(item)
+    assert len(result) == 10
+    assert {"f:k0", "f:k1", "f:k2"} <= set(result["ancient-changes"])
 
 
 async def test_an_apply_needs_the_permission_to_create(api: OwnApi) -> None:
     api.guard.forbidden = {"create"}
-    status, refusal = await apply(api, "one", x="1")
-    assert (status, refusal["reason"]) == (403, "Forbidden")
+    status, error = await apply(api, "one", x="1")
+    assert (status, error["reason"]) == (403, "Forbidden")
     api.guard.forbidden = set()
     await apply(api, "one", x="1")
     api.guard.forbidden = {"create"}
@@ -115,19 +115,19 @@ async def test_an_apply_needs_the_permission_to_create(api: OwnApi) -> None:
         {"kind": 1},
     ],
 )
-async def test_a_configuration_of_another_type_is_refused(
+async def test_a_configuration_of_another_type_is_rejected(
     api: OwnApi, changes: dict[str, Any]
 ) -> None:
     path = f"{MAPS}/a?fieldManager=one"
     for _ in range(2):
-        status, refusal = await api.send(
+        status, error = await api.send(
             Request("PATCH", path, {**config_map(x="1"), **changes}, APPLY)
         )
-        assert status in {400, 422}, refusal
+        assert status in {400, 422}, error
         assert (await apply(api, "one", x="1", y="1"))[0] < 300
 
 
-async def test_an_applied_scale_without_a_number_is_zero(api: OwnApi) -> None:
+async def test_an_applied_scale_without_replicas_is_zero(api: OwnApi) -> None:
     """It was the default of a Deployment."""
     labels, sets = {"a": "b"}, "/apis/apps/v1/namespaces/default/replicasets"
     containers = [{"name": "c", "image": "i"}]
@@ -136,9 +136,9 @@ async def test_an_applied_scale_without_a_number_is_zero(api: OwnApi) -> None:
     await api.send(Request("POST", sets, {"metadata": {"name": "s"}, "spec": spec}))
     scale = {"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "s"}}
     path = f"{sets}/s/scale?fieldManager=one&force=true"
-    for sent, number in (({"replicas": 3}, 3), ({}, 0)):
-        _, item = await api.send(Request("PATCH", path, {**scale, "spec": sent}, APPLY))
-        assert item["spec"] == {"replicas": number}
+    for body, count in (({"replicas": 3}, 3), ({}, 0)):
+        _, item = await api.send(Request("PATCH", path, {**scale, "spec": body}, APPLY))
+        assert item["spec"] == {"replicas": count}
 
 
 @pytest.mark.parametrize(

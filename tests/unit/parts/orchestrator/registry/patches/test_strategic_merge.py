@@ -18,14 +18,14 @@ def containers(*names: str) -> list[dict[str, Any]]:
 
 def patched(patch: dict[str, Any]) -> list[str]:
     """Return the names and images of `a`, `b` and `c` after a patch."""
-    found = apply_strategic_merge_patch({"containers": containers("a", "b", "c")}, patch, SPEC)[
+    result = apply_strategic_merge_patch({"containers": containers("a", "b", "c")}, patch, SPEC)[
         "containers"
     ]
-    return [f"{one['name']}{one.get('image', '')}" for one in found]
+    return [f"{container['name']}{container.get('image', '')}" for container in result]
 
 
 @pytest.mark.parametrize(
-    ("patch", "wanted"),
+    ("patch", "expected"),
     [
         ({"containers": [{"name": "b", "image": "2"}]}, ["a1", "b2", "c1"]),
         ({"containers": [{"name": "b", "$patch": "delete"}]}, ["a1", "c1"]),
@@ -46,15 +46,15 @@ def patched(patch: dict[str, Any]) -> list[str]:
         ),
     ],
 )
-def test_lists_are_merged_by_their_key(patch: dict[str, Any], wanted: list[str]) -> None:
-    assert patched(patch) == wanted
+def test_lists_are_merged_by_their_key(patch: dict[str, Any], expected: list[str]) -> None:
+    assert patched(patch) == expected
 
 
-def test_texts_are_added_and_removed() -> None:
+def test_strings_are_added_and_removed() -> None:
     metadata = {"finalizers": ["a", "b"]}
     patch = {"finalizers": ["c", "a"], "$deleteFromPrimitiveList/finalizers": ["b"]}
-    found = apply_strategic_merge_patch(metadata, patch, "meta/v1.ObjectMeta")
-    assert found == {"finalizers": ["c", "a"]}
+    result = apply_strategic_merge_patch(metadata, patch, "meta/v1.ObjectMeta")
+    assert result == {"finalizers": ["c", "a"]}
 
 
 def test_other_fields_of_a_union_are_removed() -> None:
@@ -65,6 +65,6 @@ def test_other_fields_of_a_union_are_removed() -> None:
     }
 
 
-def test_an_item_without_its_key_is_refused() -> None:
+def test_an_item_without_its_key_is_rejected() -> None:
     with pytest.raises(StatusError, match="merge key: name"):
         patched({"containers": [{"image": "2"}]})

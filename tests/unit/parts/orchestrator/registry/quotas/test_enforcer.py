@@ -1,4 +1,4 @@
-"""Objects are created only while all quotas of their namespace have room."""
+"""Objects are created only while they fit into all ResourceQuotas of their namespace."""
 
 from __future__ import annotations
 
@@ -7,13 +7,20 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.registries import registry_with_admission as reviewed
+from tests.support.registries import registry_with_admission
 from tests.support.stores import embedded
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import PODS, RESOURCE_QUOTAS, SERVICES, kind_of
+from decube.parts.orchestrator.model.kinds import (
+    CONFIG_MAPS,
+    NAMESPACES,
+    PODS,
+    RESOURCE_QUOTAS,
+    SERVICES,
+    kind_of,
+)
 from decube.parts.orchestrator.registry.cache.listers import Listers
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -23,50 +30,49 @@ from decube.parts.orchestrator.registry.service import Registry
 if TYPE_CHECKING:
     from decube.store.protocol import Store
 
-MAPS = kind_of("v1", "ConfigMap")
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 async def create_maps(store: Store, server: str) -> int:
     """Create ten ConfigMaps at once as one server does, and return how many were allowed."""
-    feeds = WatchCaches(store)
-    resources = Registry(
-        store, SystemClock(), RandomIds(), listers=Listers(store, feeds, SystemClock())
+    watch_caches = WatchCaches(store)
+    registry = Registry(
+        store, SystemClock(), RandomIds(), listers=Listers(store, watch_caches, SystemClock())
     )
 
-    async def create(number: int) -> bool:
-        item = {"metadata": {"name": f"{server}-{number}", "namespace": "default"}}
+    async def create(index: int) -> bool:
+        item = {"metadata": {"name": f"{server}-{index}", "namespace": "default"}}
         try:
-            await resources.create(MAPS, item, WriteOptions())
-        except StatusError as refused:
-            return "exceeded quota: few, requested: configmaps=1" not in refused.message
+            await registry.create(CONFIG_MAPS, item, WriteOptions())
+        except StatusError as raised:
+            return "exceeded quota: few, requested: configmaps=1" not in raised.message
         return True
 
     async with asyncio.TaskGroup() as tasks:
-        running = tasks.create_task(feeds.run())
+        running = tasks.create_task(watch_caches.run())
         allowed = await asyncio.gather(*map(create, range(10)))
-        assert not await resources.can_copy(MAPS, "default")
+        assert not await registry.can_copy(CONFIG_MAPS, "default")
         running.cancel()
     return sum(allowed)
 
 
 async def test_two_servers_never_exceed_a_quota() -> None:
     async with embedded() as store:
-        resources = Registry(store, SystemClock(), RandomIds())
+        registry = Registry(store, SystemClock(), RandomIds())
         namespace = {"metadata": {"name": "default"}}
-        await resources.create(kind_of("v1", "Namespace"), namespace, WriteOptions())
+        await registry.create(NAMESPACES, namespace, WriteOptions())
         hard = {"configmaps": "7"}
         quota = {"metadata": {"name": "few", "namespace": "default"}, "spec": {"hard": hard}}
-        await resources.create(RESOURCE_QUOTAS, quota, WriteOptions())
+        await registry.create(RESOURCE_QUOTAS, quota, WriteOptions())
         status = {"hard": hard, "used": {"configmaps": "0"}}
         options = WriteOptions(subresource="status")
-        place = ("default", "few")
-        await resources.update(
-            RESOURCE_QUOTAS, place, lambda item: {**item, "status": status}, options
+        key = ("default", "few")
+        await registry.update(
+            RESOURCE_QUOTAS, key, lambda item: {**item, "status": status}, options
         )
         assert sum(await asyncio.gather(create_maps(store, "a"), create_maps(store, "b"))) == 7
-        found = await resources.get(RESOURCE_QUOTAS, *place)
-        assert found["status"]["used"] == {"configmaps": "7"}
+        result = await registry.get(RESOURCE_QUOTAS, *key)
+        assert result["status"]["used"] == {"configmaps": "7"}
 
 
 def pod(**spec: object) -> dict[str, Any]:
@@ -89,8 +95,8 @@ def test_a_pod_uses_the_most_that_its_containers_need_at_once() -> None:
         "cpu": "2110m",
         "requests.cpu": "2110m",
     }
-    ended = {**item, "status": {"phase": "Succeeded"}}
-    assert usage_of(PODS, ended, NOW).keys() == {"count/pods"}
+    terminal = {**item, "status": {"phase": "Succeeded"}}
+    assert usage_of(PODS, terminal, NOW).keys() == {"count/pods"}
 
 
 def test_node_ports_are_counted() -> None:
@@ -106,15 +112,17 @@ def test_node_ports_are_counted() -> None:
     ],
 )
 def test_a_quota_counts_pods_in_its_scope(spec: dict[str, Any], scopes: set[str]) -> None:
-    known = ("Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "PriorityClass")
+    all_scopes = ("Terminating", "NotTerminating", "BestEffort", "NotBestEffort", "PriorityClass")
     matching = {
-        scope for scope in known if matches_scopes({"spec": {"scopes": [scope]}}, PODS, pod(**spec))
+        scope
+        for scope in all_scopes
+        if matches_scopes({"spec": {"scopes": [scope]}}, PODS, pod(**spec))
     }
     assert matching == scopes
 
 
 async def test_an_update_is_charged_for_what_it_needs_more() -> None:
-    """Claims could grow, and Services become load balancers, without a look at the quotas."""
+    """Claims could grow, and Services become load balancers, without a quota charge."""
     hard = {"requests.storage": "5Gi", "services.loadbalancers": "0"}
     quota = {"metadata": {"name": "few", "namespace": "default"}, "spec": {"hard": hard}}
     used = {"requests.storage": "2Gi", "services.loadbalancers": "0"}
@@ -129,17 +137,17 @@ async def test_an_update_is_charged_for_what_it_needs_more() -> None:
         "metadata": {"name": "growing"}, "provisioner": "a.b", "allowVolumeExpansion": True
     }  # fmt: skip
     claims, status = kind_of("v1", "PersistentVolumeClaim"), WriteOptions(subresource="status")
-    async with reviewed() as resources:
-        await resources.create(kind_of("storage.k8s.io/v1", "StorageClass"), grows, WriteOptions())
-        await resources.create(claims, claim, WriteOptions())
-        await resources.create(SERVICES, service, WriteOptions())
+    async with registry_with_admission() as registry:
+        await registry.create(kind_of("storage.k8s.io/v1", "StorageClass"), grows, WriteOptions())
+        await registry.create(claims, claim, WriteOptions())
+        await registry.create(SERVICES, service, WriteOptions())
         bound = {"phase": "Bound", "capacity": {"storage": "2Gi"}}
-        place = ("default", "data")
-        await resources.update(claims, place, lambda item: {**item, "status": bound}, status)
-        await resources.create(RESOURCE_QUOTAS, quota, WriteOptions())
+        key = ("default", "data")
+        await registry.update(claims, key, lambda item: {**item, "status": bound}, status)
+        await registry.create(RESOURCE_QUOTAS, quota, WriteOptions())
         counted = {"hard": hard, "used": used}
         few = ("default", "few")
-        await resources.update(
+        await registry.update(
             RESOURCE_QUOTAS, few, lambda item: {**item, "status": counted}, status
         )
 
@@ -148,18 +156,18 @@ async def test_an_update_is_charged_for_what_it_needs_more() -> None:
                 item["spec"]["resources"]["requests"]["storage"] = size
                 return item
 
-            await resources.update(claims, place, change, WriteOptions())
+            await registry.update(claims, key, change, WriteOptions())
 
         await grow("4Gi")
         with pytest.raises(StatusError, match=r"requested: requests\.storage=2Gi, used: .*=4Gi"):
             await grow("6Gi")
         with pytest.raises(StatusError, match=r"requested: services\.loadbalancers=1"):
-            await resources.update(
+            await registry.update(
                 SERVICES,
                 ("default", "web"),
                 lambda item: {**item, "spec": {**item["spec"], "type": "LoadBalancer"}},
                 WriteOptions(),
             )
-        assert (await resources.get(RESOURCE_QUOTAS, *few))["status"]["used"][
+        assert (await registry.get(RESOURCE_QUOTAS, *few))["status"]["used"][
             "requests.storage"
         ] == "4Gi"

@@ -8,7 +8,7 @@ from decube.parts.orchestrator.registry.storage.versions import autoscaler_from_
 
 MEMORY = {"name": "memory", "target": {"type": "AverageValue", "averageValue": "1Gi"}}
 CPU = {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}
-METRICS = [{"type": "Resource", "resource": one} for one in (MEMORY, CPU)]
+METRICS = [{"type": "Resource", "resource": metric} for metric in (MEMORY, CPU)]
 STORED = {
     "metadata": {"name": "web"},
     "spec": {
@@ -21,14 +21,14 @@ STORED = {
 
 
 def test_annotations_show_what_the_older_version_lacks() -> None:
-    found = autoscaler_to_v1(STORED)
-    assert found["spec"] == {"maxReplicas": 5, "targetCPUUtilizationPercentage": 50}
-    assert found["status"] == {"currentReplicas": 1}
-    shown = {
-        name.rpartition("/")[2]: json.loads(text)
-        for name, text in found["metadata"]["annotations"].items()
+    result = autoscaler_to_v1(STORED)
+    assert result["spec"] == {"maxReplicas": 5, "targetCPUUtilizationPercentage": 50}
+    assert result["status"] == {"currentReplicas": 1}
+    annotations = {
+        name.rpartition("/")[2]: json.loads(value)
+        for name, value in result["metadata"]["annotations"].items()
     }
-    assert shown == {
+    assert annotations == {
         "metrics": [
             {"type": "Resource", "resource": {"name": "memory", "targetAverageValue": "1Gi"}}
         ],
@@ -40,13 +40,13 @@ def test_annotations_show_what_the_older_version_lacks() -> None:
 def test_an_update_by_an_older_client_keeps_the_rest() -> None:
     changed = autoscaler_to_v1(STORED)
     changed["spec"]["targetCPUUtilizationPercentage"] = 70
-    found = autoscaler_from_v1(changed, STORED)
-    assert found["spec"]["metrics"][0] == METRICS[0]
-    assert found["spec"]["metrics"][1]["resource"]["target"]["averageUtilization"] == 70
-    assert found["spec"]["behavior"] == STORED["spec"]["behavior"]
-    assert (found["metadata"], found["status"]) == (STORED["metadata"], STORED["status"])
+    result = autoscaler_from_v1(changed, STORED)
+    assert result["spec"]["metrics"][0] == METRICS[0]
+    assert result["spec"]["metrics"][1]["resource"]["target"]["averageUtilization"] == 70
+    assert result["spec"]["behavior"] == STORED["spec"]["behavior"]
+    assert (result["metadata"], result["status"]) == (STORED["metadata"], STORED["status"])
 
 
-def test_a_new_autoscaler_without_a_target_gets_the_usual_one() -> None:
-    found = autoscaler_from_v1({"metadata": {}, "spec": {"maxReplicas": 5}})
-    assert found["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 80
+def test_a_new_autoscaler_without_a_target_gets_the_default() -> None:
+    result = autoscaler_from_v1({"metadata": {}, "spec": {"maxReplicas": 5}})
+    assert result["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"] == 80

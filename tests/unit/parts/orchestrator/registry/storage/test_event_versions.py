@@ -10,7 +10,7 @@ from tests.support.stores import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import NAMESPACES, kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
 
     from decube.store.protocol import Store
 
-EVENTS, NEWER = kind_of("v1", "Event"), kind_of("events.k8s.io/v1", "Event")
-PLACE = ("default", "a.1")
-SENT: dict[str, Any] = {
+EVENTS, EVENTS_V1 = kind_of("v1", "Event"), kind_of("events.k8s.io/v1", "Event")
+KEY = ("default", "a.1")
+BODY: dict[str, Any] = {
     "metadata": {"name": "a.1", "namespace": "default"},
     "regarding": {"kind": "Pod", "namespace": "default", "name": "a"},
     "reason": "Started",
@@ -45,54 +45,53 @@ async def store() -> AsyncIterator[Store]:
 
 
 @pytest.fixture
-async def resources(store: Store) -> Registry:
-    made = Registry(store, ManualClock(), SequentialIds())
-    spaces = kind_of("v1", "Namespace")
-    await made.create(spaces, {"metadata": {"name": "default"}}, WriteOptions())
-    return made
+async def registry(store: Store) -> Registry:
+    registry = Registry(store, ManualClock(), SequentialIds())
+    await registry.create(NAMESPACES, {"metadata": {"name": "default"}}, WriteOptions())
+    return registry
 
 
-async def test_an_event_has_both_forms(store: Store, resources: Registry) -> None:
+async def test_an_event_has_both_forms(store: Store, registry: Registry) -> None:
     """The newer API showed the fields of the old one, and `source` did not find newer events."""
-    made = await resources.create(NEWER, SENT, WriteOptions(manager="agent"))
-    assert made == await resources.get(NEWER, *PLACE)
-    old = await resources.get(EVENTS, *PLACE)
+    created = await registry.create(EVENTS_V1, BODY, WriteOptions(manager="agent"))
+    assert created == await registry.get(EVENTS_V1, *KEY)
+    old = await registry.get(EVENTS, *KEY)
     assert (old["involvedObject"]["name"], old["message"]) == ("a", "it runs")
     assert old["reportingComponent"] == "example.com/agent"
-    row = await read_row(store, NEWER, *PLACE)
-    assert b'"note":"it runs"' in response_json(NEWER, row.value, 1)
+    row = await read_row(store, EVENTS_V1, *KEY)
+    assert b'"note":"it runs"' in response_json(EVENTS_V1, row.value, 1)
     for kind, fields in (
-        (NEWER, "regarding.name=a"),
-        (NEWER, "reportingController=example.com/agent"),
+        (EVENTS_V1, "regarding.name=a"),
+        (EVENTS_V1, "reportingController=example.com/agent"),
         (EVENTS, "source=example.com/agent"),
     ):
         query = ListQuery(selection=parse_predicate(kind, "", fields))
         assert len((await read_page(store, kind, query)).rows) == 1
 
 
-async def test_a_series_is_counted_in_the_newer_version(resources: Registry) -> None:
-    await resources.create(NEWER, SENT, WriteOptions(manager="agent"))
+async def test_a_series_is_counted_in_the_newer_version(registry: Registry) -> None:
+    await registry.create(EVENTS_V1, BODY, WriteOptions(manager="agent"))
     series = {"count": 2, "lastObservedTime": "2026-01-01T00:01:00.000000Z"}
 
     def change(**fields: object) -> Any:  # noqa: ANN401
-        return resources.update(
-            NEWER, PLACE, lambda item: {**item, **fields}, WriteOptions(manager="agent")
+        return registry.update(
+            EVENTS_V1, KEY, lambda item: {**item, **fields}, WriteOptions(manager="agent")
         )
 
     await change(series=series)
-    assert (await resources.get(EVENTS, *PLACE))["series"] == series
+    assert (await registry.get(EVENTS, *KEY))["series"] == series
     with pytest.raises(StatusError, match="field is immutable"):
         await change(note="other")
 
 
-async def test_the_newer_version_has_no_old_fields(resources: Registry) -> None:
+async def test_the_newer_version_has_no_old_fields(registry: Registry) -> None:
     with pytest.raises(StatusError, match="count: Invalid value"):
-        await resources.create(NEWER, {**SENT, "deprecatedCount": 1}, WriteOptions())
+        await registry.create(EVENTS_V1, {**BODY, "deprecatedCount": 1}, WriteOptions())
 
 
-async def test_events_expire(store: Store, resources: Registry) -> None:
-    await resources.create(NEWER, SENT, WriteOptions())
-    row = await read_row(store, EVENTS, *PLACE)
+async def test_events_expire(store: Store, registry: Registry) -> None:
+    await registry.create(EVENTS_V1, BODY, WriteOptions())
+    row = await read_row(store, EVENTS, *KEY)
     assert row.lease != NO_LEASE
     assert (await store.lease_status(row.lease)).granted_ttl_s == 3660
-    assert (await read_row(store, kind_of("v1", "Namespace"), "", "default")).lease == NO_LEASE
+    assert (await read_row(store, NAMESPACES, "", "default")).lease == NO_LEASE

@@ -9,7 +9,7 @@ from tests.support.stores import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
-from decube.parts.orchestrator.model.kinds import LEASES, kind_of
+from decube.parts.orchestrator.model.kinds import LEASES, NAMESPACES
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.metadata import Object
 
-PLACE = (NODE_LEASE_NAMESPACE, "n1")
+KEY = (NODE_LEASE_NAMESPACE, "n1")
 
 
 class Server:
@@ -34,7 +34,7 @@ class Server:
         self.is_leader = True
         self.clock = clock
         self.store = NodeLeaseStore(store, clock, lambda: self.is_leader)
-        self.resources = Registry(self.store, clock, SequentialIds(), self.store)
+        self.registry = Registry(self.store, clock, SequentialIds(), self.store)
 
     async def renew(self, time: str, manager: str = "kubelet", **spec: object) -> Object:
         """Write the lease with a new time."""
@@ -42,34 +42,33 @@ class Server:
         def change(item: Object) -> Object:
             return {**item, "spec": {**item["spec"], "renewTime": time, **spec}}
 
-        return await self.resources.update(LEASES, PLACE, change, WriteOptions(manager=manager))
+        return await self.registry.update(LEASES, KEY, change, WriteOptions(manager=manager))
 
 
 @pytest.fixture
 async def server() -> AsyncIterator[Server]:
     async with embedded() as store:
-        made = Server(store, ManualClock())
-        spaces = kind_of("v1", "Namespace")
-        await made.resources.create(
-            spaces, {"metadata": {"name": NODE_LEASE_NAMESPACE}}, WriteOptions()
+        created = Server(store, ManualClock())
+        await created.registry.create(
+            NAMESPACES, {"metadata": {"name": NODE_LEASE_NAMESPACE}}, WriteOptions()
         )
         lease = {
             "metadata": {"name": "n1", "namespace": NODE_LEASE_NAMESPACE},
             "spec": {"holderIdentity": "n1", "renewTime": "2026-01-01T00:00:00.000000Z"},
         }
-        await made.resources.create(LEASES, lease, WriteOptions(manager="kubelet"))
-        yield made
+        await created.registry.create(LEASES, lease, WriteOptions(manager="kubelet"))
+        yield created
 
 
 async def test_a_renewal_is_read_but_not_written(server: Server) -> None:
-    before = await server.resources.revision()
-    made = await server.renew("2026-01-01T00:00:10Z")
-    found = await server.resources.get(LEASES, *PLACE)
-    assert found == made
-    assert found["spec"]["renewTime"] == "2026-01-01T00:00:10.000000Z"
+    before = await server.registry.revision()
+    created = await server.renew("2026-01-01T00:00:10Z")
+    result = await server.registry.get(LEASES, *KEY)
+    assert result == created
+    assert result["spec"]["renewTime"] == "2026-01-01T00:00:10.000000Z"
     page = await read_page(server.store, LEASES, ListQuery(selection=SelectionPredicate(LEASES)))
     assert b"00:00:10.0" in page.rows[0].value
-    assert await server.resources.revision() == before
+    assert await server.registry.revision() == before
     assert server.store.last_renewal_s("n1") == server.clock.monotonic_s()
 
 
@@ -77,12 +76,12 @@ async def test_other_changes_are_written_with_the_latest_time(server: Server) ->
     before = await server.renew("2026-01-01T00:00:10Z")
     after = await server.renew("2026-01-01T00:00:20Z", leaseDurationSeconds=40)
     assert after["metadata"]["resourceVersion"] != before["metadata"]["resourceVersion"]
-    assert await server.resources.get(LEASES, *PLACE) == after
+    assert await server.registry.get(LEASES, *KEY) == after
 
 
 async def test_another_client_takes_the_time_over_with_a_write(server: Server) -> None:
     after = await server.renew("2026-01-01T00:00:10Z", manager="kubectl-edit")
-    assert "kubectl-edit" in {one["manager"] for one in after["metadata"]["managedFields"]}
+    assert "kubectl-edit" in {entry["manager"] for entry in after["metadata"]["managedFields"]}
 
 
 async def test_a_server_that_does_not_lead_stores_every_second_renewal(server: Server) -> None:
@@ -90,8 +89,8 @@ async def test_a_server_that_does_not_lead_stores_every_second_renewal(server: S
     revisions = []
     for number in range(1, 7):
         await server.clock.advance(10)
-        found = await server.renew(f"2026-01-01T00:00:0{number}Z")
-        revisions.append(found["metadata"]["resourceVersion"])
+        result = await server.renew(f"2026-01-01T00:00:0{number}Z")
+        revisions.append(result["metadata"]["resourceVersion"])
     assert len(set(revisions)) == 4
 
 

@@ -1,4 +1,4 @@
-"""Definitions are refused if they have mistakes, or need what the server does not support."""
+"""CRDs are rejected if they are invalid or use unsupported features."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from decube.parts.orchestrator.registry.strategies.custom_resource_definitions i
     validate_selectable_fields,
 )
 
-RULES = CustomResourceDefinitionStrategy()
+STRATEGY = CustomResourceDefinitionStrategy()
 TEXT = {"type": "string"}
 
 
-def faults(schema: Any, **changes: Any) -> list[str]:  # noqa: ANN401 - any JSON
-    """Return why a definition with these fields of its schema is refused."""
+def validation_errors(schema: Any, **changes: Any) -> list[str]:  # noqa: ANN401 - any JSON
+    """Return the field errors of a CRD whose property `a` has this schema."""
     version = {
         "name": "v1",
         "served": True,
@@ -38,16 +38,16 @@ def faults(schema: Any, **changes: Any) -> list[str]:  # noqa: ANN401 - any JSON
         "spec": spec,
         "status": {},
     }
-    causes = FieldErrors()
-    RULES.set_defaults(item)
-    RULES.prepare_for_create(item)
-    RULES.validate_create(item, causes)
+    errors = FieldErrors()
+    STRATEGY.set_defaults(item)
+    STRATEGY.prepare_for_create(item)
+    STRATEGY.validate_create(item, errors)
     root = "spec.versions[0].schema.openAPIV3Schema.properties"
-    return [str(cause).replace(root, "") for cause in causes]
+    return [str(error).replace(root, "") for error in errors]
 
 
 @pytest.mark.parametrize(
-    ("schema", "wanted"),
+    ("schema", "expected"),
     [
         (TEXT, ""),
         ({}, "[a].type: Required value: must not be empty for specified object fields"),
@@ -75,28 +75,28 @@ def faults(schema: Any, **changes: Any) -> list[str]:  # noqa: ANN401 - any JSON
         ({"type": "string", "format": "isbn"}, "[a].format: Forbidden: this server does not"),
     ],
 )
-def test_schemas_are_structural(schema: Any, wanted: str) -> None:  # noqa: ANN401 - any JSON
-    found = faults(schema)
-    assert len(found) == bool(wanted)
-    assert not wanted or found[0].startswith(wanted)
+def test_schemas_are_structural(schema: Any, expected: str) -> None:  # noqa: ANN401 - any JSON
+    result = validation_errors(schema)
+    assert len(result) == bool(expected)
+    assert not expected or result[0].startswith(expected)
 
 
 def test_a_conversion_names_its_webhook() -> None:
     field = "spec.conversion"
-    assert faults(TEXT, conversion={"strategy": "Webhook"}) == [
+    assert validation_errors(TEXT, conversion={"strategy": "Webhook"}) == [
         f"{field}.webhookClientConfig: Required value: required when strategy is set to Webhook",
         f"{field}.conversionReviewVersions: Required value: must specify one of v1, v1beta1",
     ]
 
 
 def test_a_kind_has_its_own_group() -> None:
-    found = faults(TEXT, group="example")
-    assert found[0].endswith("should be a domain with at least one dot")
-    assert found[1].endswith('must be spec.names.plural+"."+spec.group')
+    result = validation_errors(TEXT, group="example")
+    assert result[0].endswith("should be a domain with at least one dot")
+    assert result[1].endswith('must be spec.names.plural+"."+spec.group')
 
 
 @pytest.mark.parametrize(
-    ("paths", "wanted"),
+    ("paths", "expected"),
     [
         ([".a"], ""),
         ([""], "[0].jsonPath: Required value"),
@@ -106,9 +106,9 @@ def test_a_kind_has_its_own_group() -> None:
         ([".a", ".a"], '[1].jsonPath: Duplicate value: ".a"'),
     ],
 )
-def test_fields_to_select_by_are_simple(paths: list[str], wanted: str) -> None:
+def test_selectable_fields_are_simple(paths: list[str], expected: str) -> None:
     schema = {"openAPIV3Schema": {"type": "object", "properties": {"a": TEXT}}}
-    causes = FieldErrors()
+    errors = FieldErrors()
     fields = [{"jsonPath": path} for path in paths]
-    validate_selectable_fields({"selectableFields": fields, "schema": schema}, "", causes)
-    assert [str(cause)[: len(wanted)] for cause in causes] == ([wanted] if wanted else [])
+    validate_selectable_fields({"selectableFields": fields, "schema": schema}, "", errors)
+    assert [str(error)[: len(expected)] for error in errors] == ([expected] if expected else [])

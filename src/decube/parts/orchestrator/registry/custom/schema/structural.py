@@ -4,25 +4,26 @@ Validation is separate, because a stored object must stay readable when its sche
 """
 
 from __future__ import annotations
-from decube.kit.document_limits import EXPANSION_BYTES_MAX
-from decube.kit.document_limits import TooLarge
-from decube.parts.orchestrator.model.schema.decoder import UnknownFields
-from decube.parts.orchestrator.model.schema.decoder import normalize
-from decube.parts.orchestrator.model.schema.types import META
-from decube.parts.orchestrator.registry.patches.managed.shapes import ATOMIC
-from decube.parts.orchestrator.registry.patches.managed.shapes import SCHEMALESS
-from decube.parts.orchestrator.registry.patches.managed.shapes import Shape
-from decube.parts.orchestrator.registry.patches.managed.shapes import shape_of
+
 from functools import cached_property
-from typing import Any
-from typing import Final
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any, Final
+
 import msgspec
+
+from decube.kit.document_limits import EXPANSION_BYTES_MAX, TooLarge
+from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
+from decube.parts.orchestrator.model.schema.types import META
+from decube.parts.orchestrator.registry.patches.managed.shapes import (
+    ATOMIC,
+    SCHEMALESS,
+    Shape,
+    shape_of,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
-    from decube.parts.orchestrator.model.metadata import JsonValue
-    from decube.parts.orchestrator.model.metadata import Object
+
+    from decube.parts.orchestrator.model.metadata import JsonValue, Object
 
 IMPLICIT_FIELDS: Final = ("apiVersion", "kind", "metadata")
 """The fields that every object has, whatever its schema says."""

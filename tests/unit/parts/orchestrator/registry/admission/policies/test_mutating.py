@@ -1,14 +1,14 @@
-"""Policies in CEL change objects before they are stored."""
+"""MutatingAdmissionPolicies patch objects before they are stored."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.registries import ADMISSION_API_VERSION, MAPS, registry_with_admission
+from tests.support.registries import ADMISSION_API_VERSION, registry_with_admission
 
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ def patched(expression: str) -> dict[str, Any]:
 
 
 async def configure(
-    resources: Registry, *mutations: dict[str, Any], name: str = "marks", **spec: object
+    registry: Registry, *mutations: dict[str, Any], name: str = "marks", **spec: object
 ) -> None:
     """Create a policy for ConfigMaps and pods, and its binding."""
     binding = {"policyName": name}
@@ -50,20 +50,20 @@ async def configure(
         ("MutatingAdmissionPolicyBinding", binding),
     ):
         item = {"metadata": {"name": name}, "spec": content}
-        await resources.create(kind_of(ADMISSION_API_VERSION, kind), item, WriteOptions())
+        await registry.create(kind_of(ADMISSION_API_VERSION, kind), item, WriteOptions())
 
 
-async def create(resources: Registry, name: str, **data: str) -> Any:  # noqa: ANN401 - JSON
+async def create(registry: Registry, name: str, **data: str) -> Any:  # noqa: ANN401 - JSON
     item = {"metadata": {"name": name, "namespace": "default"}, "data": data}
-    return await resources.create(MAPS, item, WriteOptions())
+    return await registry.create(CONFIG_MAPS, item, WriteOptions())
 
 
 async def test_a_policy_changes_objects_with_both_types_of_patches() -> None:
     """Such policies were stored without any effect."""
-    async with registry_with_admission() as resources:
-        await create(resources, "params", team="blue")
+    async with registry_with_admission() as registry:
+        await create(registry, "params", team="blue")
         await configure(
-            resources,
+            registry,
             applied('Object{metadata: Object.metadata{labels: {"team": variables.team}}}'),
             patched(
                 "[JSONPatch{op: 'test', path: '/metadata/labels/team', value: 'blue'},"
@@ -75,8 +75,8 @@ async def test_a_policy_changes_objects_with_both_types_of_patches() -> None:
             variables=[{"name": "team", "expression": "params.data.team"}],
             matchConditions=[{"name": "new", "expression": "object.metadata.name != 'plain'"}],
         )
-        changed = await create(resources, "map", c="2")
-        plain = await create(resources, "plain")
+        changed = await create(registry, "map", c="2")
+        plain = await create(registry, "plain")
     assert changed["metadata"]["labels"] == {"team": "blue", "example.com/b": "1"}
     assert "labels" not in plain["metadata"]
 
@@ -89,24 +89,24 @@ async def test_items_of_lists_are_merged_by_their_keys() -> None:
     """
     container = {"name": "web", "image": "nginx", "env": [{"name": "A", "value": "1"}]}
     pod = {"metadata": {"name": "web", "namespace": "default"}, "spec": {"containers": [container]}}
-    async with registry_with_admission() as resources:
+    async with registry_with_admission() as registry:
         account = {"metadata": {"name": "default", "namespace": "default"}}
-        await resources.create(kind_of("v1", "ServiceAccount"), account, WriteOptions())
-        await configure(resources, applied(expression))
-        stored = await resources.create(kind_of("v1", "Pod"), pod, WriteOptions())
+        await registry.create(kind_of("v1", "ServiceAccount"), account, WriteOptions())
+        await configure(registry, applied(expression))
+        stored = await registry.create(kind_of("v1", "Pod"), pod, WriteOptions())
     (changed,) = stored["spec"]["containers"]
     assert changed["image"] == "nginx"
-    assert [one["name"] for one in changed["env"]] == ["A", "ZONE"]
+    assert [variable["name"] for variable in changed["env"]] == ["A", "ZONE"]
 
 
 async def test_a_policy_runs_again_after_the_changes_of_others() -> None:
     count = "string(size(object.metadata.?labels.orValue({})))"
     mark = f'Object{{metadata: Object.metadata{{annotations: {{"count": {count}}}}}}}'
-    async with registry_with_admission() as resources:
-        await configure(resources, applied(mark), name="a", reinvocationPolicy="IfNeeded")
+    async with registry_with_admission() as registry:
+        await configure(registry, applied(mark), name="a", reinvocationPolicy="IfNeeded")
         label = 'Object{metadata: Object.metadata{labels: {"a": "1"}}}'
-        await configure(resources, applied(label), name="b")
-        stored = await create(resources, "map")
+        await configure(registry, applied(label), name="b")
+        stored = await create(registry, "map")
     assert stored["metadata"]["annotations"] == {"count": "1"}
 
 
@@ -119,17 +119,17 @@ async def test_a_policy_runs_again_after_the_changes_of_others() -> None:
         (patched("[JSONPatch{op: 'remove', path: '/data/missing'}]"), "unable to find key"),
     ],
 )
-async def test_a_policy_that_fails_refuses_requests_unless_it_may_fail(
+async def test_a_policy_that_fails_rejects_requests_unless_it_may_fail(
     mutation: dict[str, Any], reason: str
 ) -> None:
-    async with registry_with_admission() as resources:
-        await configure(resources, mutation, failurePolicy="Ignore")
-        await create(resources, "ignored", a="1")
-        await configure(resources, mutation, name="strict")
-        with pytest.raises(StatusError, match=reason) as refused:
-            await create(resources, "map", a="1")
-    assert refused.value.message.startswith("policy 'strict' with binding 'strict' denied request")
-    assert refused.value.code == 403
+    async with registry_with_admission() as registry:
+        await configure(registry, mutation, failurePolicy="Ignore")
+        await create(registry, "ignored", a="1")
+        await configure(registry, mutation, name="strict")
+        with pytest.raises(StatusError, match=reason) as raised:
+            await create(registry, "map", a="1")
+    assert raised.value.message.startswith("policy 'strict' with binding 'strict' denied request")
+    assert raised.value.code == 403
 
 
 @pytest.mark.parametrize(
@@ -140,9 +140,9 @@ async def test_a_policy_that_fails_refuses_requests_unless_it_may_fail(
         (applied("Object{a: authorizer.path('/')}"), "undeclared reference to 'authorizer'"),
     ],
 )
-async def test_expressions_of_another_type_are_refused(
+async def test_expressions_of_another_type_are_rejected(
     mutation: dict[str, Any], reason: str
 ) -> None:
-    async with registry_with_admission() as resources:
+    async with registry_with_admission() as registry:
         with pytest.raises(StatusError, match=reason):
-            await configure(resources, mutation)
+            await configure(registry, mutation)

@@ -1,4 +1,4 @@
-"""Rules in CEL decide about custom objects, and cannot stop the server."""
+"""`x-kubernetes-validations` validate custom resources, and cannot stall the server."""
 
 from __future__ import annotations
 
@@ -26,79 +26,79 @@ FIELDS = {
 
 
 @pytest.fixture(scope="module")
-def process() -> CelEvaluator:
+def cel() -> CelEvaluator:
     return CelEvaluator()
 
 
-async def faults(
-    process: CelEvaluator,
+async def validation_errors(
+    cel: CelEvaluator,
     rule: str,
     spec: dict[str, Any],
     old: dict[str, Any] | None = None,
     **options: Any,  # noqa: ANN401 - any JSON
 ) -> list[str]:
-    """Return why a rule refuses a spec."""
+    """Return the field errors that a rule yields for a spec."""
     rules = [{"rule": rule, **options}]
     schema = {"type": "object", "properties": FIELDS, "x-kubernetes-validations": rules}
-    causes, before = FieldErrors(), None if old is None else {"metadata": {}, "spec": old}
+    errors, old_object = FieldErrors(), None if old is None else {"metadata": {}, "spec": old}
     root = StructuralSchema({"type": "object", "properties": {"spec": schema}})
-    await validate_rules(process, {"metadata": {}, "spec": spec}, before, root, causes)
-    return [str(cause) for cause in causes]
+    await validate_rules(cel, {"metadata": {}, "spec": spec}, old_object, root, errors)
+    return [str(error) for error in errors]
 
 
-async def test_a_false_rule_refuses_with_its_message(process: CelEvaluator) -> None:
+async def test_a_false_rule_rejects_with_its_message(cel: CelEvaluator) -> None:
     rule = "self.items.exists(x, x == self.name)"
     spec = {"name": "a", "items": ["b"]}
-    assert await faults(process, rule, {**spec, "name": "b"}) == []
-    assert await faults(process, rule, spec) == [f"spec: Invalid value: failed rule: {rule}"]
-    assert await faults(process, rule, spec, message="no") == ["spec: Invalid value: no"]
-    found = await faults(process, rule, spec, messageExpression="'no ' + self.name")
-    assert found == ["spec: Invalid value: no a"]
+    assert await validation_errors(cel, rule, {**spec, "name": "b"}) == []
+    assert await validation_errors(cel, rule, spec) == [f"spec: Invalid value: failed rule: {rule}"]
+    assert await validation_errors(cel, rule, spec, message="no") == ["spec: Invalid value: no"]
+    result = await validation_errors(cel, rule, spec, messageExpression="'no ' + self.name")
+    assert result == ["spec: Invalid value: no a"]
 
 
 @pytest.fixture
-def ended() -> subprocess.Popen[bytes]:
-    """Return a process that has ended by itself."""
-    process = subprocess.Popen([sys.executable, "-c", ""], stdin=PIPE, stdout=PIPE)
-    process.wait()
-    return process
+def exited() -> subprocess.Popen[bytes]:
+    """Return a process that has exited."""
+    child = subprocess.Popen([sys.executable, "-c", ""], stdin=PIPE, stdout=PIPE)
+    child.wait()
+    return child
 
 
-async def test_a_process_that_has_ended_is_replaced(ended: subprocess.Popen[bytes]) -> None:
+async def test_a_process_that_has_exited_is_replaced(exited: subprocess.Popen[bytes]) -> None:
     """The first request after a pause could fail: "the server could not serve the request"."""
-    process = CelEvaluator()
-    process._process = ended
-    assert await faults(process, "self.name == 'a'", {"name": "a"}) == []
+    cel = CelEvaluator()
+    cel._process = exited
+    assert await validation_errors(cel, "self.name == 'a'", {"name": "a"}) == []
 
 
-async def test_rules_compare_with_the_old_value(process: CelEvaluator) -> None:
+async def test_rules_compare_with_the_old_value(cel: CelEvaluator) -> None:
     rule = "self.name == oldSelf.name"
-    assert await faults(process, rule, {"name": "a"}) == []
-    assert await faults(process, rule, {"name": "a"}, {"name": "b"}) != []
+    assert await validation_errors(cel, rule, {"name": "a"}) == []
+    assert await validation_errors(cel, rule, {"name": "a"}, {"name": "b"}) != []
     rule = "oldSelf.hasValue() || self.name != 'oldSelf'"
-    assert await faults(process, rule, {"name": "oldSelf"}, optionalOldSelf=True) != []
-    assert await faults(process, rule, {"name": "oldSelf"}, {}, optionalOldSelf=True) == []
+    assert await validation_errors(cel, rule, {"name": "oldSelf"}, optionalOldSelf=True) != []
+    assert await validation_errors(cel, rule, {"name": "oldSelf"}, {}, optionalOldSelf=True) == []
 
 
-async def test_moments_are_compared_as_such(process: CelEvaluator) -> None:
+async def test_date_times_are_compared_as_timestamps(cel: CelEvaluator) -> None:
     rule = "self.end__dash__time > self.start"
     spec = {"start": "2026-01-01T01:00:00+02:00", "end-time": "2026-01-01T00:00:00Z"}
-    assert await faults(process, rule, spec) == []
+    assert await validation_errors(cel, rule, spec) == []
 
 
-async def test_an_expensive_rule_is_refused(process: CelEvaluator) -> None:
-    """CEL only limits iterations, which take minutes with long texts."""
+async def test_an_expensive_rule_is_rejected(cel: CelEvaluator) -> None:
+    """CEL only limits iterations, which take minutes with long strings."""
     rule = "self.items.all(x, !self.name.matches('(a|b)*c'))"
     with pytest.raises(StatusError, match="too much time or memory"):
-        await faults(process, rule, {"name": "a" * 1_000_000, "items": ["a"] * 5000})
-    assert await faults(process, "self.name == 'a'", {"name": "a"}) == []
+        await validation_errors(cel, rule, {"name": "a" * 1_000_000, "items": ["a"] * 5000})
+    assert await validation_errors(cel, "self.name == 'a'", {"name": "a"}) == []
 
 
-async def test_wrong_rules_are_refused_with_the_definition(process: CelEvaluator) -> None:
+async def test_wrong_rules_are_rejected_with_the_definition(cel: CelEvaluator) -> None:
     rules = [{"rule": "self.a +"}, {"rule": "nothing(self)"}, {"rule": "self.a == 1"}]
     schema = {"type": "object", "x-kubernetes-validations": rules}
     item = {"spec": {"versions": [{"schema": {"openAPIV3Schema": schema}}]}}
-    causes = FieldErrors()
-    await compile_rules(process, msgspec.json.decode(msgspec.json.encode(item)), causes)
+    errors = FieldErrors()
+    await compile_rules(cel, msgspec.json.decode(msgspec.json.encode(item)), errors)
     root = "spec.versions[0].schema.openAPIV3Schema.x-kubernetes-validations"
-    assert [cause.field for cause in causes] == [f"{root}[0].rule", f"{root}[1].rule"]
+    assert [error.field for error in errors] == [f"{root}[0].rule", f"{root}[1].rule"]

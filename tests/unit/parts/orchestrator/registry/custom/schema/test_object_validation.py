@@ -1,4 +1,4 @@
-"""Values of custom objects get the defaults and refusals of Kubernetes."""
+"""Custom resources are pruned, defaulted and validated as in Kubernetes."""
 
 from __future__ import annotations
 
@@ -61,21 +61,19 @@ def read(spec: Any) -> tuple[dict[str, Any], list[str]]:  # noqa: ANN401 - any J
     return compiled_schema(WIDGETS).prune_and_default({"spec": spec}, unknown), unknown.paths
 
 
-def faults(spec: Any, before: Any = None) -> list[str]:  # noqa: ANN401 - any JSON
-    causes = FieldErrors()
+def validation_errors(spec: Any, old: Any = None) -> list[str]:  # noqa: ANN401 - any JSON
+    errors = FieldErrors()
     item, _ = read(spec)
-    if before is None:
-        CustomResourceStrategy(WIDGETS).validate_create(item, causes)
+    if old is None:
+        CustomResourceStrategy(WIDGETS).validate_create(item, errors)
     else:
-        CustomResourceStrategy(WIDGETS).validate_update(
-            item, {"metadata": {}, "spec": before}, causes
-        )
-    return [str(cause) for cause in causes]
+        CustomResourceStrategy(WIDGETS).validate_update(item, {"metadata": {}, "spec": old}, errors)
+    return [str(error) for error in errors]
 
 
 def test_defaults_are_set_and_unknown_fields_left_out() -> None:
-    sent = {"size": "small", "ports": [{"name": "a", "x": 1}], "y": 1, "free": {"z": [{"q": 1}]}}
-    item, unknown = read({**sent, "since": None, "port": None})
+    body = {"size": "small", "ports": [{"name": "a", "x": 1}], "y": 1, "free": {"z": [{"q": 1}]}}
+    item, unknown = read({**body, "since": None, "port": None})
     assert item["spec"] == {
         "size": "small",
         "replicas": 1,
@@ -87,7 +85,7 @@ def test_defaults_are_set_and_unknown_fields_left_out() -> None:
 
 
 @pytest.mark.parametrize(
-    ("spec", "wanted"),
+    ("spec", "expected"),
     [
         ({}, ["spec.size: Required value"]),
         (
@@ -168,23 +166,23 @@ def test_defaults_are_set_and_unknown_fields_left_out() -> None:
         ({"size": "small", "since": None, "host": "a", "either": {"b": "x"}, "port": "http"}, []),
     ],
 )
-def test_values_are_checked(spec: Any, wanted: list[str]) -> None:  # noqa: ANN401 - any JSON
-    assert faults(spec) == wanted
+def test_values_are_validated(spec: Any, expected: list[str]) -> None:  # noqa: ANN401 - any JSON
+    assert validation_errors(spec) == expected
 
 
-def test_what_was_wrong_before_can_stay() -> None:
+def test_validation_ratchets() -> None:
     """Otherwise nothing could change an object after its definition became stricter."""
     old = {"size": "small", "ports": [{"name": "abcdefg", "number": 1}]}
     new = {"size": "large", "ports": [{"name": "abcdefg", "number": 1}, {"name": "b"}]}
-    assert faults(new, old) == []
-    assert faults({**new, "host": "A"}, old) != []
+    assert validation_errors(new, old) == []
+    assert validation_errors({**new, "host": "A"}, old) != []
 
 
 def test_a_pattern_cannot_keep_the_server_busy() -> None:
     text = msgspec.json.encode({"type": "object", "properties": {"a": {"pattern": "(a|a)*$"}}})
-    kind, causes = CustomType("a.b.c", msgspec.Raw(text)), FieldErrors()
-    CustomResourceStrategy(kind).validate_create({"metadata": {}, "a": "a" * 100_000 + "!"}, causes)
-    assert not causes
+    kind, errors = CustomType("a.b.c", msgspec.Raw(text)), FieldErrors()
+    CustomResourceStrategy(kind).validate_create({"metadata": {}, "a": "a" * 100_000 + "!"}, errors)
+    assert not errors
 
 
 def test_stored_objects_get_new_defaults() -> None:
