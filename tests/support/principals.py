@@ -11,9 +11,9 @@ import grpc
 from google.protobuf.descriptor_pool import Default
 from google.protobuf.message_factory import GetMessageClass
 
-from decube.client.access import ACCESS, TOKENS
 from decube.client.local_token import FILE_NAME, read_token
 from decube.client.rest import RestClient
+from decube.client.routes import ACCESS, TOKENS
 from decube.kit.http.connections import UnixConnection
 from decube.kit.unix_sockets import OWNER_SOCKET
 

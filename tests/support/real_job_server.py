@@ -10,7 +10,8 @@ from tests.support.job_server import FINAL
 from tests.support.waiting import wait_until
 
 from decube.client.local_token import with_local_token
-from decube.client.rest import JOBS, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import JOBS
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess

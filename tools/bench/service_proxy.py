@@ -72,7 +72,7 @@ class Load:
         self.desired, self.rules = DesiredState("node-1"), NftablesProxier()
 
     async def apply(self, services: Iterable[Object], slices: Iterable[Object]) -> list[float]:
-        """Apply changes. Return the milliseconds that passed, and those of the processor."""
+        """Apply changes. Return the milliseconds that passed, and the CPU time."""
         changes = [[Change(key_of(item), item) for item in items] for items in (services, slices)]
         begun_s, cpu_s = time.monotonic(), used_s()
         self.desired.update_services(changes[0])
@@ -82,7 +82,7 @@ class Load:
 
 
 def used_s() -> float:
-    """Return the processor time of this process and of its finished programs."""
+    """Return the CPU time of this process and of its child processes."""
     kinds = (resource.RUSAGE_SELF, resource.RUSAGE_CHILDREN)
     return sum(use.ru_utime + use.ru_stime for use in map(resource.getrusage, kinds))
 
@@ -97,10 +97,10 @@ async def measure_here(number: int, rounds: int) -> dict[str, list[float]]:
         load = Load()
         items = list(map(service, every)), list(map(endpoints, every))
         found["load all"].append(await load.apply(*items))
-        for one in range(CHANGES):
-            new = [service(number + one)], [endpoints(number + one)]
+        for index in range(CHANGES):
+            new = [service(number + index)], [endpoints(number + index)]
             found["add one"].append(await load.apply(*new))
-            found["change one"].append(await load.apply([], [endpoints(one, last=2)]))
+            found["change index"].append(await load.apply([], [endpoints(index, last=2)]))
     return {
         name: [statistics.median(values) for values in zip(*samples, strict=True)]
         for name, samples in found.items()

@@ -13,9 +13,9 @@ from os import environ
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.client.access import ACCESS
 from decube.client.local_token import with_local_token
-from decube.client.rest import DEFAULT_ADDRESS, JOBS, LEASES, PODS, SNAPSHOTS, RestClient
+from decube.client.rest import DEFAULT_ADDRESS, RestClient
+from decube.client.routes import ACCESS, JOBS, LEASES, PODS, SNAPSHOTS
 from decube.client.tls import ClientTls
 from decube.client.tokens import with_token
 from decube.kit.errors import DecubeError

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.client.local_token import local_file, read_token
+from decube.client.local_token import local_token_file, read_token
 from decube.client.rest import RestClient
 from decube.client.tls import ClientTls
 from decube.kit.errors import DecubeError
@@ -58,7 +58,7 @@ def _find_token(text: str, options: RemoteOptions) -> tuple[str, Path | None]:
     url = f"{'https' if is_secure else 'http'}://{endpoint.target}"
     try:
         client = RestClient(url, min(options.request_timeout_s, _PROOF_S_MAX), tls)
-        file = local_file(client)
+        file = local_token_file(client)
     except DecubeError:
         return text, None  # another etcd, or a failure that the first call reports
     if file is None or client.peer is None or is_secure:

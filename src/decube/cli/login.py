@@ -10,9 +10,9 @@ from decube.cli.options import Node, Output
 from decube.cli.output import print_line, print_object
 from decube.cli.standard_input import ask_hidden
 from decube.client import tokens
-from decube.client.access import ACCESS, USER
 from decube.client.local_token import as_owner
 from decube.client.rest import RestClient
+from decube.client.routes import ACCESS, USER
 from decube.kit.errors import Invalid, Unauthenticated
 
 Web = Annotated[bool, Parameter(negative="", help="Print a code for the web page.")]
@@ -44,7 +44,7 @@ def login(*, web: Web = False, node: Node = Node(), output: Output = "table") ->
     if node.token_file is not None:
         tokens.with_token(client, node.token_file)
     else:
-        client.token = tokens.checked(_typed(client.address), "the input")
+        client.token = tokens.validate_token(_typed(client.address), "the input")
     user = client.call("GET", USER)
     if user["method"] == "anonymous" and client.call("GET", ACCESS).get("is_guarded"):
         raise Unauthenticated(
@@ -56,7 +56,7 @@ def login(*, web: Web = False, node: Node = Node(), output: Output = "table") ->
             f"{client.address} needs no token: access control is off",
             hint="`decube access init` turns it on",
         )
-    file = tokens.store(client.address, client.token)
+    file = tokens.save_token(client.address, client.token)
     if client.address.startswith("http://") and not client.is_local:
         report(
             "the token travels without encryption: others on the network can read it",

@@ -22,7 +22,7 @@ def logout(*, node: Node = Node(), output: Output = "table") -> None:
         decube logout --address https://decube.example:8080
     """
     address = RestClient(node.address, node.timeout.seconds, node).address
-    existed = tokens.forget(address)
+    existed = tokens.delete_token(address)
     if output in ("json", "yaml"):
         print_object({"address": address, "logged_out": existed}, output)
     else:

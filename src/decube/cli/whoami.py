@@ -5,7 +5,7 @@ from cyclopts import App
 from decube.cli.options import Node, Output
 from decube.cli.output import print_line, print_object
 from decube.cli.table import print_table
-from decube.client.access import ACCESS, USER
+from decube.client.routes import ACCESS, USER
 
 _GUARDED = "you are anonymous: the Kubernetes API, jobs, tokens and snapshots need `decube login`"
 

@@ -1,1 +1,1 @@
-"""Client of DeCube's own APIs."""
+"""Clients of DeCube's REST API and of the Kubernetes API."""

@@ -1,4 +1,4 @@
-"""Next steps after an error, by the reason that a server or store reports with it."""
+"""Hints for the user, by the `reason` in the details of an error."""
 
 from typing import Final
 
@@ -9,4 +9,4 @@ HINTS_BY_REASON: Final = {
     "has all acknowledged writes",
     "unhealthy": "the server runs but its store takes no writes; its log has the cause; restart it",
 }
-"""These say more than a hint for the kind of error."""
+"""They take precedence over the default hint of the error class."""

@@ -184,13 +184,13 @@ class HttpClient:
         try:
             yield
         except TimeoutError as error:
-            raise Unavailable(f"{address} did not answer in time") from error
+            raise Unavailable(f"{address} did not respond in time") from error
         except ssl.SSLError as error:
             raise handshake_error(address, error) from error
         except OSError as error:
             raise Unavailable(f"cannot reach {address}: {failure_reason(error)}") from error
         except httptools.HttpParserError as error:
-            raise unexpected_response("with something that is not HTTP") from error
+            raise unexpected_response("something that is not HTTP") from error
 
     async def _connect(self, connection: ConnectionT) -> ConnectionT:
         destination = self._destination

@@ -1,15 +1,15 @@
-"""The token of a server on this machine, by which its owner is known without access control.
+"""The local token, which authenticates the owner of a server while access control is off.
 
-The server keeps it in a file that only its owner can read, and names that file to its clients. A
-client sends the token only to a server that proves to know it:
+The server keeps it in a file that only its owner can read, and tells clients the path. A client
+sends the token only after the server has proved that it knows the token:
 
     client                              server at 127.0.0.1:8080
       | GET /api/v1/local-access?nonce=N  |
       | <- file, HMAC(token, N, address)  |      address: where the server received this request
       | reads the file and compares       |
 
-So another program on that port gets nothing: it cannot prove to know the contents of a file that it
-names, and the proof of a server is useless at another address.
+So an impostor on that port learns nothing: it cannot compute the proof for a file that it names,
+and it cannot relay the proof of a real server, which is bound to that server's address.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import stat
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from decube.client.access import USER
+from decube.client.routes import USER
 from decube.kit.durable_files import replace_file
 from decube.kit.errors import Unimplemented
 from decube.kit.ids import RandomIds
@@ -42,11 +42,11 @@ _IDS: Final = RandomIds()
 
 
 def proof_of(token: str, nonce: str, address: tuple[str, int]) -> str:
-    """Return what proves to know a token, at one address."""
+    """Return the HMAC with which a server at an address proves that it knows the token."""
     host, port = address
-    # A listener for IPv4 and IPv6 sees IPv4 addresses in this form.
-    text = f"{nonce} {host.removeprefix('::ffff:')} {port}"
-    return hmac.digest(token.encode(), text.encode(), "sha256").hex()
+    # A dual-stack listener sees IPv4-mapped addresses.
+    message = f"{nonce} {host.removeprefix('::ffff:')} {port}"
+    return hmac.digest(token.encode(), message.encode(), "sha256").hex()
 
 
 def read_token(file: Path) -> str:
@@ -59,16 +59,16 @@ def read_token(file: Path) -> str:
         return ""
     try:
         is_file = stat.S_ISREG(os.fstat(descriptor).st_mode)
-        text = decode(os.read(descriptor, _FILE_BYTES_MAX)).strip() if is_file else ""
+        content = decode(os.read(descriptor, _FILE_BYTES_MAX)).strip() if is_file else ""
     except ValueError:
         return ""
     finally:
         os.close(descriptor)
-    return text if _TOKEN.fullmatch(text) else ""
+    return content if _TOKEN.fullmatch(content) else ""
 
 
 def ensure_token(data_directory: Path, ids: Ids = _IDS) -> tuple[Path, str]:
-    """Return a server's file and its token: a new one if others could read it. Raises `OSError`."""
+    """Return the token file and token, replacing a missing or exposed one. Raises `OSError`."""
     file = data_directory.absolute() / FILE_NAME
     token = read_token(file)
     if not token or file.stat().st_mode & (stat.S_IRWXG | stat.S_IRWXO):
@@ -78,39 +78,36 @@ def ensure_token(data_directory: Path, ids: Ids = _IDS) -> tuple[Path, str]:
 
 
 def local_token(client: RestClient, ids: Ids = _IDS) -> str:
-    """Return the token of the server, "" if it needs none or this user cannot read its file.
+    """Return the local token, or "" if the server needs none or this user cannot read it.
 
-    Raises what the request raises.
+    Raises `DecubeError`.
     """
-    file = local_file(client, ids)
+    file = local_token_file(client, ids)
     return "" if file is None else read_token(file)
 
 
-def local_file(client: RestClient, ids: Ids = _IDS) -> Path | None:
-    """Return the file with the token of the server, None like `local_token`.
-
-    It is in the data directory of the server.
-    """
+def local_token_file(client: RestClient, ids: Ids = _IDS) -> Path | None:
+    """Return the token file in the server's data directory, or None if the proof fails."""
     nonce = ids.token()
     try:
-        answer = client.call("GET", LOCAL_ACCESS, query={"nonce": nonce})
+        response = client.call("GET", LOCAL_ACCESS, query={"nonce": nonce})
     except Unimplemented:
         return None  # an older server without jobs
-    token = read_token(Path(answer["file"])) if answer["file"] else ""
+    token = read_token(Path(response["file"])) if response["file"] else ""
     if not token or client.peer is None:
         return None
-    is_proven = hmac.compare_digest(answer["proof"], proof_of(token, nonce, client.peer))
-    return Path(answer["file"]) if is_proven else None
+    is_proven = hmac.compare_digest(response["proof"], proof_of(token, nonce, client.peer))
+    return Path(response["file"]) if is_proven else None
 
 
 def as_owner(client: RestClient) -> RestClient:
-    """Return a client of the server's socket for its owner, if that is this user; else `client`.
+    """Switch to the server's Unix socket if this user owns the server; otherwise return `client`.
 
-    A user whose token the server accepts stays that user.
+    A client that is already authenticated by a token keeps its identity.
     """
     from decube.client.rest import RestClient  # noqa: PLC0415 - servers import this module too
 
-    if (file := local_file(client)) is None:
+    if (file := local_token_file(client)) is None:
         return client
     if client.token and client.call("GET", USER)["method"] != "anonymous":
         return client
@@ -118,6 +115,6 @@ def as_owner(client: RestClient) -> RestClient:
 
 
 def with_local_token(client: RestClient) -> RestClient:
-    """Give a client the token of its server, if that is on this machine and needs it."""
+    """Set a client's token to the local token, if its server runs on this machine and needs it."""
     client.token = local_token(client) or client.token
     return client

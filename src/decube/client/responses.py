@@ -1,4 +1,4 @@
-"""Decodes responses of the REST API; errors become the kinds of `kit.errors`."""
+"""Decodes responses of the REST API; errors become the classes of `kit.errors`."""
 
 from __future__ import annotations
 
@@ -21,72 +21,72 @@ from decube.kit.errors import (
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_KINDS: Final = {kind.code: kind for kind in ERROR_MAPPINGS}
+_ERRORS_BY_CODE: Final = {error_class.code: error_class for error_class in ERROR_MAPPINGS}
 
 
-def decode_response(text: bytes, status: int) -> Any:  # noqa: ANN401 - what JSON holds
-    """Return the JSON of a response. Raises the error in it, and `Unavailable` for other text."""
+def decode_response(body: bytes, status: int) -> Any:  # noqa: ANN401 - decoded JSON
+    """Decode a JSON body. Raises the error that it reports, or `Unavailable` if it is not JSON."""
     try:
-        value = json.loads(text)
+        value = json.loads(body)
     except ValueError as error:
-        raise unexpected_response(f"{status} with something that is not JSON") from error
+        raise unexpected_response(f"{status} and something that is not JSON") from error
     if isinstance(value, dict) and "error" in value and isinstance(value["error"], dict):
-        raise _error_in(value["error"], status)
+        raise _error_from_fields(value["error"], status)
     return value
 
 
-def error_from_response(status: int, text: bytes) -> DecubeError:
-    """Return the error for a response with an error status."""
+def error_from_response(status: int, body: bytes) -> DecubeError:
+    """Return the error that an HTTP error response reports."""
     try:
-        return _error_in(json.loads(text)["error"], status)
+        return _error_from_fields(json.loads(body)["error"], status)
     except (ValueError, KeyError, TypeError):
         return unexpected_response(f"{status} {http.client.responses.get(status, '')}".rstrip())
 
 
-def unexpected_response(answered: str) -> Unavailable:
-    """Return the error for a response that no DeCube server sends."""
+def unexpected_response(description: str) -> Unavailable:
+    """Return the error for a response that cannot come from a DeCube server."""
     return Unavailable(
-        f"the server answered {answered}",
+        f"the server responded with {description}",
         hint="is this the REST address of a DeCube server? --address or DECUBE_ADDRESS selects it",
     )
 
 
 def error_from_code(code: str, message: str) -> DecubeError:
-    """Return an error from a code and message that a server reported within a status."""
-    return _error_in({"code": code, "message": message}, http.HTTPStatus.OK)
+    """Return the error for a code and message embedded in a successful response."""
+    return _error_from_fields({"code": code, "message": message}, http.HTTPStatus.OK)
 
 
-def _error_in(answer: Mapping[str, Any], status: int) -> DecubeError:
-    """Return the error that the server answered."""
-    message = str(answer.get("message", f"the server answered {status}"))
-    details = dict(answer.get("details") or {})
-    if answer.get("code") == "tls_required":
+def _error_from_fields(fields: Mapping[str, Any], status: int) -> DecubeError:
+    """Convert the `error` object of a response to an exception."""
+    message = str(fields.get("message", f"the server responded with {status}"))
+    details = dict(fields.get("details") or {})
+    if fields.get("code") == "tls_required":
         return Invalid(
             "the server requires TLS",
             field="address",
             hint="give its CA with --cacert or DECUBE_CACERT, and write https:// in --address",
         )
-    if answer.get("code") == "unknown_route":
+    if fields.get("code") == "unknown_route":
         return Unimplemented(
             "the server has no such route",
             hint="it is older than this command, or this part is disabled in its settings",
         )
-    kind = _KINDS.get(str(answer.get("code")), Internal)
-    if kind is Compacted:
+    error_class = _ERRORS_BY_CODE.get(str(fields.get("code")), Internal)
+    if error_class is Compacted:
         return Compacted(message, compact_revision=int(details.get("compact_revision", 0)))
-    if kind is TooLarge:
+    if error_class is TooLarge:
         return TooLarge(message, limit_bytes=int(details.get("limit_bytes", 0)))
-    error = kind(message)
-    if kind is Unavailable and details.get("reason") not in HINTS_BY_REASON:
+    error = error_class(message)
+    if error_class is Unavailable and details.get("reason") not in HINTS_BY_REASON:
         details = {"hint": "the server is running but cannot do this now: try again", **details}
     error.details = details
     return error
 
 
 def failure_reason(error: Exception) -> str:
-    """Return why a connection failed, as the end of a sentence."""
+    """Describe a connection error in lower case, for the end of a message."""
     if isinstance(error, TimeoutError):
-        return "no answer in time"
+        return "no response in time"
     if isinstance(error, http.client.IncompleteRead):
         return "the connection was closed"
     reason = error.strerror if isinstance(error, OSError) else None

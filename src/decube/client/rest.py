@@ -32,18 +32,11 @@ if TYPE_CHECKING:
     from decube.client.tls import ClientTls
 
 DEFAULT_ADDRESS: Final = "127.0.0.1:8080"
-PODS: Final = "/api/v1/pods"
-LEASES: Final = "/api/v1/leases"
-JOBS: Final = "/api/v1/jobs"
-JOB_SECRETS: Final = "/api/v1/job-secrets"
-SCHEDULES: Final = "/api/v1/schedules"
-EXECUTORS: Final = "/api/v1/executors"
-SNAPSHOTS: Final = "/api/v1/snapshots"
 _UNIX: Final = "unix:"
 _ERROR_STATUS_MIN: Final = 300
 _HEALTH_STATUSES: Final = (200, 503)
 _CHUNK_BYTES: Final = 1 << 20
-_WAIT_LONGER: Final = "--timeout waits longer for an answer"
+_WAIT_LONGER: Final = "--timeout waits longer for a response"
 
 
 class Upload(NamedTuple):
@@ -264,7 +257,7 @@ class RestClient:
         try:
             try:
                 connection.connect()
-                # The connection forgets it if the response is the last one on it.
+                # `http.client` drops this reference after a `Connection: close`.
                 sock = connection.sock
                 if self._socket is None:
                     self.peer = sock.getpeername()[:2]
@@ -281,7 +274,7 @@ class RestClient:
             except OSError as error:
                 raise self._no_response_error(method, error) from error
             except http.client.HTTPException as error:
-                raise unexpected_response("with something that is not HTTP") from error
+                raise unexpected_response("something that is not HTTP") from error
             yield response, sock
         finally:
             connection.close()
@@ -293,7 +286,7 @@ class RestClient:
             unreachable.details = {"hint": hint}
             return unreachable
         if not self.is_local:
-            # The usual hint starts a server on this machine, which would have other data.
+            # The default hint suggests starting a local server, which would have other data.
             hint = "is the server running? --address or DECUBE_ADDRESS selects another"
             unreachable.details = {"hint": hint}
         return unreachable
@@ -302,9 +295,9 @@ class RestClient:
         """Return the error for a request that was sent but got no response."""
         reason = "in time" if isinstance(error, TimeoutError) else f"({failure_reason(error)})"
         if method == "GET":
-            return Unavailable(f"{self.address} did not answer {reason}", hint=_WAIT_LONGER)
+            return Unavailable(f"{self.address} did not respond {reason}", hint=_WAIT_LONGER)
         return Unavailable(
-            f"{self.address} did not answer {reason} and may have executed the request",
+            f"{self.address} did not respond {reason} and may have executed the request",
             hint=f"check the result before you repeat it; {_WAIT_LONGER}",
         )
 

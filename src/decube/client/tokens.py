@@ -1,8 +1,8 @@
-"""The token that a user presents to a server.
+"""Finds and stores the bearer tokens of a CLI user.
 
-It comes from a file, from `DECUBE_TOKEN`, or from the file in which `decube login` keeps one token
-for each address. Only the user can read that file. Unless the user chose a token, the owner of a
-server on this machine is known by the one in its data directory.
+A token comes from `--token-file`, from `DECUBE_TOKEN`, or from the private file in which
+`decube login` keeps one token per server. Without an explicit token, the owner of a local server
+falls back to the local token in its data directory.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ from decube.kit.text_files import read_text
 if TYPE_CHECKING:
     from decube.client.rest import RestClient
 
-VARIABLE: Final = "DECUBE_TOKEN"
+TOKEN_VARIABLE: Final = "DECUBE_TOKEN"  # noqa: S105 - a name, not a secret
 
 
 def with_token(client: RestClient, token_file: Path | None = None) -> RestClient:
-    """Give a client its token, if there is one. Raises `Invalid`."""
-    client.is_token_given = is_given(token_file)
+    """Set a client's bearer token from a file, the environment or a login. Raises `Invalid`."""
+    client.is_token_given = is_token_given(token_file)
     if token_file is not None:
         try:
             token = read_text(token_file.expanduser())
         except (OSError, ValueError) as error:
             reason = system_reason(error) if isinstance(error, OSError) else "it is not text"
             raise Invalid(f"cannot read {token_file}: {reason}", field="token_file") from error
-        client.token = checked(token, f"the file {token_file}")
-    elif given := os.environ.get(VARIABLE):
-        client.token = checked(given, VARIABLE)
+        client.token = validate_token(token, f"the file {token_file}")
+    elif given := os.environ.get(TOKEN_VARIABLE):
+        client.token = validate_token(given, TOKEN_VARIABLE)
     else:
-        client.token = _stored().get(client.address, "")
+        client.token = _read_tokens().get(client.address, "")
         client.find_local_token = _local_token
     return client
 
@@ -48,58 +48,58 @@ def _local_token(client: RestClient) -> str:
     return local_token(client)
 
 
-def is_given(token_file: Path | None = None) -> bool:
+def is_token_given(token_file: Path | None = None) -> bool:
     """Return whether the user gave a token explicitly, not by an earlier `decube login`."""
-    return token_file is not None or bool(os.environ.get(VARIABLE))
+    return token_file is not None or bool(os.environ.get(TOKEN_VARIABLE))
 
 
-def checked(text: str, source: str) -> str:
-    """Return a token without white space around it. Raises `Invalid`."""
+def validate_token(text: str, source: str) -> str:
+    """Strip and validate a token. `source` names its origin in errors. Raises `Invalid`."""
     token = text.strip()
     if not token or not token.isascii() or not token.isprintable() or " " in token:
         raise Invalid(f"{source} has no token, or more than one", field="token")
     return token
 
 
-def store(address: str, token: str) -> Path:
-    """Keep the token for a server; return the file."""
+def save_token(address: str, token: str) -> Path:
+    """Save the token for a server, and return the path of the token file."""
     _remove_kubeconfig(address)
-    return _write({**_stored(), address: token})
+    return _write_tokens({**_read_tokens(), address: token})
 
 
-def forget(address: str) -> bool:
-    """Delete the token for a server, and its kubeconfig; return whether there was one."""
-    tokens = _stored()
+def delete_token(address: str) -> bool:
+    """Delete the token and kubeconfig for a server, and return whether a token was saved."""
+    tokens = _read_tokens()
     _remove_kubeconfig(address)
     if address not in tokens:
         return False
     del tokens[address]
-    _write(tokens)
+    _write_tokens(tokens)
     return True
 
 
-def file_of_user() -> Path:
-    """Return the file with the user's tokens."""
+def user_token_file() -> Path:
+    """Return the path of the user's token file, `~/.config/decube/tokens.json` by default."""
     configured = os.environ.get("XDG_CONFIG_HOME", "")
-    # The specification requires that relative paths are ignored.
+    # The XDG specification requires that relative paths are ignored.
     home = Path(configured) if Path(configured).is_absolute() else Path("~/.config").expanduser()
     return home / "decube" / "tokens.json"
 
 
-def kubeconfig_of_user(address: str) -> Path:
-    """Return the file in which `decube kubeconfig` keeps the user's access to a server."""
+def user_kubeconfig_file(address: str) -> Path:
+    """Return the path at which `decube kubeconfig` saves the user's kubeconfig for a server."""
     name = re.sub(r"[^A-Za-z0-9.-]+", "_", address)
-    return file_of_user().with_name("kubeconfigs") / name
+    return user_token_file().with_name("kubeconfigs") / name
 
 
 def _remove_kubeconfig(address: str) -> None:
-    """Remove the copy of an earlier login, so that kubectl does not continue as that user."""
+    """Delete the kubeconfig of a previous login, so that kubectl stops using that identity."""
     with suppress(OSError):
-        kubeconfig_of_user(address).unlink()
+        user_kubeconfig_file(address).unlink()
 
 
-def _stored() -> dict[str, str]:
-    file = file_of_user()
+def _read_tokens() -> dict[str, str]:
+    file = user_token_file()
     try:
         tokens = json.loads(read_text(file))
     except (FileNotFoundError, NotADirectoryError):
@@ -112,16 +112,16 @@ def _stored() -> dict[str, str]:
     return tokens if isinstance(tokens, dict) else {}
 
 
-def _write(tokens: dict[str, str]) -> Path:
-    """Replace the file in one step, so that it is never incomplete or readable for others."""
-    file = file_of_user()
-    partial = file.with_suffix(f".{os.getpid()}")
+def _write_tokens(tokens: dict[str, str]) -> Path:
+    """Replace the token file atomically, with permissions only for the user."""
+    file = user_token_file()
+    temporary = file.with_suffix(f".{os.getpid()}")
     try:
         file.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-        descriptor = os.open(partial, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
+        descriptor = os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600)
         with os.fdopen(descriptor, "w", encoding="utf-8") as opened:
             json.dump(tokens, opened, indent=2)
-        partial.replace(file)
+        temporary.replace(file)
     except OSError as error:
         raise Invalid(f"cannot write {file}: {system_reason(error)}") from error
     return file

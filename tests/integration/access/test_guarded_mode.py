@@ -18,9 +18,9 @@ from tests.support.orchestrator import Orchestrator
 from tests.support.replicas import Replicas
 
 from decube.client import tokens
-from decube.client.access import ACCESS, TOKENS
 from decube.client.local_token import with_local_token
-from decube.client.rest import JOBS, SNAPSHOTS, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import ACCESS, JOBS, SNAPSHOTS, TOKENS
 from decube.kit.errors import Denied, Unauthenticated, Unavailable
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ def test_the_commands_of_the_owner_need_no_flags(
         server.ensure_started()
         cli, archive = cli_of(server), tmp_path / "snapshot.tar"
         monkeypatch.setenv("XDG_CONFIG_HOME", cli.environment["XDG_CONFIG_HOME"])
-        tokens.store(f"http://{server.rest_address}", "dc_of_an_earlier_server")
+        tokens.save_token(f"http://{server.rest_address}", "dc_of_an_earlier_server")
 
         snapshot = output_of(cli, "snapshots create -o name")
         output_of(cli, f"snapshots download {snapshot} {archive}")

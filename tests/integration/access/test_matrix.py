@@ -30,9 +30,8 @@ from tests.support.principals import (
 from tools.permission_tables import calls, parts, routes
 
 import decube
-from decube.client.access import ACCESS, KUBERNETES
 from decube.client.kubernetes.kubeconfig import load_client_config
-from decube.client.rest import JOBS
+from decube.client.routes import ACCESS, JOBS, KUBERNETES
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

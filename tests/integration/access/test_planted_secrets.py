@@ -12,7 +12,7 @@ import pytest
 from tests.support.replicas import Replicas
 
 from decube.access.state import KEY, AccessState, write_state
-from decube.client.access import ACCESS
+from decube.client.routes import ACCESS
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
 from decube.kit.errors import Denied

@@ -10,9 +10,9 @@ import pytest
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.access.authentication.failures import FAILURES_MAX
-from decube.client.access import ACCESS, TOKENS, USER
 from decube.client.local_token import local_token
 from decube.client.rest import RestClient
+from decube.client.routes import ACCESS, TOKENS, USER
 from decube.client.signed_token import SignedToken
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Exhausted, Unauthenticated, Unavailable
@@ -68,37 +68,37 @@ def program(node: NodeProcess) -> Program:
 
 async def test_a_token_is_renewed_in_time(program: Program) -> None:
     program.protect()
-    first = program.token.text()
+    first = program.token.get()
     identity = program.identity()
     assert (identity["user"], identity["method"]) == ("system:executor:build-1", "signed-token")
     await program.clock.advance(HOUR_S * 0.59)
-    assert program.token.text() == first
+    assert program.token.get() == first
     await program.clock.advance(HOUR_S * 0.22)
-    assert program.token.text() != first
+    assert program.token.get() != first
 
 
 async def test_a_token_is_used_until_its_end_without_a_server(program: Program) -> None:
     program.protect()
-    first = program.token.text()
+    first = program.token.get()
     assert program.node.stop() == 0
     await program.clock.advance(HOUR_S - 1)
-    assert program.token.text() == first
+    assert program.token.get() == first
     await program.clock.advance(1)
     with pytest.raises(Unavailable):
-        program.token.text()
+        program.token.get()
     program.node.ensure_started()
 
     def has_a_new_token() -> bool:
         # The first requests can come before the server knows the permissions.
         with suppress(Unavailable):
-            return program.token.text() != first
+            return program.token.get() != first
         return False
 
     wait_until(has_a_new_token, "the server exchanges the credential")
 
 
 def test_a_program_follows_access_control(program: Program) -> None:
-    assert program.token.text() == local_token(program.admin)
+    assert program.token.get() == local_token(program.admin)
     assert program.identity()["is_on"] is False
     program.protect()
     assert program.identity()["user"] == "system:executor:build-1"
@@ -135,14 +135,14 @@ async def test_other_threads_use_a_valid_token_during_its_renewal(program: Progr
         return program.client(program.credential["token"])
 
     token = SignedToken(connect, clock=program.clock)
-    first = token.text()
+    first = token.get()
     await program.clock.advance(HOUR_S * 0.9)
     begun.clear()
     resumed.clear()
-    renewing = threading.Thread(target=token.text)
+    renewing = threading.Thread(target=token.get)
     renewing.start()
     assert begun.wait(WAIT_S_MAX)
-    assert token.text() == first
+    assert token.get() == first
     resumed.set()
     renewing.join(WAIT_S_MAX)
-    assert token.text() != first
+    assert token.get() != first

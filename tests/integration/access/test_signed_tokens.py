@@ -9,8 +9,8 @@ import pytest
 from tests.support.cli import Cli, InnerCli
 from tests.support.node import NodeProcess
 
-from decube.client.access import SIGNED_TOKENS
 from decube.client.rest import RestClient
+from decube.client.routes import SIGNED_TOKENS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -16,7 +16,7 @@ from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.access.state import READ, AccessState, write_state
 from decube.access.users import ADMINISTRATORS
-from decube.client.access import TOKENS
+from decube.client.routes import TOKENS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied
 from decube.kit.ids import RandomIds

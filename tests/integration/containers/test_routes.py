@@ -65,19 +65,19 @@ def reaches(source: MachineNetwork, target: MachineNetwork, pods: tuple[str, str
 
 
 def test_pods_are_reached_directly_or_through_a_tunnel(machines: list[MachineNetwork]) -> None:
-    paths = []
+    routes = []
     for own, machine in enumerate(machines):
         others = {_PODS[n]: one.address for n, one in enumerate(machines) if n != own}
-        paths.append(NodeRoutes(machine.address, _PODS[own]))
+        routes.append(NodeRoutes(machine.address, _PODS[own]))
         with machine.entered():
-            asyncio.run(paths[own].sync(others))
+            asyncio.run(routes[own].sync(others))
             asyncio.run(NodeRoutes(machine.address, _PODS[own]).sync(others))  # after a restart
-    for one, other in ((0, 1), (0, 2), (2, 1)):
-        assert reaches(machines[one], machines[other], (_PODS[one], _PODS[other]))
+    for source, target in ((0, 1), (0, 2), (2, 1)):
+        assert reaches(machines[source], machines[target], (_PODS[source], _PODS[target]))
     with machines[0].entered():
         assert TUNNEL not in ip(f"route get {_PODS[1].replace('.0/', '.1 ').split()[0]}")
         assert TUNNEL in ip(f"route get {_PODS[2].replace('.0/', '.1 ').split()[0]}")
-        asyncio.run(paths[0].sync({_PODS[1]: machines[1].address}))
+        asyncio.run(routes[0].sync({_PODS[1]: machines[1].address}))
         assert _PODS[2] not in ip("route show")
         assert not ip(f"neighbour show dev {TUNNEL}")
     assert not reaches(machines[0], machines[2], (_PODS[0], _PODS[2]))
@@ -89,12 +89,12 @@ def test_pods_are_reached_directly_or_through_a_tunnel(machines: list[MachineNet
 
 def test_a_route_that_the_kernel_has_removed_returns(machines: list[MachineNetwork]) -> None:
     """The agent compared with its memory, so it stayed away after an interface was down."""
-    paths, others = NodeRoutes(machines[0].address, _PODS[0]), {_PODS[1]: machines[1].address}
+    routes, others = NodeRoutes(machines[0].address, _PODS[0]), {_PODS[1]: machines[1].address}
     with machines[0].entered():
-        asyncio.run(paths.sync(others))
+        asyncio.run(routes.sync(others))
         ip(f"route delete {_PODS[1]}")
-        asyncio.run(paths.verify())
-        asyncio.run(paths.sync(others))
+        asyncio.run(routes.verify())
+        asyncio.run(routes.sync(others))
         assert _PODS[1] in ip("route show")
 
 

@@ -9,7 +9,7 @@ from tests.support.executor import ExecutorProcess
 from tests.support.real_job_server import RealJobServer
 from tests.support.waiting import wait_until
 
-from decube.client.access import ACCESS, TOKENS
+from decube.client.routes import ACCESS, TOKENS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.node import NodeProcess
 
-from decube.client.rest import JOBS, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import JOBS
 from decube.kit.errors import Unimplemented
 
 if TYPE_CHECKING:

@@ -65,8 +65,8 @@ class Cluster:
 
     def sources(self, name: str = "web") -> str:
         """Return which pods reach another one."""
-        others = [one for one in self.pods if one != name]
-        return " ".join(one for one in others if self.reaches(self.pods[one], name))
+        others = [client for client in self.pods if client != name]
+        return " ".join(client for client in others if self.reaches(self.pods[client], name))
 
     def reaches(self, place: PodPlace | MachineNetwork, name: str) -> bool:
         """Return whether a connection to a pod works."""

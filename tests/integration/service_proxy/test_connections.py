@@ -65,7 +65,8 @@ class Cluster:
 
     def endpoints(self, *chosen: int, **conditions: bool) -> list[Object]:
         return [
-            endpoint(self.pods[one].address, f"node-{1 + one // 2}", **conditions) for one in chosen
+            endpoint(self.pods[index].address, f"node-{1 + index // 2}", **conditions)
+            for index in chosen
         ]
 
     def apply(self, *services: Object, slices: tuple[Object, ...] = ()) -> None:
@@ -105,7 +106,7 @@ def test_a_service_grows_and_shrinks(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(0, 1)),))
     for chosen in ((0, 1, 2), (3,), (0, 1, 2, 3)):
         cluster.apply(slices=(slice_of("web", *cluster.endpoints(*chosen)),))
-        desired = {cluster.pods[one].address for one in chosen}
+        desired = {cluster.pods[index].address for index in chosen}
         assert answers(cluster.network.machines[0], ADDRESS, 80).keys() == desired
 
 
@@ -122,7 +123,7 @@ def test_a_pod_reaches_itself(cluster: Cluster) -> None:
 
 def test_more_endpoints_than_usual_are_all_used(cluster: Cluster) -> None:
     addresses = cluster.pods[0].add_addresses(range(100, 170))
-    part = slice_of("web", *(endpoint(one, "node-1") for one in addresses))
+    part = slice_of("web", *(endpoint(address, "node-1") for address in addresses))
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(1)),))
     cluster.apply(slices=(part,))
     assert answers(cluster.pods[2], ADDRESS, 80, 1000).keys() == set(addresses)

@@ -36,10 +36,10 @@ def elements() -> dict[str, list[str]]:
     command = ["nft", "--json", "list", "table", "ip", "decube_services"]
     done = subprocess.run(command, check=True, capture_output=True)
     found: dict[str, list[str]] = {}
-    for one in json.loads(done.stdout)["nftables"]:
+    for entry in json.loads(done.stdout)["nftables"]:
         for kind in ("map", "set"):
-            if kind in one:
-                found[one[kind]["name"]] = sorted(map(json.dumps, one[kind].get("elem", ())))
+            if kind in entry:
+                found[entry[kind]["name"]] = sorted(map(json.dumps, entry[kind].get("elem", ())))
     return found
 
 
@@ -64,7 +64,7 @@ def desired() -> DesiredState:
 
 
 def test_both_ways_lead_to_the_same_elements(machine: LoopbackOnly) -> None:
-    """The second table replaces the first one, which only `nft` does."""
+    """The second table replaces the first entry, which only `nft` does."""
     with machine.entered():
         rules, services = NftablesProxier(), desired()
         asyncio.run(rules.sync(services))

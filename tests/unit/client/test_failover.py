@@ -26,8 +26,8 @@ async def test_the_next_server_answers_if_one_is_gone() -> None:
     servers = FailoverList([ServerAddress("127.0.0.1", lost), ServerAddress("127.0.0.1", left)])
     http = HttpClient(Destination("the servers", "", None, "", None, None, failover=servers))
     async with await asyncio.start_server(answer, "127.0.0.1", left):
-        found = await http.send(Request("GET", "/"), token="", timeout_s=10)
-        assert int(found.body) == left
+        responses = await http.send(Request("GET", "/"), token="", timeout_s=10)
+        assert int(responses.body) == left
         assert servers.all()[0].port == left, "it is tried first from now on"
     with pytest.raises(Unavailable):
         await http.send(Request("GET", "/"), token="", timeout_s=10)
@@ -37,7 +37,7 @@ async def test_the_next_server_answers_if_one_is_gone() -> None:
 async def test_a_server_that_cannot_work_is_asked_last() -> None:
     """It accepts connections, for example without its store."""
 
-    async def refuse(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def reject(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         await reader.readuntil(b"\r\n\r\n")
         writer.write(b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n")
         await writer.drain()
@@ -47,11 +47,11 @@ async def test_a_server_that_cannot_work_is_asked_last() -> None:
     servers = FailoverList([ServerAddress("127.0.0.1", ill), ServerAddress("127.0.0.1", well)])
     http = HttpClient(Destination("the servers", "", None, "", None, None, failover=servers))
     async with (
-        await asyncio.start_server(refuse, "127.0.0.1", ill),
+        await asyncio.start_server(reject, "127.0.0.1", ill),
         await asyncio.start_server(answer, "127.0.0.1", well),
     ):
-        found = [await http.send(Request("GET", "/"), token="", timeout_s=10) for _ in range(2)]
-        assert [one.status for one in found] == [503, 200]
+        responses = [await http.send(Request("GET", "/"), token="", timeout_s=10) for _ in range(2)]
+        assert [response.status for response in responses] == [503, 200]
     http.close()
 
 

@@ -58,7 +58,7 @@ def test_a_request_without_a_response_may_have_been_executed() -> None:
     """The message said "cannot reach", as if a timeout meant that nothing was written."""
     with (
         answering(b"", timeout_s=0.1) as client,
-        pytest.raises(Unavailable, match="did not answer in time and may have executed") as failed,
+        pytest.raises(Unavailable, match="did not respond in time and may have executed") as failed,
     ):
         client.call("POST", "/api/v1/pods", body={})
     assert "decube up" not in str(failed.value.details)
@@ -111,5 +111,5 @@ def test_a_stream_on_a_dead_connection_ends() -> None:
         client.stream("/x", {}, idle_timeout_s=0.1) as lines,
     ):
         assert next(lines) == 1
-        with pytest.raises(Unavailable, match="no answer in time"):
+        with pytest.raises(Unavailable, match="no response in time"):
             next(lines)

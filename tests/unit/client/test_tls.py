@@ -1,4 +1,4 @@
-"""Certificates of a client: a file that cannot be used is refused with the cause."""
+"""Certificates of a client: a file that cannot be used is rejected with the cause."""
 
 from __future__ import annotations
 

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from decube.client.access import ACCESS
+from decube.client.routes import ACCESS
 
 CAN_I: Final = f"{ACCESS}/can-i"
 _RBAC: Final = "rbac.authorization.k8s.io"

@@ -11,9 +11,8 @@ from typing import TYPE_CHECKING, Final
 from decube.cli.access.policies import Kind, all_policies
 from decube.cli.failures import report
 from decube.cli.paging import read_list
-from decube.client.access import ACCESS, TOKENS
 from decube.client.local_token import with_local_token
-from decube.client.rest import EXECUTORS
+from decube.client.routes import ACCESS, EXECUTORS, TOKENS
 from decube.kit.errors import Denied, Unauthenticated, Unimplemented
 
 if TYPE_CHECKING:

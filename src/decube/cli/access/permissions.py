@@ -10,7 +10,7 @@ from decube.cli.failures import exit_code_of, report
 from decube.cli.options import Node, Output
 from decube.cli.output import OutputFormat, print_line, print_object
 from decube.cli.table import print_table
-from decube.client.access import ACCESS
+from decube.client.routes import ACCESS
 from decube.kit.errors import Denied, Invalid
 
 Namespace = Annotated[

@@ -11,8 +11,8 @@ from decube.cli.failures import report_error
 from decube.cli.options import Node, Output
 from decube.cli.output import OutputFormat, print_line, print_object
 from decube.cli.table import print_table
-from decube.client.access import ACCESS
 from decube.client.rest import RestClient
+from decube.client.routes import ACCESS
 from decube.kit.errors import DecubeError, Invalid, NotFound
 
 Kind = Literal["roles", "clusterroles", "rolebindings", "clusterrolebindings"]

@@ -14,8 +14,8 @@ from decube.cli.options import TIMEOUT_DEFAULT, Node, Output
 from decube.cli.output import OutputFormat, print_line, print_object
 from decube.cli.table import print_table
 from decube.client import tokens
-from decube.client.access import ACCESS, TOKENS, USER
 from decube.client.rest import RestClient
+from decube.client.routes import ACCESS, TOKENS, USER
 from decube.kit.errors import Conflict, Unavailable
 from decube.kit.unix_sockets import OWNER_SOCKET
 
@@ -53,7 +53,7 @@ def init(
     created = client.call("POST", f"{ACCESS}/init", body={"user": user})
     client.token = created["token"]
     # From here on the token is safe, whatever happens next.
-    file = tokens.store(client.address, client.token)
+    file = tokens.save_token(client.address, client.token)
     client.call("PUT", ACCESS, body={"is_on": True})
     client.call("GET", USER)
     if output in ("json", "yaml"):

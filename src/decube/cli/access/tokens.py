@@ -14,8 +14,8 @@ from decube.cli.output import OutputFormat, print_line
 from decube.cli.paging import read_list
 from decube.cli.table import Columns
 from decube.cli.ttl import ttl_seconds
-from decube.client.access import SIGNED_TOKENS, TOKENS
 from decube.client.rest import RestClient
+from decube.client.routes import SIGNED_TOKENS, TOKENS
 from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, NotFound
 

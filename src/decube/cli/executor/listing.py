@@ -7,7 +7,7 @@ from decube.cli.nouns import Noun, Object
 from decube.cli.options import Node, Output
 from decube.cli.paging import Listing
 from decube.cli.table import Columns
-from decube.client.rest import EXECUTORS
+from decube.client.routes import EXECUTORS
 
 
 def _row(executor: Object) -> tuple[str, ...]:

@@ -14,7 +14,7 @@ from decube.cli.failures import report
 from decube.cli.options import TIMEOUT_DEFAULT, Node
 from decube.client.local_token import with_local_token
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
-from decube.client.tokens import file_of_user, is_given
+from decube.client.tokens import is_token_given, user_token_file
 from decube.kit.durations import Duration
 from decube.kit.errors import Invalid
 
@@ -34,7 +34,7 @@ def job_client(node: Node, timeout_s: float = 0.0) -> RestClient:
     if token and not client.token:
         client.token = token
         return client
-    return client if is_given(node.token_file) else with_local_token(client)
+    return client if is_token_given(node.token_file) else with_local_token(client)
 
 
 # MERGED Octavius' client file, `octavius_client.yaml`, and its variables.
@@ -61,7 +61,7 @@ class ClientSettings(NamedTuple):
 
 def own_file() -> Path:
     """Return the file that `decube jobs config` writes."""
-    return file_of_user().with_name(FILE_NAME)
+    return user_token_file().with_name(FILE_NAME)
 
 
 def client_settings() -> ClientSettings | None:

@@ -18,7 +18,8 @@ from decube.cli.options import Node, Output
 from decube.cli.output import OutputFormat, print_line
 from decube.cli.paging import read_list
 from decube.cli.table import in_one_line, print_table
-from decube.client.rest import JOBS, SCHEDULES, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import JOBS, SCHEDULES
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, system_reason
 
 

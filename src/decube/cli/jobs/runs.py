@@ -12,8 +12,8 @@ from decube.cli.options import Node, Output
 from decube.cli.output import print_line
 from decube.cli.paging import read_list
 from decube.cli.table import Columns, in_one_line
-from decube.client.access import USER
 from decube.client.rest import RestClient
+from decube.client.routes import USER
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
 
 RUNS: Final = "/api/v1/runs"

@@ -14,7 +14,8 @@ from decube.cli.output import OutputFormat, print_line, print_object
 from decube.cli.paging import read_list
 from decube.cli.table import Columns, print_table
 from decube.cli.ttl import ttl_seconds
-from decube.client.rest import SCHEDULES, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import SCHEDULES
 from decube.kit.errors import Denied, NotFound
 
 app = App(name="schedule", help="Run jobs at certain times.", version_flags=[])

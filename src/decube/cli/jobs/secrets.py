@@ -13,7 +13,7 @@ from decube.cli.options import Node, Output
 from decube.cli.output import print_line, print_object
 from decube.cli.standard_input import ask_hidden, read_input
 from decube.cli.table import print_table
-from decube.client.rest import JOB_SECRETS
+from decube.client.routes import JOB_SECRETS
 from decube.kit.errors import Invalid, NotFound, system_reason
 from decube.kit.text_files import decode
 

@@ -9,7 +9,7 @@ from decube.cli.leases.run import run
 from decube.cli.options import Metadata, Node, Output, metadata_of
 from decube.cli.paging import read_list
 from decube.cli.ttl import lease_ttl_seconds
-from decube.client.rest import LEASES
+from decube.client.routes import LEASES
 
 app = App(name="leases", help="Hold a name for a limited time.", version_flags=[])
 

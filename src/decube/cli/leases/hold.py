@@ -10,7 +10,8 @@ from dataclasses import dataclass
 from typing import Any
 
 from decube.cli.failures import report
-from decube.client.rest import LEASES, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import LEASES
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import (

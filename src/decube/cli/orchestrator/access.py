@@ -13,8 +13,8 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
 
-from decube.client.access import KUBERNETES, USER
 from decube.client.rest import DEFAULT_ADDRESS
+from decube.client.routes import KUBERNETES, USER
 from decube.kit.errors import Denied, NotFound, Unauthenticated, Unimplemented, system_reason
 
 if TYPE_CHECKING:
@@ -149,7 +149,7 @@ def kubeconfig_in(data_dir: Path) -> Path:
 
 def _details_of(client: "RestClient") -> tuple[Connection, Path | None]:
     """Ask a server about its Kubernetes API. The file is None unless this user is its owner."""
-    from decube.client.kubernetes.kubeconfig import has_authority
+    from decube.client.kubernetes.kubeconfig import has_ca
 
     token, client.token = client.token, ""  # the route is public, but would refuse an old token
     try:
@@ -161,7 +161,7 @@ def _details_of(client: "RestClient") -> tuple[Connection, Path | None]:
     connection = Connection(client, details["address"], details["certificate_authority"])
     # Through a tunnel or a mapped port, a file at that path belongs to another server.
     file = Path(details["kubeconfig"])
-    is_own = file.match(str(_PLACE)) and has_authority(file, connection.authority)
+    is_own = file.match(str(_PLACE)) and has_ca(file, connection.authority)
     return connection, file if is_own else None
 
 

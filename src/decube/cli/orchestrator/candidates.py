@@ -14,7 +14,7 @@ from decube.kit.errors import NotFound
 if TYPE_CHECKING:
     from decube.cli.candidates import Typed
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.discovery import Kinds
+    from decube.client.kubernetes.discovery import ResourceMapper
     from decube.client.kubernetes.kubeconfig import ClientConfig
 
 _TIMEOUT_S: Final = 1.0
@@ -40,11 +40,11 @@ def object_candidates(typed: "Typed") -> Iterator[tuple[str, str]]:
 
 async def _read(typed: "Typed", access: "ClientConfig") -> list[str]:
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.discovery import read_kinds
+    from decube.client.kubernetes.discovery import discover_resources
 
     api = KubernetesClient(access, timeout_s=_TIMEOUT_S)
     try:
-        kinds = await read_kinds(api)
+        kinds = await discover_resources(api)
         namespace = typed.options.get("--namespace") or access.namespace
         return await _names(api, kinds, typed, namespace)
     finally:
@@ -52,7 +52,7 @@ async def _read(typed: "Typed", access: "ClientConfig") -> list[str]:
 
 
 async def _names(
-    api: "KubernetesClient", kinds: "Kinds", typed: "Typed", namespace: str
+    api: "KubernetesClient", kinds: "ResourceMapper", typed: "Typed", namespace: str
 ) -> list[str]:
     before = typed.arguments[2 if typed.arguments[0] == "rollout" else 1 :]
     kind_name, slash, _ = typed.current.partition("/")

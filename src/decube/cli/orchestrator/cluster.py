@@ -14,7 +14,7 @@ from decube.client.rest import DEFAULT_ADDRESS
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.discovery import Kinds
+    from decube.client.kubernetes.discovery import ResourceMapper
     from decube.client.kubernetes.kubeconfig import ClientConfig
 
 T = TypeVar("T")
@@ -39,11 +39,11 @@ class Session:
     api: "KubernetesClient"
     namespace: str
 
-    async def kinds(self) -> "Kinds":
+    async def kinds(self) -> "ResourceMapper":
         """Return the kinds of the server."""
-        from decube.client.kubernetes.discovery import read_kinds
+        from decube.client.kubernetes.discovery import discover_resources
 
-        return await read_kinds(self.api)
+        return await discover_resources(self.api)
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -16,7 +16,7 @@ from decube.cli.output import print_line, print_object
 from decube.kit.errors import DecubeError, Invalid, NotFound
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import Kind
+    from decube.client.kubernetes.discovery import ApiResource
 
 app = App(name="delete", version_flags=[])
 _LIMIT_S: Final = 600.0
@@ -25,7 +25,7 @@ _LIMIT_S: Final = 600.0
 class Doomed(NamedTuple):
     """An object to delete."""
 
-    kind: "Kind"
+    kind: "ApiResource"
     namespace: str
     name: str
 

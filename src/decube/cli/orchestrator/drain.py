@@ -15,7 +15,7 @@ from decube.cli.output import print_line, print_object
 from decube.kit.errors import Exhausted, NotFound, Unavailable
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import Kind
+    from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.resource import Object
 
 app = App(name="drain", version_flags=[])
@@ -82,7 +82,7 @@ def drain(
 
 async def _evict_all(
     session: Session,
-    kind: "Kind",
+    kind: "ApiResource",
     pods: list["Object"],
     grace_period: int | None,
     limit_s: float,
@@ -104,7 +104,9 @@ async def _evict_all(
     return waits
 
 
-async def _evict(session: Session, kind: "Kind", pod: "Object", grace_period: int | None) -> None:
+async def _evict(
+    session: Session, kind: "ApiResource", pod: "Object", grace_period: int | None
+) -> None:
     """Evict a pod as soon as the disruption budgets allow it."""
     metadata = pod["metadata"]
     options = {} if grace_period is None else {"gracePeriodSeconds": grace_period}

@@ -10,8 +10,8 @@ from cyclopts import App, Parameter
 from decube.cli.options import Node, Output
 from decube.cli.orchestrator.access import MOUNT, Connection, connect, kubeconfig_in
 from decube.cli.output import print_line, print_object
-from decube.client.kubernetes.kubeconfig_file import embedded, kubeconfig_of
-from decube.client.tokens import kubeconfig_of_user
+from decube.client.kubernetes.kubeconfig_file import encode_pem_data, kubeconfig_of
+from decube.client.tokens import user_kubeconfig_file
 from decube.kit.addresses import Address
 from decube.kit.durable_files import replace_file
 from decube.kit.errors import AlreadyExists, Invalid, system_reason
@@ -60,7 +60,7 @@ def kubeconfig(
     elif (connection := connect(node)).owner_file is not None:
         path = _owners(connection.owner_file, path, server)
     else:
-        path = path or kubeconfig_of_user(connection.client.address)
+        path = path or user_kubeconfig_file(connection.client.address)
         _write(path, _users(connection, node, server))
     if output == "table":
         print_line(f"export KUBECONFIG={shlex.quote(str(path))}")
@@ -90,7 +90,7 @@ def _users(connection: Connection, node: Node, server: str) -> bytes:
     if client.token and (server or is_reachable):
         cluster = {
             "server": f"https://{(server or connection.address).removeprefix('https://')}",
-            "certificate-authority-data": embedded(connection.authority.encode()),
+            "certificate-authority-data": encode_pem_data(connection.authority.encode()),
         }
         return kubeconfig_of(cluster, {"token": client.token}, user=connection.user)
     # Only the REST port is reachable, or knows the CA of the user's certificate.

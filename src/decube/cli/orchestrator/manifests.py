@@ -10,7 +10,7 @@ from decube.cli.documents import read_manifests
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import Kind, Kinds
+    from decube.client.kubernetes.discovery import ApiResource, ResourceMapper
     from decube.client.kubernetes.resource import Object
 
 Files = Annotated[
@@ -31,7 +31,7 @@ _ENDINGS: Final = (".yaml", ".yml", ".json")
 class Manifest(NamedTuple):
     """An object of a file, with its kind and its namespace."""
 
-    kind: "Kind"
+    kind: "ApiResource"
     namespace: str
     item: "Object"
     source: str
@@ -68,7 +68,7 @@ def read_objects(files: Sequence[Path], *, recursive: bool) -> list[tuple[str, "
 
 
 def with_kinds(
-    kinds: "Kinds", objects: Sequence[tuple[str, "Object"]], given: str, usual: str
+    kinds: "ResourceMapper", objects: Sequence[tuple[str, "Object"]], given: str, usual: str
 ) -> list[Manifest]:
     """Find the kind and namespace of each object. Raises `Invalid`.
 

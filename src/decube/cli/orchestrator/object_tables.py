@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from decube.cli.table import Columns, print_table
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import Kind
+    from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.tables import ObjectTable, Row
 
 
@@ -25,7 +25,9 @@ def heads(table: "ObjectTable", look: Look) -> list[str]:
     return ["NAMESPACE"] * look.all_namespaces + shown + ["LABELS"] * look.labels
 
 
-def cells(table: "ObjectTable", row: "Row", look: Look, kind: "Kind | None" = None) -> list[str]:
+def cells(
+    table: "ObjectTable", row: "Row", look: Look, kind: "ApiResource | None" = None
+) -> list[str]:
     """Return a row as text. With a kind, names have it, because other kinds follow."""
     shown = [_text(row.cells[place]) for place in _places(table, look)]
     if kind is not None:
@@ -39,7 +41,7 @@ def cells(table: "ObjectTable", row: "Row", look: Look, kind: "Kind | None" = No
     )
 
 
-def print_objects(table: "ObjectTable", look: Look, kind: "Kind | None" = None) -> None:
+def print_objects(table: "ObjectTable", look: Look, kind: "ApiResource | None" = None) -> None:
     """Print a table."""
     names = heads(table, look)
     required = len(names) if look.is_wide or look.labels else 1 + look.all_namespaces

@@ -17,7 +17,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid, NotFound
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import Kind
+    from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.resource import Object
 
 app = App(name="rollout", help="Follow, restart and undo rollouts.", version_flags=[])
@@ -149,7 +149,9 @@ def resume(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "
     _change(cluster, resources, {"paused": None}, "resumed", output)
 
 
-def _finished(kind: "Kind", name: str, *, is_shown: bool) -> Callable[["Object | None"], bool]:
+def _finished(
+    kind: "ApiResource", name: str, *, is_shown: bool
+) -> Callable[["Object | None"], bool]:
     """Return a check for the end of a rollout, which prints each new state."""
     last = ""
 
@@ -180,7 +182,7 @@ def _change(
 
 
 async def _patched(
-    session: Session, kind: "Kind", name: str, patch: "Object | list[Object]"
+    session: Session, kind: "ApiResource", name: str, patch: "Object | list[Object]"
 ) -> "Object":
     """Change an object with a JSON patch, which is a list, or a strategic merge patch."""
     path = kind.resource.path(session.namespace, name)
@@ -189,7 +191,7 @@ async def _patched(
     return found
 
 
-def _print_done(kind: "Kind", item: "Object", done: str, output: str) -> None:
+def _print_done(kind: "ApiResource", item: "Object", done: str, output: str) -> None:
     if output in ("json", "yaml"):
         item["metadata"].pop("managedFields", None)
         print_object(item, output)
@@ -199,7 +201,7 @@ def _print_done(kind: "Kind", item: "Object", done: str, output: str) -> None:
 
 async def _objects(
     session: Session, resources: Sequence[str]
-) -> AsyncIterator[tuple["Kind", str, "Object"]]:
+) -> AsyncIterator[tuple["ApiResource", str, "Object"]]:
     """Yield the named objects, which must exist."""
     for kind, names in named_targets(await session.kinds(), resources):
         if kind.name not in _KINDS or kind.group != "apps":

@@ -153,13 +153,13 @@ async def _try_out(
     registered: Callable[[int], None],
 ) -> "TrialResult":
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.discovery import read_kinds
+    from decube.client.kubernetes.discovery import discover_resources
     from decube.client.kubernetes.kubeconfig import load_client_config
     from decube.parts.orchestrator.simulation.trial import run_trial, wait_until_ready
 
     api = KubernetesClient(load_client_config(kubeconfig))
     await wait_until_ready(api)
-    manifests = with_kinds(await read_kinds(api), objects, "", "default")
+    manifests = with_kinds(await discover_resources(api), objects, "", "default")
 
     async def create() -> None:
         for namespace in dict.fromkeys(one.namespace for one in manifests if one.namespace):

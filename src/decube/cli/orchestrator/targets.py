@@ -8,7 +8,7 @@ from cyclopts import Parameter
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import Kind, Kinds
+    from decube.client.kubernetes.discovery import ApiResource, ResourceMapper
 
 Targets = Annotated[
     str,
@@ -19,11 +19,11 @@ Targets = Annotated[
 class Target(NamedTuple):
     """A kind, and the names of its objects; without a name, all are meant."""
 
-    kind: "Kind"
+    kind: "ApiResource"
     names: list[str]
 
 
-def parse_targets(kinds: "Kinds", typed: Sequence[str]) -> list[Target]:
+def parse_targets(kinds: "ResourceMapper", typed: Sequence[str]) -> list[Target]:
     """Return what was typed. Raises `Invalid` and `NotFound`."""
     if not typed:
         raise Invalid(
@@ -32,7 +32,7 @@ def parse_targets(kinds: "Kinds", typed: Sequence[str]) -> list[Target]:
     if not any("/" in one for one in typed):
         found = [kind for one in typed[0].split(",") if one for kind in kinds.named(one)]
         return [Target(kind, list(typed[1:])) for kind in dict.fromkeys(found)]
-    targets: dict[Kind, Target] = {}
+    targets: dict[ApiResource, Target] = {}
     for one in typed:
         kind_name, slash, name = one.partition("/")
         if not slash or not kind_name or not name or "/" in name:
@@ -42,7 +42,7 @@ def parse_targets(kinds: "Kinds", typed: Sequence[str]) -> list[Target]:
     return list(targets.values())
 
 
-def named_targets(kinds: "Kinds", typed: Sequence[str]) -> list[Target]:
+def named_targets(kinds: "ResourceMapper", typed: Sequence[str]) -> list[Target]:
     """Return what was typed, which must have names. Raises `Invalid` and `NotFound`."""
     targets = parse_targets(kinds, typed)
     for target in targets:

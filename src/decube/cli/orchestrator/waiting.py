@@ -10,13 +10,13 @@ from decube.cli.progress import progress_bar
 from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import Kind
+    from decube.client.kubernetes.discovery import ApiResource
 
 
 class Awaited(NamedTuple):
     """An object, and what must become true about it. It gets None if the object does not exist."""
 
-    kind: "Kind"
+    kind: "ApiResource"
     namespace: str
     name: str
     is_met: Callable[[dict[str, Any] | None], bool]

@@ -9,7 +9,8 @@ from decube.cli.output import print_object
 from decube.cli.pods.file import check_rules, read_pods
 from decube.cli.pods.options import Fields, PodFile, Scope, merged_with_options
 from decube.cli.pods.output import POD, Pod
-from decube.client.rest import PODS, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import PODS
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
 
 Outcome = Literal["created", "configured", "unchanged"]

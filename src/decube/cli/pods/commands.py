@@ -21,7 +21,7 @@ from decube.cli.pods.options import (
 )
 from decube.cli.pods.output import POD
 from decube.cli.pods.watch import watch
-from decube.client.rest import PODS
+from decube.client.routes import PODS
 from decube.kit.errors import AlreadyExists, Conflict, Invalid
 
 app = App(name="pods", help="Create, read, change and watch pods.", version_flags=[])

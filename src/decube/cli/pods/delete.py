@@ -10,7 +10,8 @@ from decube.cli.output import OutputFormat, print_line, print_object
 from decube.cli.paging import read_list
 from decube.cli.pods.options import Selection
 from decube.cli.pods.output import POD, Pod
-from decube.client.rest import PODS, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import PODS
 from decube.kit.errors import Conflict, DecubeError, Invalid
 
 _TRIES_MAX: Final = 5

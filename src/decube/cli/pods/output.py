@@ -4,7 +4,7 @@ from typing import Final
 
 from decube.cli.nouns import Noun, Object
 from decube.cli.table import Columns
-from decube.client.rest import PODS
+from decube.client.routes import PODS
 
 Pod = Object
 

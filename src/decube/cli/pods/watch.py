@@ -18,7 +18,8 @@ from decube.cli.output import as_json, as_yaml, print_line
 from decube.cli.pods.options import Selection
 from decube.cli.pods.output import Pod
 from decube.cli.pods.watch_table import ChangeTable
-from decube.client.rest import PODS, RestClient
+from decube.client.rest import RestClient
+from decube.client.routes import PODS
 from decube.kit.errors import (
     Closed,
     Compacted,

@@ -14,7 +14,7 @@ from decube.cli.snapshots.output import SNAPSHOT, size_text
 from decube.cli.snapshots.progress import wait_until_completed, with_progress
 from decube.cli.snapshots.restore import restore
 from decube.cli.table import print_table
-from decube.client.rest import SNAPSHOTS
+from decube.client.routes import SNAPSHOTS
 from decube.kit.errors import Damaged, Denied
 
 app = App(name="snapshots", help="Create, check and restore snapshots.", version_flags=[])

@@ -4,7 +4,7 @@ from typing import Final
 
 from decube.cli.nouns import Noun, Object
 from decube.cli.table import Columns
-from decube.client.rest import SNAPSHOTS
+from decube.client.routes import SNAPSHOTS
 
 _KIB: Final = 1024
 _UNITS: Final = ("B", "KiB", "MiB", "GiB", "TiB")

@@ -1,1 +1,1 @@
-"""A client of the Kubernetes API, for DeCube's and other servers."""
+"""A client for any Kubernetes API server, with kubeconfig, discovery and informers."""

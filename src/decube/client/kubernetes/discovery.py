@@ -1,4 +1,4 @@
-"""Finds the kinds that a server has, by any name that people use for them."""
+"""API discovery, and the lookup of resources by plural, singular, short name or category."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ _ACCEPT: Final = (
 )
 
 
-class Kind(NamedTuple):
-    """A kind of objects. `names` are in lower case, without the group."""
+class ApiResource(NamedTuple):
+    """A resource from API discovery. `name` is its kind, `names` are its lowercase aliases."""
 
     resource: Resource
     name: str
@@ -42,71 +42,74 @@ class Kind(NamedTuple):
         return self.resource.resource
 
     def reference(self, name: str) -> str:
-        """Return the text with which a command names an object: `deployment.apps/web`."""
+        """Return an object name as `kubectl -o name` prints it: `deployment.apps/web`."""
         group = f".{self.group}" if self.group else ""
         return f"{self.name.lower()}{group}/{name}"
 
 
-class Kinds:
-    """The kinds of one server, in the order of its discovery."""
+class ResourceMapper:
+    """Maps names and objects to the resources of a server, like a `RESTMapper`."""
 
-    def __init__(self, kinds: list[Kind]) -> None:
+    def __init__(self, kinds: list[ApiResource]) -> None:
         self._kinds = kinds
 
-    def named(self, typed: str) -> list[Kind]:
-        """Return the kind `deploy` or `deployments.apps`, or those of the category `all`.
+    def named(self, argument: str) -> list[ApiResource]:
+        """Resolve a resource name such as `deploy` or `deployments.apps`, or a category (`all`).
 
         Raises `NotFound`.
         """
-        name, _, group = typed.lower().partition(".")
+        name, _, group = argument.lower().partition(".")
         for kind in self._kinds:
             versioned = f"{kind.resource.api_version.rpartition('/')[2]}.{kind.group}".rstrip(".")
             if name in kind.names and group in ("", kind.group, versioned):
                 return [kind]
-        found = [kind for kind in self._kinds if name in kind.categories and not group]
-        if found:
-            return found
-        known = sorted(name for kind in self._kinds for name in kind.names)
-        near = difflib.get_close_matches(name, known, n=1)
+        if in_category := [kind for kind in self._kinds if name in kind.categories and not group]:
+            return in_category
+        aliases = sorted(name for kind in self._kinds for name in kind.names)
+        similar = difflib.get_close_matches(name, aliases, n=1)
         raise NotFound(
-            f'the server has no resource type "{typed}"',
-            hint=f"did you mean {near[0]}?" if near else "`decube get all` shows the usual ones",
+            f'the server has no resource type "{argument}"',
+            hint=f"did you mean {similar[0]}?"
+            if similar
+            else "`decube get all` shows the usual ones",
         )
 
-    def of(self, item: Object) -> Kind | None:
-        """Return the kind of an object."""
+    def of(self, item: Object) -> ApiResource | None:
+        """Return the resource for the `apiVersion` and `kind` of an object."""
         for kind in self._kinds:
             if (kind.resource.api_version, kind.name) == (item["apiVersion"], item["kind"]):
                 return kind
         return None
 
-    def __iter__(self) -> Iterator[Kind]:
-        """Return the kinds in order."""
+    def __iter__(self) -> Iterator[ApiResource]:
+        """Iterate over the resources in discovery order."""
         return iter(self._kinds)
 
 
-async def read_kinds(api: KubernetesClient) -> Kinds:
-    """Ask a server for its kinds."""
+async def discover_resources(api: KubernetesClient) -> ResourceMapper:
+    """Read a server's resources through aggregated discovery."""
     kinds = []
     for path in ("/api", "/apis"):
-        found = await api.call("GET", path, accept=_ACCEPT)
-        for group in found["items"]:
+        discovery = await api.call("GET", path, accept=_ACCEPT)
+        for group in discovery["items"]:
             for version in group["versions"]:
                 name = group["metadata"].get("name", "")
                 api_version = f"{name}/{version['version']}" if name else version["version"]
-                kinds += [_kind(api_version, one) for one in version.get("resources") or ()]
-    return Kinds(kinds)
+                kinds += [
+                    _parse_resource(api_version, entry) for entry in version.get("resources") or ()
+                ]
+    return ResourceMapper(kinds)
 
 
-def _kind(api_version: str, found: dict[str, Any]) -> Kind:
-    name = found["responseKind"]["kind"]
-    names = {found["resource"], found.get("singularResource"), name.lower()}
-    return Kind(
-        Resource(api_version, found["resource"]),
+def _parse_resource(api_version: str, entry: dict[str, Any]) -> ApiResource:
+    name = entry["responseKind"]["kind"]
+    names = {entry["resource"], entry.get("singularResource"), name.lower()}
+    return ApiResource(
+        Resource(api_version, entry["resource"]),
         name,
-        found["scope"] == "Namespaced",
-        frozenset(filter(None, names | set(found.get("shortNames") or ()))),
-        tuple(found.get("categories") or ()),
-        tuple(found["verbs"]),
-        tuple(one["subresource"] for one in found.get("subresources") or ()),
+        entry["scope"] == "Namespaced",
+        frozenset(filter(None, names | set(entry.get("shortNames") or ()))),
+        tuple(entry.get("categories") or ()),
+        tuple(entry["verbs"]),
+        tuple(subresource["subresource"] for subresource in entry.get("subresources") or ()),
     )

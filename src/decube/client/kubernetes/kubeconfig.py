@@ -1,6 +1,6 @@
-"""Reads where a kubeconfig leads: the server, its authority, and the user's credentials.
+"""Loads a kubeconfig: the server, its CA, and the user's credentials.
 
-Programs that fetch credentials are not run: only kubectl does that.
+`exec` and `auth-provider` credential plugins are not supported.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from decube.kit.yaml_documents import parse_document
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 
-_PROGRAMS: Final = ("exec", "auth-provider")
+_CREDENTIAL_PLUGINS: Final = ("exec", "auth-provider")
 
 
 class ClientConfig(NamedTuple):
@@ -36,54 +36,54 @@ class ClientConfig(NamedTuple):
 
 
 def load_client_config(file: Path, context: str = "") -> ClientConfig:
-    """Return the access of a context, by default the current one. Raises `Invalid`."""
-    return _Merged(str(file), [(file, _read(file))]).access(context)
+    """Load a context of a kubeconfig, by default the current one. Raises `Invalid`."""
+    return _MergedConfig(str(file), [(file, _read(file))]).client_config(context)
 
 
 def read_client_certificate(file: Path) -> tuple[bytes, bytes]:
     """Return the current user's certificate and key, empty if there are none. Raises `Invalid`."""
-    return _Merged(str(file), [(file, _read(file))]).client_certificate()
+    return _MergedConfig(str(file), [(file, _read(file))]).client_certificate()
 
 
 def read_cluster(file: Path) -> tuple[str, bytes]:
     """Return the URL of the current cluster, and its CA in PEM. Raises `Invalid`."""
-    return _Merged(str(file), [(file, _read(file))]).cluster()
+    return _MergedConfig(str(file), [(file, _read(file))]).cluster()
 
 
-def load_merged_client_config(listed: str) -> ClientConfig:
-    """Return the current access of the files in a value of `KUBECONFIG`. Raises `Invalid`.
+def load_merged_client_config(paths: str) -> ClientConfig:
+    """Load the current context from the files listed in `KUBECONFIG`. Raises `Invalid`.
 
-    As in kubectl, missing files are skipped, and the first file that has a name defines it.
+    As in kubectl, missing files are skipped, and the first file to define a name wins.
     """
-    files = [Path(name).expanduser() for name in listed.split(os.pathsep) if name]
+    files = [Path(name).expanduser() for name in paths.split(os.pathsep) if name]
     contents = [(file, _read(file)) for file in files if os.access(file, os.F_OK)]
     if not contents:
         raise Invalid(
-            f"KUBECONFIG names no file that this user can read: {listed}",
+            f"KUBECONFIG names no file that this user can read: {paths}",
             field="kubeconfig",
             hint="unset it to use the DeCube server, or run `decube kubeconfig`",
         )
-    return _Merged(f"KUBECONFIG={listed}", contents).access("")
+    return _MergedConfig(f"KUBECONFIG={paths}", contents).client_config("")
 
 
-def has_authority(file: Path, authority: str) -> bool:
-    """Return whether a file is readable, and is that of the cluster with this CA in PEM."""
+def has_ca(file: Path, ca: str) -> bool:
+    """Return whether the current cluster of a kubeconfig has this CA, given in PEM."""
     try:
-        return read_cluster(file)[1] == authority.encode()
+        return read_cluster(file)[1] == ca.encode()
     except Invalid:
         return False
 
 
 def _read(file: Path) -> Mapping[str, Any]:
     try:
-        found = parse_document(read_text(file), repeated=[])
+        document = parse_document(read_text(file), repeated=[])
     except OSError as error:
         raise Invalid(f"cannot read {file}: {system_reason(error)}", field="kubeconfig") from error
     except ValueError as error:
         raise Invalid(f"{file} is not YAML: {error}", field="kubeconfig") from error
-    if found is not None and not isinstance(found, dict):
+    if document is not None and not isinstance(document, dict):
         raise Invalid(f"{file} is not a kubeconfig", field="kubeconfig")
-    return found or {}
+    return document or {}
 
 
 class _Entry(NamedTuple):
@@ -96,23 +96,23 @@ class _Entry(NamedTuple):
         return self.directory / Path(self.fields[field]).expanduser()
 
 
-class _Merged:
-    """The contents of one or more files. `title` names them in errors."""
+class _MergedConfig:
+    """One or more merged kubeconfig files. `title` names them in errors."""
 
     def __init__(self, title: str, contents: Sequence[tuple[Path, Mapping[str, Any]]]) -> None:
         self._title = title
         self._contents = contents
 
-    def access(self, context: str) -> ClientConfig:
-        with self._failures():
-            return self._access(self._context(context).fields)
+    def client_config(self, context: str) -> ClientConfig:
+        with self._translate_errors():
+            return self._client_config(self._context(context).fields)
 
     def client_certificate(self) -> tuple[bytes, bytes]:
-        with self._failures():
+        with self._translate_errors():
             return _client_certificate(self._user(self._context("").fields))
 
     @contextmanager
-    def _failures(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except ssl.SSLError as error:
@@ -123,28 +123,28 @@ class _Merged:
             raise self._invalid(str(error)) from error
 
     def cluster(self) -> tuple[str, bytes]:
-        with self._failures():
+        with self._translate_errors():
             cluster = self._entry("cluster", self._context("").fields.get("cluster", ""))
             return str(cluster.fields.get("server", "")), _pem(cluster, "certificate-authority")
 
-    def _access(self, context: Mapping[str, Any]) -> ClientConfig:
+    def _client_config(self, context: Mapping[str, Any]) -> ClientConfig:
         cluster = self._entry("cluster", context.get("cluster", ""))
         user = self._user(context)
-        for program in _PROGRAMS:
-            if user.fields.get(program):
-                raise self._invalid(f"its user needs the program of `{program}`: use kubectl")
+        for plugin in _CREDENTIAL_PLUGINS:
+            if user.fields.get(plugin):
+                raise self._invalid(f"its user needs the program of `{plugin}`: use kubectl")
         address = str(cluster.fields.get("server", ""))
-        parts = urlsplit(address)
-        if parts.scheme not in ("http", "https") or not parts.hostname:
+        url = urlsplit(address)
+        if url.scheme not in ("http", "https") or not url.hostname:
             raise self._invalid(f'its server "{address}" is not a URL')
-        tls = _tls(cluster, user) if parts.scheme == "https" else None
+        tls = _tls_context(cluster, user) if url.scheme == "https" else None
         name = cluster.fields.get("tls-server-name") if tls else None
-        base = parts.path.rstrip("/")
-        to = Destination(address, parts.hostname, parts.port, base, tls, None, name or None)
+        base = url.path.rstrip("/")
+        destination = Destination(address, url.hostname, url.port, base, tls, None, name or None)
         token = str(user.fields.get("token") or "")
         if not token and user.fields.get("tokenFile"):
             token = read_text(user.file("tokenFile")).strip()
-        return ClientConfig(to, token, str(context.get("namespace") or "default"))
+        return ClientConfig(destination, token, str(context.get("namespace") or "default"))
 
     def _user(self, context: Mapping[str, Any]) -> _Entry:
         return self._entry("user", context["user"]) if context.get("user") else _Entry({}, Path())
@@ -167,9 +167,9 @@ class _Merged:
         return Invalid(f"{self._title} cannot be used: {reason}", field="kubeconfig")
 
 
-def _tls(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
-    authority = _pem(cluster, "certificate-authority")
-    context = ssl.create_default_context(cadata=authority.decode() if authority else None)
+def _tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
+    ca = _pem(cluster, "certificate-authority")
+    context = ssl.create_default_context(cadata=ca.decode() if ca else None)
     if cluster.fields.get("insecure-skip-tls-verify"):
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     certificate, key = _client_certificate(user)
@@ -189,8 +189,8 @@ def _pem(entry: _Entry, field: str) -> bytes:
 
 
 def load_client_certificate(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
-    """Let new connections present a certificate."""
-    # OpenSSL's interface in Python reads them only from files.
+    """Load a client certificate and key from PEM into a TLS context."""
+    # Python's `ssl` reads them only from files.
     with ExitStack() as files:
         names = []
         for content in (certificate, key):

@@ -1,4 +1,4 @@
-"""Writes the configuration file of kubectl."""
+"""Generates kubeconfig files."""
 
 from __future__ import annotations
 
@@ -13,25 +13,25 @@ if TYPE_CHECKING:
     from decube.kit.certificate_authority import Issued
 
 
-def kubeconfig(address: str, authority: bytes, client: Issued, *, user: str) -> bytes:
-    """Return the file for a client certificate. `address` is a host and a port."""
-    cluster = {"server": f"https://{address}", "certificate-authority-data": embedded(authority)}
+def kubeconfig(address: str, ca: bytes, client: Issued, *, user: str) -> bytes:
+    """Return a kubeconfig that uses a client certificate. `address` is `host:port`."""
+    cluster = {"server": f"https://{address}", "certificate-authority-data": encode_pem_data(ca)}
     credentials = {
-        "client-certificate-data": embedded(client.certificate),
-        "client-key-data": embedded(client.private_key),
+        "client-certificate-data": encode_pem_data(client.certificate),
+        "client-key-data": encode_pem_data(client.private_key),
     }
     return kubeconfig_of(cluster, credentials, user=user)
 
 
-def embedded(pem: bytes) -> str:
-    """Return a certificate or key as the value of a field that ends with `-data`."""
+def encode_pem_data(pem: bytes) -> str:
+    """Encode a certificate or key for a kubeconfig field such as `client-key-data`."""
     return base64.b64encode(pem).decode()
 
 
 def kubeconfig_of(
     cluster: Mapping[str, str], credentials: Mapping[str, str], *, user: str
 ) -> bytes:
-    """Return a file with one cluster and one user."""
+    """Return a kubeconfig with one cluster, one user and one context."""
     config = {
         "apiVersion": "v1",
         "kind": "Config",

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import msgspec
 from litestar.types import Scope
 
-from decube.client.access import KUBERNETES
+from decube.client.routes import KUBERNETES
 from decube.kit.addresses import Address
 from decube.kit.errors import Unavailable
 from decube.serving.part import Part

@@ -1,4 +1,4 @@
-"""Any bytes are a question or are refused, and all answers can be read by others."""
+"""Any bytes are parsed as a query or rejected, and dnspython can parse every response."""
 
 from __future__ import annotations
 
@@ -55,5 +55,5 @@ def test_others_can_read_all_answers(records: list[Record], size_max: int) -> No
     assert len(message) <= size_max
     answer = dns.message.from_wire(message, one_rr_per_rrset=True)
     found = [(group.name.to_wire(), group[0].to_wire()) for group in answer.answer]
-    assert found == [(one.owner, one.data) for one in records][: len(found)]
+    assert found == [(record.owner, record.data) for record in records][: len(found)]
     assert len(found) == len(records) or answer.flags & dns.flags.TC

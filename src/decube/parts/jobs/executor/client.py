@@ -57,7 +57,7 @@ class Token:
         if boot_s() >= self._look_at_s:
             if self._text:
                 self._look_at_s = boot_s() + _TOKEN_S  # other requests need not wait
-            self._set(await asyncio.to_thread(self._signed.text))
+            self._set(await asyncio.to_thread(self._signed.get))
         return self._text
 
     async def after_refusal(self, refused: str) -> str:

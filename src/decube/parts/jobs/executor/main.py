@@ -12,7 +12,7 @@ import uvloop
 from decube.client.http_client import HttpClient
 from decube.client.rest import RestClient
 from decube.client.signed_token import SignedToken
-from decube.client.tokens import checked, with_token
+from decube.client.tokens import validate_token, with_token
 from decube.kit import logging
 from decube.kit.errors import Conflict
 from decube.kit.log_file import Rotation, reopen_logs
@@ -111,6 +111,6 @@ def connect(options: Options) -> RestClient:
     """Return a client with the long-lived credential. Raises `Invalid`."""
     client = RestClient(options.server, options.timeout_s, options.tls)
     if options.token:
-        client.token = checked(options.token, "--token")
+        client.token = validate_token(options.token, "--token")
         return client
     return with_token(client, options.token_file)

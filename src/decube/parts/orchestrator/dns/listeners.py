@@ -28,7 +28,7 @@ _ClientAddress: TypeAlias = tuple[str | int, ...]
 _CONNECTIONS_MAX: Final = 100
 _IDLE_TIMEOUT_S: Final = 10.0
 _READ_BATCH_SIZE: Final = 64
-"""The number of udp to read before yielding to other tasks."""
+"""The number of datagrams to read before yielding to other tasks."""
 _QUERY_BYTES_MAX: Final = 4096
 IP_FREEBIND: Final = 15
 _IPV6_FREEBIND: Final = 78

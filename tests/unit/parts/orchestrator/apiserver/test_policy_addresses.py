@@ -72,17 +72,17 @@ class Cluster:
 @pytest.fixture
 async def cluster() -> AsyncIterator[Cluster]:
     async with embedded() as store, asyncio.TaskGroup() as tasks:
-        feeds = WatchCaches(store)
-        addresses = PolicyAddressPublisher(feeds)
-        running = [tasks.create_task(one.run()) for one in (feeds, addresses)]
+        caches = WatchCaches(store)
+        addresses = PolicyAddressPublisher(caches)
+        running = [tasks.create_task(component.run()) for component in (caches, addresses)]
         lines = addresses.lines("one")
         made = Cluster(store, lines)
         await made.put(NAMESPACES, "", "default", labels={"kind": "own"})
         await made.pod("db", "10.240.1.2", node="one")
         yield made
         await lines.aclose()
-        for one in running:
-            one.cancel()
+        for task in running:
+            task.cancel()
 
 
 async def test_a_changed_pod_is_one_address(cluster: Cluster) -> None:

@@ -40,18 +40,18 @@ async def two() -> AsyncIterator[Two]:
     async with AsyncExitStack() as stack:
         first = await stack.enter_async_context(upstream_dns())
         second = await stack.enter_async_context(upstream_dns())
-        for one in (first, second):
-            one.records["www.test"] = ["60 IN A 192.0.2.1"]
+        for upstream in (first, second):
+            upstream.records["www.test"] = ["60 IN A 192.0.2.1"]
         yield Two(first, second)
 
 
 async def test_answer_is_remembered_as_long_as_it_is_valid(two: Two) -> None:
-    assert [one.ttl_s for one in (await two.ask("www.test")).answers] == [60]
+    assert [record.ttl_s for record in (await two.ask("www.test")).answers] == [60]
     await two.clock.advance(59)
-    assert [one.ttl_s for one in (await two.ask("WWW.test")).answers] == [1]
+    assert [record.ttl_s for record in (await two.ask("WWW.test")).answers] == [1]
     assert len(two.first.questions) == 1
     await two.clock.advance(1)
-    assert [one.ttl_s for one in (await two.ask("www.test")).answers] == [60]
+    assert [record.ttl_s for record in (await two.ask("www.test")).answers] == [60]
     assert len(two.first.questions) == 2
 
 
@@ -110,7 +110,7 @@ async def test_one_slow_name_leaves_the_others_their_time(two: Two) -> None:
     forwarder = Forwarder(lambda: two.servers, two.clock, timeout_s=1.0)
     slow = question("slow.test")
     answers = await asyncio.gather(*map(forwarder.forward, (slow, question("www.test"))))
-    assert [one is SERVFAIL_RESPONSE for one in answers] == [True, False]
+    assert [response is SERVFAIL_RESPONSE for response in answers] == [True, False]
     loop = asyncio.get_running_loop()
     begun_s = loop.time()
     assert await forwarder.forward(slow) is SERVFAIL_RESPONSE

@@ -54,14 +54,14 @@ async def check_traffic(
         remedy = _CONDITIONS_HINT if is_live else "the kernel needs bridge, veth and br_netfilter"
         yield "pod network", ProbeResult(is_working=False, detail=error.message), remedy
         return
-    for (name, remedy), outcome in zip(_REMEDIES.items(), results, strict=True):
+    for (name, remedy), result in zip(_REMEDIES.items(), results, strict=True):
         if is_live:
-            yield name, outcome, f"start the agent, or {remedy}; {_CONDITIONS_HINT}"
+            yield name, result, f"start the agent, or {remedy}; {_CONDITIONS_HINT}"
         elif not is_node and name in _PORTS and (reason := _port_conflict(*_PORTS[name])):
             port_remedy = "let the program with this port listen only on its own addresses"
             yield name, ProbeResult(is_working=False, detail=reason), port_remedy
         else:
-            yield name, outcome._replace(detail=f"in a trial network: {outcome.detail}"), remedy
+            yield name, result._replace(detail=f"in a trial network: {result.detail}"), remedy
 
 
 def _port_conflict(address: str, port: int, socket_types: Sequence[socket.SocketKind]) -> str:

@@ -1,0 +1,16 @@
+"""The URL paths of the REST API."""
+
+from typing import Final
+
+PODS: Final = "/api/v1/pods"
+LEASES: Final = "/api/v1/leases"
+JOBS: Final = "/api/v1/jobs"
+JOB_SECRETS: Final = "/api/v1/job-secrets"
+SCHEDULES: Final = "/api/v1/schedules"
+EXECUTORS: Final = "/api/v1/executors"
+SNAPSHOTS: Final = "/api/v1/snapshots"
+ACCESS: Final = "/api/v1/access"
+TOKENS: Final = f"{ACCESS}/tokens"
+SIGNED_TOKENS: Final = f"{ACCESS}/signed-tokens"
+USER: Final = f"{ACCESS}/user"
+KUBERNETES: Final = "/api/v1/kubernetes"

@@ -1,0 +1,130 @@
+"""The executor reaches a cluster with rotated tokens, exec plugins and through a proxy."""
+# ruff: noqa: S105, S106 - the tokens of a test server
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import ssl
+import sys
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.certificates import TestAuthority
+
+from decube.kit.errors import Denied, Unavailable
+from decube.kit.http.messages import encode_response_head, read_request_head
+from decube.parts.jobs.executor.runtimes.kubernetes_api import Cluster
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+    from pathlib import Path
+
+
+class Network:
+    """An API server with TLS that accepts one token, and a proxy that leads only to it."""
+
+    def __init__(self, directory: Path) -> None:
+        self.token = "first"
+        self.proxied: list[tuple[str, str]] = []
+        self.port = self.proxy_port = 0
+        self.directory = directory
+        self.ca = TestAuthority(directory)
+
+    def cluster(self, **user: object) -> Cluster:
+        """Return a client with a kubeconfig that has this user."""
+        server = f"https://127.0.0.1:{self.port}"
+        cluster = {"server": server, "certificate-authority": str(self.ca.ca_file)}
+        config = {
+            "clusters": [{"name": "test", "cluster": cluster}],
+            "users": [{"name": "test", "user": user}],
+            "contexts": [{"name": "test", "context": {"cluster": "test", "user": "test"}}],
+            "current-context": "test",
+        }
+        (self.directory / "config").write_text(json.dumps(config))
+        return Cluster(str(self.directory / "config"), "", "default")
+
+    async def serve_api(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Respond with the target of the request."""
+        with suppress(OSError, EOFError):
+            target, headers = await read_request_head(reader)
+            status = 200 if dict(headers).get("authorization") == f"Bearer {self.token}" else 401
+            body = json.dumps({"message": target}).encode()
+            framing = [("content-length", str(len(body))), ("connection", "close")]
+            writer.write(encode_response_head(status, framing) + body)
+        writer.close()
+
+    async def serve_proxy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Open a tunnel for a client with credentials."""
+        target, headers = await read_request_head(reader)
+        credentials = dict(headers).get("proxy-authorization", "")
+        self.proxied.append((target, credentials))
+        if not credentials:
+            writer.write(encode_response_head(407, [("content-length", "0")]))
+            writer.close()
+            return
+        from_api, to_api = await asyncio.open_connection("127.0.0.1", self.port)
+        writer.write(encode_response_head(200, []))
+        await asyncio.gather(copy(reader, to_api), copy(from_api, writer))
+
+
+async def copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    try:
+        with suppress(OSError):
+            while chunk := await reader.read(4096):
+                writer.write(chunk)
+    finally:
+        writer.close()
+
+
+@pytest.fixture
+async def network(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Network]:
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    network = Network(tmp_path)
+    pair, tls = network.ca.issue("server"), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(pair.cert_file, pair.key_file)
+    async with (
+        await asyncio.start_server(network.serve_api, "127.0.0.1", 0, ssl=tls) as api,
+        await asyncio.start_server(network.serve_proxy, "127.0.0.1", 0) as proxy,
+    ):
+        network.port = api.sockets[0].getsockname()[1]
+        network.proxy_port = proxy.sockets[0].getsockname()[1]
+        yield network
+    if handlers := {task for task in asyncio.all_tasks() if "serve_" in repr(task.get_coro())}:
+        await asyncio.wait(handlers, timeout=30)
+
+
+async def test_a_rotated_token_is_read_after_a_401(network: Network) -> None:
+    file = network.directory / "token"
+    file.write_text("first")
+    cluster = network.cluster(tokenFile=str(file))
+    assert await cluster.request("GET", "/a", limit="1") == {"message": "/a?limit=1"}
+    network.token = "second"
+    with pytest.raises(Denied):
+        await cluster.request("GET", "/a")
+    network.token = "third"
+    file.write_text("third")
+    async with cluster.stream("/log") as chunks:
+        assert b"".join([chunk async for chunk in chunks]) == b'{"message": "/log"}'
+
+
+async def test_an_exec_plugin_supplies_the_token(network: Network) -> None:
+    program = """print('{"status": {"token": "first"}}')"""
+    version = "client.authentication.k8s.io/v1beta1"
+    plugin = {"apiVersion": version, "command": sys.executable, "args": ["-c", program]}
+    assert await network.cluster(exec=plugin).request("GET", "/a") == {"message": "/a"}
+
+
+async def test_the_proxy_variables_apply(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HTTPS_PROXY", f"http://ada:pass@127.0.0.1:{network.proxy_port}")
+    assert await network.cluster(token="first").request("GET", "/a") == {"message": "/a"}
+    assert network.proxied == [(f"127.0.0.1:{network.port}", "Basic YWRhOnBhc3M=")]
+    monkeypatch.setenv("HTTPS_PROXY", f"127.0.0.1:{network.proxy_port}")
+    with pytest.raises(Unavailable, match="the proxy responded with status 407"):
+        await network.cluster(token="first").request("GET", "/a")
+    monkeypatch.setenv("NO_PROXY", "127.0.0.1")
+    assert await network.cluster(token="first").request("GET", "/a") == {"message": "/a"}
+    assert len(network.proxied) == 2
