@@ -70,7 +70,7 @@ class Orchestrator:
         self._node = node
         self._directory = data_directory
         self._agent: asyncio.Task[None] | None = None
-        registry = read_node_inventory(os.environ)
+        node_inventory = read_node_inventory(os.environ)
         self._address = settings.address
         self._drain = Drain()
         try:
@@ -84,7 +84,7 @@ class Orchestrator:
                 self._drain,
                 encryption=keyring.kubernetes,
                 server=node,
-                registry=registry,
+                node_inventory=node_inventory,
                 node_grace_s=settings.node_timeout.seconds,
             )
         except Invalid as error:

@@ -55,9 +55,9 @@ if TYPE_CHECKING:
 
 
 class OrchestratorPart(Part):
-    """The Kubernetes API of a store. Only the leader runs controllers."""
+    """The Kubernetes control plane. Every server serves the API; the leader runs controllers."""
 
-    def __init__(  # noqa: PLR0913 - what a server decides
+    def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
         store: Store,
         identity: ClusterIdentity,
@@ -66,39 +66,39 @@ class OrchestratorPart(Part):
         *,
         encryption: Encryption,
         server: NodeInfoSource,
-        registry: NodeInventory | None = None,
+        node_inventory: NodeInventory | None = None,
         node_grace_s: float = NODE_MONITOR_GRACE_S,
     ) -> None:
-        """With a `registry`, the REST port also serves Mube's routes.
+        """With a `node_inventory`, the REST port also serves Mube's routes.
 
-        A node that is silent for `node_grace_s` is not ready.
+        A node without a heartbeat for `node_grace_s` is marked as not ready.
         """
         self._node_grace_s = node_grace_s
-        self._registry = registry
+        self._node_inventory = node_inventory
         self._encryption = encryption
         self._identity = identity
         self._clock = SystemClock()
         self._is_leading = False
-        sealed = EncryptingStore(store, self._encryption)
-        self._leases = NodeLeaseStore(sealed, self._clock, lambda: self._is_leading)
-        self._feeds = WatchCaches(self._leases)
+        encrypted = EncryptingStore(store, self._encryption)
+        self._leases = NodeLeaseStore(encrypted, self._clock, lambda: self._is_leading)
+        self._watch_caches = WatchCaches(self._leases)
         self._supervisor = Supervisor(self._clock)
         # Only one set of controllers runs at a time: they share the cache of relations.
-        self._controlling = asyncio.Lock()
-        self.health = OrchestratorHealth(self._feeds, self._supervisor)
+        self._controllers_lock = asyncio.Lock()
+        self.health = OrchestratorHealth(self._watch_caches, self._supervisor)
         links = AgentLinks(RandomIds())
-        self._known = Listers(self._leases, self._feeds, self._clock, AgentTunnels(links))
-        resources = Registry(self._leases, self._clock, RandomIds(), self._leases, self._known)
-        self._resources = resources
+        self._listers = Listers(self._leases, self._watch_caches, self._clock, AgentTunnels(links))
+        registry = Registry(self._leases, self._clock, RandomIds(), self._leases, self._listers)
+        self._registry = registry
         self._token_key = TokenKey(identity.secret)
         self._usage = UsageCache(self._clock)
-        self._addresses = PolicyAddressPublisher(self._feeds)
+        self._addresses = PolicyAddressPublisher(self._watch_caches)
         self._readiness = Readiness(store, guard.wait_until_ready, self._clock, server)
-        routes = Router(
+        router = Router(
             self._leases,
-            resources,
-            self._feeds,
-            listers=self._known,
+            registry,
+            self._watch_caches,
+            listers=self._listers,
             guard=guard,
             clock=self._clock,
             token_key=self._token_key,
@@ -108,24 +108,26 @@ class OrchestratorPart(Part):
             links=links,
             readiness=self._readiness,
         )
-        self.api = KubernetesApi(routes, Auditor(guard), drain)
-        self.flat_pods = FlatPodWriter(routes.access, resources, self._feeds)
+        self.api = KubernetesApi(router, Auditor(guard), drain)
+        self.flat_pods = FlatPodWriter(router.access, registry, self._watch_caches)
         self.servers = ApiServers(store, self._clock)
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
-        """Return the Kubernetes API for web pages, and Mube's routes. They are not described."""
+        """Mount the Kubernetes API for the web UI, and add Mube's routes. Neither is in OpenAPI."""
         mounts = {"/kubernetes": cast("ASGIApp", self.api)}
-        if self._registry is None:
+        if self._node_inventory is None:
             return RestRoutes(mounts=mounts)
         # Most servers do not need this module.
         from decube.parts.orchestrator.node_registry.rest import MubeRoutes  # noqa: PLC0415
 
-        return RestRoutes(MubeRoutes(self._registry, self._resources, self._clock), mounts=mounts)
+        return RestRoutes(
+            MubeRoutes(self._node_inventory, self._registry, self._clock), mounts=mounts
+        )
 
     def tasks(self) -> Sequence[Task]:
-        """Return what runs beside the API."""
+        """Return the background tasks that every server runs, whether or not it is the leader."""
         return (
-            Task("kubernetes-feeds", self._feeds.run),
+            Task("kubernetes-watch-caches", self._watch_caches.run),
             Task("kubernetes-policy-addresses", self._addresses.run),
             Task("kubernetes-readiness", self._readiness.run),
             Task("kubernetes-servers", self.servers.run),
@@ -133,34 +135,36 @@ class OrchestratorPart(Part):
         )
 
     async def wait_until_ready(self) -> None:
-        """Return when the first request of any user works, or after a limited time."""
+        """Wait until RBAC is loaded and the system objects exist, or until a timeout."""
         await self._readiness.wait_until_ready()
 
     async def lead(self, store: Store) -> None:
         """Run the controllers and the scheduler until cancelled.
 
-        They write with `store`, which refuses that when another server leads.
+        They write through `store`, which rejects their writes once another server is the leader.
         """
-        resources = self._resources_of(store)
-        async with self._controlling:
+        registry = self._leader_registry(store)
+        async with self._controllers_lock:
             self._is_leading = True
             try:
-                await self._lead(resources, store)
+                await self._lead(registry, store)
             finally:
                 self._is_leading = False
 
     async def complete_deletions(self, store: Store) -> None:
-        """Run only the controllers that deletions need, until cancelled.
+        """Run only the controllers that complete deletions, until cancelled.
 
-        For a full etcd, which grants no lease and so elects no leader.
+        This is for a full etcd, which grants no lease, so that no leader can be elected.
         """
-        async with self._controlling:
-            await self._feeds.definitions.cache.wait_until_loaded()
+        async with self._controllers_lock:
+            await self._watch_caches.definitions.cache.wait_until_loaded()
             needed = [
                 controller for controller in self._controllers() if controller.runs_on_full_store
             ]
             await self._supervisor.run(
-                controller_tasks(needed, self._resources_of(store), self._feeds, self._clock)
+                controller_tasks(
+                    needed, self._leader_registry(store), self._watch_caches, self._clock
+                )
             )
 
     def _controllers(self) -> list[AnyController]:
@@ -172,23 +176,24 @@ class OrchestratorPart(Part):
             usage=self._usage,
             node_grace_s=self._node_grace_s,
         )
-        return new_controllers(self._feeds, config)
+        return new_controllers(self._watch_caches, config)
 
-    def _resources_of(self, store: Store) -> Registry:
-        sealed = EncryptingStore(store, self._encryption)
-        return Registry(sealed, self._clock, RandomIds(), self._leases, listers=self._known)
+    def _leader_registry(self, store: Store) -> Registry:
+        encrypted = EncryptingStore(store, self._encryption)
+        return Registry(encrypted, self._clock, RandomIds(), self._leases, listers=self._listers)
 
-    async def _lead(self, resources: Registry, store: Store) -> None:
-        # First, so that the API is ready only with all of them. "bootstrap" reports a failure.
+    async def _lead(self, registry: Registry, store: Store) -> None:
+        # Before the controllers, so that readiness implies all system objects exist.
+        # The task "bootstrap" retries and reports a failure.
         with suppress(Exception):
-            await create_system_objects(resources, store)
-        # Objects of unknown kinds would have no owners.
-        await self._feeds.definitions.cache.wait_until_loaded()
-        feeds, clock = self._feeds, self._clock
+            await create_system_objects(registry, store)
+        # Without the CRDs, the garbage collector could not find owners of custom kinds.
+        await self._watch_caches.definitions.cache.wait_until_loaded()
+        watch_caches, clock = self._watch_caches, self._clock
         await self._supervisor.run(
             {
-                **controller_tasks(self._controllers(), resources, feeds, clock),
-                "scheduler": partial(run_scheduler, resources, feeds, clock),
-                "bootstrap": lambda _: bootstrap_cluster(resources, store, clock),
+                **controller_tasks(self._controllers(), registry, watch_caches, clock),
+                "scheduler": partial(run_scheduler, registry, watch_caches, clock),
+                "bootstrap": lambda _: bootstrap_cluster(registry, store, clock),
             }
         )

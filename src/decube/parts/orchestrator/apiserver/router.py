@@ -6,7 +6,7 @@ import asyncio
 from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from decube.access.authorization.types import GROUP as ROLES
+from decube.access.authorization.types import GROUP as RBAC_GROUP
 from decube.access.users import ADMINISTRATORS
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
@@ -95,7 +95,7 @@ _HUGE_WRITES_MAX: Final = 4
 class Router:
     """Routes requests to handlers, after authentication and authorization."""
 
-    def __init__(  # noqa: PLR0913 - the parts of the orchestrator
+    def __init__(  # noqa: PLR0913 - one argument per dependency
         self,
         store: NodeLeaseStore,
         registry: Registry,
@@ -188,7 +188,7 @@ class Router:
         options.authorize_create = lambda: self.access.authorize(
             user, target._replace(verb="create")
         )
-        if target.kind.group == ROLES and ADMINISTRATORS not in user.groups:
+        if target.kind.group == RBAC_GROUP and ADMINISTRATORS not in user.groups:
             options.authorize_grant = partial(self._escalation.authorize, user)
         elif target.kind.group_resource == "secrets":
             options.authorize_grant = partial(self.access.authorize_secret_write, user)

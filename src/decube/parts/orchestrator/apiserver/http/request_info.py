@@ -21,11 +21,24 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 
 _VERBS: Final = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
-_NAMESPACES: Final = "namespaces"
-_PROXY: Final = "proxy"
 _FALSE: Final = frozenset({"", "0", "f", "false"})
 _REQUEST_INFO_VERBS: Final = {"GET": "get", "HEAD": "get", "POST": "create", "PUT": "update"}
 _NAMESPACE_SUBRESOURCES: Final = ("status", "finalize")
+
+
+class Query(dict[str, str]):
+    """The query parameters of a URL. Of repeated parameters, the last one counts."""
+
+    def flag(self, name: str) -> bool:
+        """Return whether a parameter is set to true."""
+        return self.get(name, "").lower() not in _FALSE
+
+    def integer(self, name: str) -> int:
+        """Return a non-negative integer parameter, 0 if it is absent. Raises `StatusError`."""
+        value = self.get(name, "") or "0"
+        if not value.isdecimal() or not value.isascii() or len(value) > DIGITS_MAX:
+            raise bad_request(f'the parameter {name} is not a number: "{value}"')
+        return int(value)
 
 
 class Target(NamedTuple):
@@ -41,6 +54,25 @@ class Target(NamedTuple):
     def key(self) -> tuple[str, str]:
         """The namespace and name of the object."""
         return self.namespace, self.name
+
+
+class RequestInfo(NamedTuple):
+    """A parsed request URL. Without a `resource`, `verb` is the HTTP method in lower case."""
+
+    verb: str
+    group: str = ""
+    version: str = ""
+    resource: str = ""
+    subresource: str = ""
+    namespace: str = ""
+    name: str = ""
+
+
+def parse_query(query_string: bytes) -> Query:
+    """Parse a raw query string."""
+    if not query_string:
+        return Query()
+    return Query(parse_qsl(query_string.decode("latin-1"), keep_blank_values=True))
 
 
 def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Target | None:
@@ -60,11 +92,11 @@ def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Tar
     namespace = ""
     if rest[0] == "watch" and len(rest) > 1:
         rest, query = rest[1:], Query(watch="true")  # the deprecated `/watch/` prefix
-    if rest[0] == _NAMESPACES and rest[2:] and _is_namespaced(catalogue, group, version, rest[2]):
+    if rest[0] == "namespaces" and rest[2:] and _is_namespaced(catalogue, group, version, rest[2]):
         namespace, rest = rest[1], rest[2:]
     kind = catalogue.find(group, version, rest[0])
-    if rest[2:3] == [_PROXY]:
-        rest = rest[:3]  # What follows is a path in the pod.
+    if rest[2:3] == ["proxy"]:
+        rest = rest[:3]  # The remaining segments are the proxied path.
     if kind is None or len(rest) > 3 or (namespace and not kind.is_namespaced):  # noqa: PLR2004
         return None
     name, subresource = [*rest[1:], "", ""][:2]
@@ -72,6 +104,31 @@ def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Tar
     if verb == "deletecollection" and kind.is_namespaced and not namespace:
         raise _method_not_allowed()
     return Target(kind, verb, namespace, name, subresource)
+
+
+def request_info(method: str, path: str, query: Query) -> RequestInfo:
+    """Parse the method and URL of a request, like upstream's `NewRequestInfo`."""
+    match [unquote(segment) for segment in path.strip("/").split("/")]:
+        case ["api", version, *rest] if rest:
+            group = ""
+        case ["apis", group, version, *rest] if rest:
+            pass
+        case _:
+            return RequestInfo(method.lower())
+    verb = _REQUEST_INFO_VERBS.get(method, method.lower())
+    if rest[0] == "watch" and rest[1:]:
+        verb, rest = "watch", rest[1:]
+    namespace = ""
+    if rest[0] == "namespaces" and rest[1:]:
+        namespace = rest[1]
+        if rest[2:] and rest[2] not in _NAMESPACE_SUBRESOURCES:
+            rest = rest[2:]
+    resource, name, subresource = [*rest, "", ""][:3]
+    if verb == "get" and query.flag("watch") and not subresource:
+        verb = "watch"
+    elif not name:
+        verb = {"get": "list", "delete": "deletecollection"}.get(verb, verb)
+    return RequestInfo(verb, group, version, resource, subresource, namespace, name)
 
 
 def _is_namespaced(catalogue: Catalogue, group: str, version: str, resource: str) -> bool:
@@ -101,62 +158,3 @@ def _verb(kind: ResourceKind, method: str, name: str, subresource: str, query: Q
 def _method_not_allowed() -> StatusError:
     message = "the server does not allow this method on the requested resource"
     return StatusError("MethodNotAllowed", message)
-
-
-class Query(dict[str, str]):
-    """The query parameters of a URL. Of repeated parameters, the last one counts."""
-
-    def flag(self, name: str) -> bool:
-        """Return whether a parameter is set to true."""
-        return self.get(name, "").lower() not in _FALSE
-
-    def integer(self, name: str) -> int:
-        """Return a non-negative integer parameter, 0 if it is absent. Raises `StatusError`."""
-        value = self.get(name, "") or "0"
-        if not value.isdecimal() or not value.isascii() or len(value) > DIGITS_MAX:
-            raise bad_request(f'the parameter {name} is not a number: "{value}"')
-        return int(value)
-
-
-def parse_query(query_string: bytes) -> Query:
-    """Parse a raw query string."""
-    if not query_string:
-        return Query()
-    return Query(parse_qsl(query_string.decode("latin-1"), keep_blank_values=True))
-
-
-class RequestInfo(NamedTuple):
-    """A parsed request URL. Without a `resource`, `verb` is the HTTP method in lower case."""
-
-    verb: str
-    group: str = ""
-    version: str = ""
-    resource: str = ""
-    subresource: str = ""
-    namespace: str = ""
-    name: str = ""
-
-
-def request_info(method: str, path: str, query: Query) -> RequestInfo:
-    """Parse the method and URL of a request, like upstream's `NewRequestInfo`."""
-    match [unquote(segment) for segment in path.strip("/").split("/")]:
-        case ["api", version, *rest] if rest:
-            group = ""
-        case ["apis", group, version, *rest] if rest:
-            pass
-        case _:
-            return RequestInfo(method.lower())
-    verb = _REQUEST_INFO_VERBS.get(method, method.lower())
-    if rest[0] == "watch" and rest[1:]:
-        verb, rest = "watch", rest[1:]
-    namespace = ""
-    if rest[0] == "namespaces" and rest[1:]:
-        namespace = rest[1]
-        if rest[2:] and rest[2] not in _NAMESPACE_SUBRESOURCES:
-            rest = rest[2:]
-    resource, name, subresource = [*rest, "", ""][:3]
-    if verb == "get" and query.flag("watch") and not subresource:
-        verb = "watch"
-    elif not name:
-        verb = {"get": "list", "delete": "deletecollection"}.get(verb, verb)
-    return RequestInfo(verb, group, version, resource, subresource, namespace, name)

@@ -36,7 +36,7 @@ GROUPS = {
 
 
 @pytest.fixture
-async def resources() -> AsyncIterator[Registry]:
+async def registry() -> AsyncIterator[Registry]:
     async with embedded() as store:
         made = Registry(store, ManualClock(), SequentialIds())
         await made.create(kind_of("v1", "Namespace"), {"metadata": {"name": "a"}}, WriteOptions())
