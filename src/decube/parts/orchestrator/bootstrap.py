@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Condition, ServiceCIDR
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.model.metadata import AnyObject
     from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store
 
@@ -147,7 +147,7 @@ def _with_ready_condition(service_cidr: ServiceCIDR, now: str) -> ServiceCIDR:
     return {**service_cidr, "status": {"conditions": [condition]}}
 
 
-async def _ensure(registry: Registry, kind: ResourceKind, obj: Object) -> None:
+async def _ensure(registry: Registry, kind: ResourceKind, obj: AnyObject) -> None:
     """Create an object if it is missing. A rejection by a webhook is only logged."""
     metadata = obj["metadata"]
     with suppress(StatusError):

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.apiserver.http.request_info import Target
+from decube.parts.orchestrator.model.api import Binding
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, STATEFUL_SETS
 from decube.parts.orchestrator.model.metadata import Object
@@ -105,7 +106,7 @@ class FlatPodWriter:
                 "target": {"apiVersion": "v1", "kind": "Node", "name": patch.node_name},
             }
             await self._registry.admit_subresource(PODS, binding, options)
-            await self._registry.bind(target.key, binding, options)
+            await self._registry.bind(target.key, cast(Binding, binding), options)
             return
 
         def change(stored: Object) -> Object:

@@ -7,7 +7,7 @@ role is read from the store instead of the cache, because charts create both in 
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Final
 
 import msgspec
 
@@ -19,7 +19,6 @@ from decube.kit.errors import Denied
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.field_errors import format_value
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, kind_of
-from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE, aggregated_rules
 
 if TYPE_CHECKING:
@@ -27,7 +26,9 @@ if TYPE_CHECKING:
 
     from decube.access.always_on import AlwaysOn
     from decube.access.users import User
+    from decube.parts.orchestrator.model.api import PolicyRule
     from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -66,7 +67,7 @@ class EscalationCheck:
             cluster_roles = (
                 await self._listers.all(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
             )
-            granted = _parse_rules(aggregated_rules(role, cast(list[Object], cluster_roles)))
+            granted = _parse_rules(aggregated_rules(role, cluster_roles))
         elif held.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
             return
         else:
@@ -82,7 +83,7 @@ class EscalationCheck:
         _reject_missing_permissions(kind, name, user, missing)
 
 
-def _parse_rules(rules: list[Object] | None) -> list[Rule]:
+def _parse_rules(rules: list[PolicyRule] | None) -> list[Rule]:
     return msgspec.convert(rules or [], list[Rule])
 
 

@@ -6,7 +6,7 @@ checks the content of their writes.
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 import msgspec
 
@@ -65,7 +65,14 @@ _REFERENCED_OBJECT_WRITES: Final = frozenset(
     }
 )
 """The writes that an agent may make to objects that its pods reference."""
-_CSI_SECRET_FIELDS: Final = ("nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef")
+_SecretField: TypeAlias = Literal[
+    "nodeStageSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"
+]
+_CSI_SECRET_FIELDS: Final[tuple[_SecretField, ...]] = (
+    "nodeStageSecretRef",
+    "nodePublishSecretRef",
+    "nodeExpandSecretRef",
+)
 _CREATABLE: Final = frozenset(
     {
         "csinodes.storage.k8s.io",

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.apiserver.http.content import APPLY_PATCH, decode_body, patch_weight
 from decube.parts.orchestrator.apiserver.http.options import validate_patch_options
@@ -12,6 +12,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     success_status,
     with_warnings,
 )
+from decube.parts.orchestrator.model.api import Binding
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import LEASES
@@ -110,7 +111,7 @@ class WriteHandler:
             ensure_name_and_namespace(kind, obj, target.namespace, pod)
             options.created_name = pod
             await self._registry.admit_subresource(kind, obj, options)
-            await self._registry.bind((target.namespace, pod), obj, options)
+            await self._registry.bind((target.namespace, pod), cast(Binding, obj), options)
             return json_response(success_status(), _CREATED)
         ensure_name_and_namespace(kind, obj, target.namespace or "default")
         if kind.group_resource == "nodes":
