@@ -18,7 +18,7 @@ from decube.objects.codec import Codec
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.logs.run_lookup import RunState
-from decube.parts.jobs.logs.service import LogOptions, Logs
+from decube.parts.jobs.logs.service import LogOptions, LogService
 from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.runs.types import Run, RunStatus
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
@@ -55,21 +55,21 @@ def logs_in(
     log_bytes_max: int = 100 * MIB,
     is_shared: bool = False,
     clock: Clock | None = None,
-) -> Logs:
+) -> LogService:
     """Return the logs of a server whose background tasks do not run."""
     known = KnownRuns({str(RUN): RunState(1, is_over=False)}) if runs is None else runs
     options = LogOptions(
         log_bytes_max=log_bytes_max, history_s=30 * DAY_S, is_shared=is_shared, server=SERVER
     )
-    return Logs(location, known, options, clock or SystemClock())
+    return LogService(location, known, options, clock or SystemClock())
 
 
 @asynccontextmanager
-async def running(logs: Logs) -> AsyncIterator[Logs]:
+async def running(logs: LogService) -> AsyncIterator[LogService]:
     """Run the background tasks of a server, and stop it in order."""
     tasks = [
-        asyncio.create_task(logs.appending.run(), name="log-saving"),
-        asyncio.create_task(logs.upkeep.run(), name="log-upkeep"),
+        asyncio.create_task(logs.writer.run(), name="log-saving"),
+        asyncio.create_task(logs.maintenance.run(), name="log-upkeep"),
     ]
     try:
         yield logs
@@ -77,13 +77,13 @@ async def running(logs: Logs) -> AsyncIterator[Logs]:
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
-        await logs.appending.close()
+        await logs.writer.close()
 
 
-async def text_of(logs: Logs, log: LogId = LOG) -> bytes:
+async def text_of(logs: LogService, log: LogId = LOG) -> bytes:
     """Read a whole log as it is now."""
-    size = (await logs.reading.state(log)).size
-    return b"".join([piece async for piece in logs.reading.pieces(log, 0, size)])
+    size = (await logs.reader.state(log)).size
+    return b"".join([chunk async for chunk in logs.reader.chunks(log, 0, size)])
 
 
 async def store_run(node: NodeProcess, run: int = RUN, **status: object) -> None:

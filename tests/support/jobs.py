@@ -11,8 +11,8 @@ from decube.kit.ids import RandomIds
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.protocol import Registration, Report, Reports, WorkRequest
 from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
-from decube.parts.jobs.runs.dispatch.sessions import Sessions
-from decube.parts.jobs.runs.storage import RunRows
+from decube.parts.jobs.runs.dispatch.sessions import ExecutorSessions
+from decube.parts.jobs.runs.storage import RunStorage
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -34,8 +34,8 @@ async def dispatching(
 ) -> AsyncIterator[Dispatcher]:
     """Run the dispatcher of one server."""
     clock, unreadable = SystemClock(), UnreadableRows()
-    sessions = Sessions(store, unreadable, clock=clock, ids=RandomIds())
-    rows = RunRows(store, unreadable)
+    sessions = ExecutorSessions(store, unreadable, clock=clock, ids=RandomIds())
+    rows = RunStorage(store, unreadable)
     dispatcher = Dispatcher(rows, sessions, environment, clock, "node-1")
     running = asyncio.create_task(dispatcher.run())
     await dispatcher.runs.wait_until_loaded()

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from decube.kit.clock import SystemClock
 from decube.model.metadata import ObjectMeta
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.runs.ids import RunIds
-from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, RunRows
+from decube.parts.jobs.runs.ids import RunIdGenerator
+from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, RunStorage
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.types import Task
 from decube.store.types import Put, Txn
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from decube.store.protocol import Store
 
-IDS = RunIds(SystemClock())
+IDS = RunIdGenerator(SystemClock())
 
 
 async def queue(
@@ -31,7 +31,7 @@ async def queue(
 
 async def queue_each(store: Store, specs: Sequence[RunSpec]) -> list[str]:
     """Queue runs, up to 100 at the same moment."""
-    codec = RunRows(store, UnreadableRows()).codec
+    codec = RunStorage(store, UnreadableRows()).codec
     runs = [Run(ObjectMeta(name=IDS.new()), spec) for spec in specs]
     puts = tuple(
         Put(RUNS.key(run.metadata.namespace, run.metadata.name), codec.encode(run)) for run in runs

@@ -114,7 +114,7 @@ def _dispatch(arguments: Sequence[str]) -> int:
         _import_msgspec()
         from decube.cli.executor import start as executor
 
-        typed = executor.read_plainly(arguments[2:])
+        typed = executor.parse_simple_options(arguments[2:])
         if typed is not None:
             return executor.start(typed)
     if arguments and arguments[0] == "__complete":

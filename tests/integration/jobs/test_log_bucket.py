@@ -17,7 +17,7 @@ from decube.kit.errors import Conflict, Unavailable
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.jobs.logs.service import Logs
+    from decube.parts.jobs.logs.service import LogService
 
 
 @pytest.fixture
@@ -28,22 +28,22 @@ def bucket(monkeypatch: pytest.MonkeyPatch) -> Iterator[S3Server]:
         yield server
 
 
-def server_of() -> Logs:
+def server_of() -> LogService:
     return logs_in(open_location(f"s3://{BUCKET}/prefix", os.environ), is_shared=True)
 
 
-async def follow(logs: Logs) -> bytes:
+async def follow(logs: LogService) -> bytes:
     async with asyncio.timeout(WAIT_S_MAX):
-        return b"".join([piece async for piece in logs.reading.follow(LOG, 0)])
+        return b"".join([chunk async for chunk in logs.reader.follow(LOG, 0)])
 
 
-async def send(logs: Logs, content: bytes, offset: int, *, is_end: bool) -> int:
+async def send(logs: LogService, content: bytes, offset: int, *, is_end: bool) -> int:
     """Append as an executor: after a conflict, from the offset that the server names."""
     try:
-        return await logs.appending.append(LOG, offset, content[offset:], is_end=is_end)
+        return await logs.writer.append(LOG, offset, content[offset:], is_end=is_end)
     except Conflict as error:
         start = int(str(error.details["offset"]))
-        return await logs.appending.append(LOG, start, content[start:], is_end=is_end)
+        return await logs.writer.append(LOG, start, content[start:], is_end=is_end)
 
 
 async def test_an_executor_changes_the_server_while_both_are_followed(bucket: S3Server) -> None:
@@ -62,4 +62,4 @@ async def test_a_refusal_by_the_bucket_is_not_one_of_the_executor(bucket: S3Serv
     """An executor gave up its log, as if the server had refused its own token."""
     bucket.require_keys(required=True)
     with pytest.raises(Unavailable, match="cannot continue the log"):
-        await server_of().appending.append(LOG, 5, b"text")
+        await server_of().writer.append(LOG, 5, b"text")

@@ -46,4 +46,4 @@ async def test_memory_is_bounded_while_a_large_log_is_followed(tmp_path: Path) -
 
 async def _length(client: httpx2.AsyncClient) -> int:
     async with client.stream("GET", f"{PATH}?follow=true") as answer:
-        return sum([len(piece) async for piece in answer.aiter_raw()])
+        return sum([len(chunk) async for chunk in answer.aiter_raw()])

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.kit.addresses import Address
-    from decube.parts.jobs.logs.service import Logs
+    from decube.parts.jobs.logs.service import LogService
 
 PATH = f"/api/v1/runs/{RUN}/log"
 EVENTS = {"accept": "text/event-stream"}
@@ -40,7 +40,7 @@ class Api(NamedTuple):
 
     server: RestServer
     client: httpx2.AsyncClient
-    logs: Logs
+    logs: LogService
     runs: KnownRuns
 
     @property
@@ -55,7 +55,7 @@ class Api(NamedTuple):
 class OnlyLogs(Part):
     """The log routes, open to every user."""
 
-    def __init__(self, logs: Logs, cors: Cors) -> None:
+    def __init__(self, logs: LogService, cors: Cors) -> None:
         self._logs, self._cors = logs, cors
 
     def rest(self, streams: RestStreams) -> RestRoutes:
@@ -163,20 +163,20 @@ async def test_bytes_are_served_as_they_are(api: Api) -> None:
 async def test_a_follower_gets_new_bytes_until_the_end(api: Api) -> None:
     await api.append(0, b"one\n")
     async with api.client.stream("GET", f"{PATH}?follow=true") as answer:
-        pieces = answer.aiter_raw()
-        assert await anext(pieces) == b"one\n"
+        chunks = answer.aiter_raw()
+        assert await anext(chunks) == b"one\n"
         await api.append(4, b"two\n", end="true")
-        assert [piece async for piece in pieces] == [b"two\n"]
+        assert [chunk async for chunk in chunks] == [b"two\n"]
 
 
 async def test_a_plain_stream_breaks_off_when_the_server_stops(api: Api) -> None:
     await api.append(0, b"one\n")
     async with api.client.stream("GET", f"{PATH}?follow=true") as answer:
-        pieces = answer.aiter_raw()
-        assert await anext(pieces) == b"one\n"
+        chunks = answer.aiter_raw()
+        assert await anext(chunks) == b"one\n"
         stopping = asyncio.create_task(api.server.stop(timeout_s=2.0))
         with pytest.raises(httpx2.RemoteProtocolError):
-            await anext(pieces)
+            await anext(chunks)
     await stopping
 
 
@@ -265,4 +265,4 @@ async def test_a_head_request_has_the_length(api: Api) -> None:
     answer = await api.client.head(PATH)
     assert (answer.headers["content-length"], answer.content) == ("10", b"")
     assert (await api.client.head(f"{PATH}?follow=true")).status_code == 200
-    assert (await api.logs.reading.state(LOG)).size == 10
+    assert (await api.logs.reader.state(LOG)).size == 10

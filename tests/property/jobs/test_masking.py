@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube.parts.jobs.executor.supervisor.masking import MASK, Mask
+from decube.parts.jobs.executor.supervisor.masking import MASK, SecretMasker
 
 # Few letters, so that secrets repeat, overlap and contain each other.
 TEXTS = st.text("abc\n", max_size=60).map(str.encode)
@@ -33,7 +33,7 @@ def masked_at_once(text: bytes, secrets: list[bytes]) -> bytes:
 def test_the_result_does_not_depend_on_the_pieces(
     pieces: list[bytes], secrets: list[bytes]
 ) -> None:
-    mask = Mask(secrets)
+    mask = SecretMasker(secrets)
     masked = b"".join([mask.feed(piece) for piece in pieces]) + mask.finish()
     assert masked == masked_at_once(b"".join(pieces), secrets)
     assert not [secret for secret in secrets if secret in masked]
@@ -41,7 +41,7 @@ def test_the_result_does_not_depend_on_the_pieces(
 
 @given(PIECES, SECRETS)
 def test_only_the_start_of_a_secret_is_held_back(pieces: list[bytes], secrets: list[bytes]) -> None:
-    mask = Mask(secrets)
+    mask = SecretMasker(secrets)
     text = printed = b""
     for piece in pieces:
         text += piece
@@ -54,7 +54,7 @@ def test_only_the_start_of_a_secret_is_held_back(pieces: list[bytes], secrets: l
 
 
 def test_a_line_is_printed_at_once() -> None:
-    mask = Mask([b"hunter2"])
+    mask = SecretMasker([b"hunter2"])
     assert mask.feed(b"first line\n") == b"first line\n"
     assert mask.feed(b"password: hun") == b"password: "
     assert mask.feed(b"ter2\n") == b"***\n"

@@ -17,8 +17,8 @@ app.command("decube.cli.executor.listing:list_executors", name="list")
 
 @Parameter(name="*")
 @dataclasses.dataclass(frozen=True, kw_only=True)
-class Connection(Credentials):
-    """The server of an executor, and its credentials."""
+class ServerFlags(Credentials):
+    """The flags for the executor's server and credentials."""
 
     server: Annotated[Address, Parameter(name=["--server", "--address"])] = ""
     token: Annotated[str, Parameter(help="The token itself.", group="Connection")] = ""
@@ -27,8 +27,8 @@ class Connection(Credentials):
 
 @Parameter(name="*", group="Kubernetes")
 @dataclasses.dataclass(frozen=True, kw_only=True)
-class Cluster:
-    """Where `--runtime kubernetes` runs the jobs."""
+class KubernetesFlags:
+    """The flags that select the cluster for `--runtime kubernetes`."""
 
     kubeconfig: Annotated[
         str, Parameter(help="The file with credentials; by default that of kubectl, or the pod's.")
@@ -92,8 +92,8 @@ def start_executor(
         Parameter(help="The time for running jobs to finish after SIGTERM; by default 1m."),
     ] = None,
     config: ConfigFile = None,
-    cluster: Cluster = Cluster(),
-    connection: Connection = Connection(),
+    cluster: KubernetesFlags = KubernetesFlags(),
+    connection: ServerFlags = ServerFlags(),
 ) -> int:
     """Run jobs until SIGTERM or Ctrl-C.
 
@@ -108,9 +108,9 @@ def start_executor(
         decube executor start --user nobody --capacity 4
         decube executor start --runtime container
     """
-    typed: dict[str, Any] = {
+    flags: dict[str, Any] = {
         "name": name,
-        "labels": _pairs("label", label),
+        "labels": _parse_pairs("label", label),
         "capacity": capacity,
         "runtime": runtime,
         "containerd": containerd,
@@ -120,10 +120,10 @@ def start_executor(
         "data_dir": data_dir,
         "grace_s": None if grace is None else grace.seconds,
         "config": config,
-        **_cluster(cluster),
-        **_connection(connection),
+        **_cluster_options(cluster),
+        **_server_options(connection),
     }
-    return start(typed)
+    return start(flags)
 
 
 @app.command
@@ -131,7 +131,7 @@ def register(
     *,
     name: Name = "",
     config: ConfigFile = None,
-    connection: Connection = Connection(),
+    connection: ServerFlags = ServerFlags(),
     output: Output = "table",
 ) -> None:
     """Check that the server accepts this executor, without running jobs.
@@ -142,17 +142,17 @@ def register(
 
         decube executor register --server HOST:8080 --token TOKEN
     """
-    from decube.parts.jobs.executor.main import check
+    from decube.parts.jobs.executor.main import check_access
 
-    options = options_of({"name": name, "config": config, **_connection(connection)})
-    check(options)
+    options = options_of({"name": name, "config": config, **_server_options(connection)})
+    check_access(options)
     if output in ("json", "yaml"):
         print_object({"name": options.name, "server": options.server}, output)
     else:
         print_line(f"executor/{options.name} registered")
 
 
-def _connection(connection: Connection) -> dict[str, Any]:
+def _server_options(connection: ServerFlags) -> dict[str, Any]:
     return {
         "server": connection.server,
         "cacert": connection.cacert,
@@ -164,21 +164,21 @@ def _connection(connection: Connection) -> dict[str, Any]:
     }
 
 
-def _cluster(cluster: Cluster) -> dict[str, Any]:
+def _cluster_options(cluster: KubernetesFlags) -> dict[str, Any]:
     return {
         "kubeconfig": cluster.kubeconfig,
         "context": cluster.context,
         "namespace": cluster.namespace,
         "service_account": cluster.service_account,
-        "annotations": _pairs("annotation", cluster.annotation),
+        "annotations": _parse_pairs("annotation", cluster.annotation),
     }
 
 
-def _pairs(option: str, texts: tuple[str, ...]) -> dict[str, str]:
+def _parse_pairs(option: str, arguments: tuple[str, ...]) -> dict[str, str]:
     pairs = {}
-    for text in texts:
-        key, equals, value = text.partition("=")
+    for pair in arguments:
+        key, equals, value = pair.partition("=")
         if not equals:
-            raise Invalid(f'--{option} "{text}" is not KEY=VALUE', field=option)
+            raise Invalid(f'--{option} "{pair}" is not KEY=VALUE', field=option)
         pairs[key] = value
     return pairs

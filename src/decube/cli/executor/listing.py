@@ -1,4 +1,4 @@
-"""`decube executor list`."""
+"""`decube executor list`: prints the connected executors."""
 
 from typing import Final
 
@@ -39,5 +39,5 @@ def list_executors(*, node: Node = Node(), output: Output = "table") -> None:
         decube executor list
         decube executor list -o json
     """
-    found = job_client(node).call("GET", EXECUTOR.route)["executors"]
-    EXECUTOR.print_listing(Listing(found), output)
+    executors = job_client(node).call("GET", EXECUTOR.route)["executors"]
+    EXECUTOR.print_listing(Listing(executors), output)

@@ -1,6 +1,6 @@
-"""Reads Octavius' `executor_config.json`, which its executors have in their working directory.
+"""Reads `executor_config.json`, the configuration file of Octavius' executors.
 
-The environment has the same settings in upper case, such as `CP_HOST`, and wins.
+Environment variables with the same names in upper case, such as `CP_HOST`, override it.
 """
 
 import json
@@ -12,23 +12,25 @@ from decube.cli.failures import report
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.logging import level_of
 from decube.kit.text_files import read_text
-from decube.parts.jobs.executor.options import name_of
+from decube.parts.jobs.executor.options import sanitize_name
 
-DEFAULT: Final = Path("executor_config.json")
+DEFAULT_OCTAVIUS_FILE: Final = Path("executor_config.json")
 _MEGABYTE: Final = 1 << 20
 
 
-def _annotations(text: str) -> dict[str, str]:
-    """Read the JSON object that Octavius has as a text."""
-    found = json.loads(text)
-    if not isinstance(found, dict) or not all(isinstance(one, str) for one in found.values()):
-        raise ValueError("write a JSON object with texts")
-    return found
+def _parse_annotations(text: str) -> dict[str, str]:
+    """Parse `job_pod_annotations`, a JSON object that Octavius embeds in a string."""
+    annotations = json.loads(text)
+    if not isinstance(annotations, dict) or not all(
+        isinstance(value, str) for value in annotations.values()
+    ):
+        raise ValueError("write a JSON object with strings")
+    return annotations
 
 
 _FIELDS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "cp_host": ("server", str),
-    "id": ("name", name_of),
+    "id": ("name", sanitize_name),
     "access_token": ("token", str),
     "conn_time_out": ("timeout_s", float),
     "log_level": ("log_level", level_of),
@@ -38,16 +40,16 @@ _FIELDS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "kube_context": ("context", lambda text: "" if text == "default" else text),
     "default_namespace": ("namespace", str),
     "service_account_name": ("service_account", str),
-    "job_pod_annotations": ("annotations", _annotations),
+    "job_pod_annotations": ("annotations", _parse_annotations),
 }
-"""Each setting with the field of `Options` that it sets."""
+"""Maps each Octavius setting to the field of `ExecutorOptions` that it sets, and its parser."""
 
 
-_OF_KUBERNETES: Final = {"context", "namespace", "service_account", "annotations"}
+_KUBERNETES_FIELDS: Final = {"context", "namespace", "service_account", "annotations"}
 
 
 def read_octavius_file(path: Path, environment: Mapping[str, str]) -> dict[str, Any]:
-    """Return the fields that the file sets, and report settings without a meaning here.
+    """Return the executor options that the file sets, and warn about unsupported settings.
 
     Raises `Invalid`.
     """
@@ -60,16 +62,16 @@ def read_octavius_file(path: Path, environment: Mapping[str, str]) -> dict[str, 
     if not isinstance(settings, dict):
         raise Invalid(f"{path} is not an object with settings", field="config")
     fields = {}
-    for name, (field, read) in _FIELDS.items():
+    for name, (field, parse) in _FIELDS.items():
         value = environment.get(name.upper()) or settings.pop(name, None)
         settings.pop(name, None)
         if value in (None, ""):
             continue
         try:
-            fields[field] = read(str(value))
+            fields[field] = parse(str(value))
         except ValueError as error:
             raise Invalid(f"{path}: {name} is wrong: {error}", field=name) from error
-    if _OF_KUBERNETES & fields.keys():
+    if _KUBERNETES_FIELDS & fields.keys():
         # In a pod, Octavius needs no kube_config.
         fields["runtime"] = "kubernetes"
     if settings:

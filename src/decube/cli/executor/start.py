@@ -1,8 +1,8 @@
-"""Starts an executor, with or without the argument parser.
+"""Starts an executor, bypassing the argument parser where possible.
 
-The parser takes 14 MB of memory, which an executor would keep. `decube executor start` usually has
-only options with one value, which this module reads itself. The parser handles everything else,
-such as help and mistakes.
+The parser takes 14 MB of memory, which a long-running executor would keep. `decube executor start`
+usually gets only options with a single value, which this module parses itself. The full parser
+handles everything else, such as help and usage errors.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ from decube.kit.errors import Invalid
 from decube.kit.imports import import_structlog
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.options import Options
+    from decube.parts.jobs.executor.options import ExecutorOptions
 
-VARIABLES: Final = {
+OPTION_VARIABLES: Final = {
     "server": "DECUBE_ADDRESS",
     "cacert": "DECUBE_CACERT",
     "cert": "DECUBE_CERT",
@@ -30,20 +30,20 @@ _TLS: Final = ("cacert", "cert", "key_file")
 _CLUSTER: Final = {"kubeconfig", "context", "namespace", "service_account", "annotations"}
 
 
-def _label(text: str) -> dict[str, str]:
+def _parse_label(text: str) -> dict[str, str]:
     key, equals, value = text.partition("=")
     if not equals:
         raise ValueError("a label is KEY=VALUE")
     return {key: value}
 
 
-def _one_of(*known: str) -> Callable[[str], str]:
-    def read(text: str) -> str:
-        if text not in known:
-            raise ValueError(f"it is not one of {known}")
+def _one_of(*choices: str) -> Callable[[str], str]:
+    def parse(text: str) -> str:
+        if text not in choices:
+            raise ValueError(f"it is not one of {choices}")
         return text
 
-    return read
+    return parse
 
 
 _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
@@ -56,7 +56,7 @@ _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "--token-file": ("token_file", Path),
     "--timeout": ("timeout_s", lambda text: parse_duration(text).seconds),
     "--name": ("name", str),
-    "--label": ("labels", _label),
+    "--label": ("labels", _parse_label),
     "--capacity": ("capacity", int),
     "--runtime": ("runtime", _one_of("process", "container", "kubernetes", "simulated")),
     "--containerd": ("containerd", Path),
@@ -67,58 +67,58 @@ _OPTIONS: Final[Mapping[str, tuple[str, Callable[[str], Any]]]] = {
     "--grace": ("grace_s", lambda text: parse_duration(text).seconds),
     "--config": ("config", Path),
 }
-"""Each option with its field, and how its value is read."""
+"""Maps each flag to its field and the parser of its value."""
 
 
-def read_plainly(arguments: Sequence[str]) -> dict[str, Any] | None:
-    """Return the typed fields if all arguments are options with a value, else None."""
-    typed: dict[str, Any] = {
+def parse_simple_options(arguments: Sequence[str]) -> dict[str, Any] | None:
+    """Parse arguments that are all `--option value`; return None if the full parser is needed."""
+    flags: dict[str, Any] = {
         field: Path(value) if field in _TLS else value
-        for field, variable in VARIABLES.items()
+        for field, variable in OPTION_VARIABLES.items()
         if (value := os.environ.get(variable))
     }
-    left = list(arguments)
-    while left:
-        option, equals, value = left.pop(0).partition("=")
-        if option not in _OPTIONS or not (equals or left):
+    remaining = list(arguments)
+    while remaining:
+        option, equals, value = remaining.pop(0).partition("=")
+        if option not in _OPTIONS or not (equals or remaining):
             return None
-        field, read = _OPTIONS[option]
+        field, parse = _OPTIONS[option]
         try:
-            found = read(value if equals else left.pop(0))
+            parsed = parse(value if equals else remaining.pop(0))
         except ValueError:
             return None
-        typed[field] = typed.get(field, {}) | found if field == "labels" else found
-    return typed
+        flags[field] = flags.get(field, {}) | parsed if field == "labels" else parsed
+    return flags
 
 
-def options_of(typed: Mapping[str, Any]) -> Options:
-    """Return all options: what was typed, then what Octavius' file has. Raises `Invalid`."""
-    from decube.cli.executor.octavius_file import DEFAULT, read_octavius_file
-    from decube.parts.jobs.executor.options import ClusterOptions, Options
+def options_of(flags: Mapping[str, Any]) -> ExecutorOptions:
+    """Build the executor's options from flags and from Octavius' file. Raises `Invalid`."""
+    from decube.cli.executor.octavius_file import DEFAULT_OCTAVIUS_FILE, read_octavius_file
+    from decube.parts.jobs.executor.options import ClusterOptions, ExecutorOptions
 
-    given = {field: value for field, value in typed.items() if value not in (None, "", {})}
-    file = given.pop("config", DEFAULT if DEFAULT.exists() else None)
-    is_typed = bool(_CLUSTER & given.keys())
+    given = {field: value for field, value in flags.items() if value not in (None, "", {})}
+    file = given.pop("config", DEFAULT_OCTAVIUS_FILE if DEFAULT_OCTAVIUS_FILE.exists() else None)
+    has_cluster_flags = bool(_CLUSTER & given.keys())
     if file is not None:
         given = read_octavius_file(file, os.environ) | given
-    if is_typed and given.get("runtime") != "kubernetes":
+    if has_cluster_flags and given.get("runtime") != "kubernetes":
         raise Invalid("options of a cluster are only for --runtime kubernetes", field="runtime")
     cluster = {field: given.pop(field) for field in _CLUSTER & given.keys()}
     if not cluster.get("kubeconfig"):
         cluster["kubeconfig"] = _default_kubeconfig()
     tls = ClientTls(**{field: given.pop(field, None) for field in _TLS})
-    return Options(tls=tls, cluster=ClusterOptions(**cluster), **given)
+    return ExecutorOptions(tls=tls, cluster=ClusterOptions(**cluster), **given)
 
 
 def _default_kubeconfig() -> str:
-    """Return the file that kubectl uses, "" for the cluster of this process."""
-    usual = Path("~/.kube/config").expanduser()
-    return os.environ.get("KUBECONFIG") or (str(usual) if usual.exists() else "")
+    """Return the kubeconfig that kubectl would use, or "" for in-cluster credentials."""
+    default = Path("~/.kube/config").expanduser()
+    return os.environ.get("KUBECONFIG") or (str(default) if default.exists() else "")
 
 
-def start(typed: Mapping[str, Any]) -> int:
-    """Run an executor with these fields until a signal. Raises `DecubeError`."""
+def start(flags: Mapping[str, Any]) -> int:
+    """Run an executor with the given flags until a signal stops it. Raises `DecubeError`."""
     import_structlog()
     from decube.parts.jobs.executor.main import run
 
-    return run(options_of(typed))
+    return run(options_of(flags))

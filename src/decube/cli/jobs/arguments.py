@@ -1,4 +1,4 @@
-"""The arguments of a run, as they are typed or written in a file."""
+"""Parses the arguments of a run, from the command line or from a file."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -11,8 +11,8 @@ from decube.kit.errors import Invalid
 _SEPARATOR: Final = re.compile(r",(?=[A-Za-z_][A-Za-z0-9_]*=)")
 
 
-def pairs_of(words: Iterable[str]) -> dict[str, str]:
-    """Read `NAME=VALUE` words, whose values can contain everything. Raises `Invalid`."""
+def parse_arguments(words: Iterable[str]) -> dict[str, str]:
+    """Parse `NAME=VALUE` words. A value can contain any character. Raises `Invalid`."""
     pairs: dict[str, str] = {}
     for word in words:
         name, equals, value = word.partition("=")
@@ -27,12 +27,12 @@ def pairs_of(words: Iterable[str]) -> dict[str, str]:
     return pairs
 
 
-def pairs_of_list(texts: Iterable[str]) -> dict[str, str]:
-    """Read Octavius' form `a=b,c=d`. A comma separates only in front of a name and `=`."""
-    return pairs_of(word for text in texts if text for word in _SEPARATOR.split(text))
+def parse_argument_lists(lists: Iterable[str]) -> dict[str, str]:
+    """Parse Octavius' syntax `a=b,c=d`. A comma separates only if `NAME=` follows it."""
+    return parse_arguments(word for text in lists if text for word in _SEPARATOR.split(text))
 
 
-def pairs_of_file(file: Path | None) -> dict[str, str]:
+def read_argument_file(file: Path | None) -> dict[str, str]:
     """Read a parameter file, as `decube jobs template` writes it. Empty values are left out."""
     if file is None:
         return {}
@@ -41,9 +41,9 @@ def pairs_of_file(file: Path | None) -> dict[str, str]:
     name, documents = read_documents(file, TEXTS)
     if not documents:  # the template of a job without parameters
         return {}
-    found = documents[0] if len(documents) == 1 else None
-    if not isinstance(found, Mapping) or any(
-        isinstance(one, (list, dict)) for one in found.values()
+    document = documents[0] if len(documents) == 1 else None
+    if not isinstance(document, Mapping) or any(
+        isinstance(value, (list, dict)) for value in document.values()
     ):
         raise Invalid(f"{name} is not a list of parameters: write one NAME: VALUE in each line")
-    return {str(parameter): str(value) for parameter, value in found.items() if value}
+    return {str(parameter): str(value) for parameter, value in document.items() if value}

@@ -1,8 +1,16 @@
-"""The server of commands about jobs, and their credentials.
+"""Creates the REST client of the `decube jobs` commands.
 
-The address comes from `--address` or `DECUBE_ADDRESS`, else from Octavius' client file or its
-variable `CP_HOST`. On this machine, the server's owner needs no token, but one that the user gives
-is always the one that is sent.
+The address comes from `--address` or `DECUBE_ADDRESS`, or else from Octavius' client file. On the
+server's machine its owner needs no token, but an explicit token always takes precedence.
+
+Octavius' file is `octavius_client.yaml`. Environment variables of the same names override it:
+
+    CP_HOST: localhost:8080
+    EMAIL_ID: ada@example.com
+    ACCESS_TOKEN: ...
+    CONNECTION_TIMEOUT_SECS: 10
+
+If the user has no such file, Octavius' fixed path below the working directory is read.
 """
 
 import os
@@ -26,7 +34,7 @@ _SECONDS_MAX: Final = 24 * 60 * 60
 def job_client(node: Node, timeout_s: float = 0.0) -> RestClient:
     """Return a client for requests about jobs. Raises `Invalid`, and `Unavailable`."""
     token = ""
-    # Typed text is another object, also if it is the same text.
+    # Identity tells the default from an explicit address with the same value.
     if node.address is DEFAULT_ADDRESS and (octavius := client_settings()):
         timeout = octavius.timeout if node.timeout is TIMEOUT_DEFAULT else node.timeout
         node, token = replace(node, address=octavius.address, timeout=timeout), octavius.token
@@ -37,60 +45,49 @@ def job_client(node: Node, timeout_s: float = 0.0) -> RestClient:
     return client if is_token_given(node.token_file) else with_local_token(client)
 
 
-# MERGED Octavius' client file, `octavius_client.yaml`, and its variables.
-# MERGED
-# MERGED     CP_HOST: localhost:8080
-# MERGED     EMAIL_ID: ada@example.com
-# MERGED     ACCESS_TOKEN: ...
-# MERGED     CONNECTION_TIMEOUT_SECS: 10
-# MERGED
-# MERGED Variables of the same names override it. Octavius has the file at a fixed path below the working
-# MERGED directory. That one is read if the user has none.
-
-
 HOST, EMAIL, TOKEN, TIMEOUT = "CP_HOST", "EMAIL_ID", "ACCESS_TOKEN", "CONNECTION_TIMEOUT_SECS"
 
 
-class ClientSettings(NamedTuple):
-    """What a file and the variables say."""
+class OctaviusSettings(NamedTuple):
+    """The client settings from Octavius' file and environment variables."""
 
     address: str
     token: str
     timeout: Duration
 
 
-def own_file() -> Path:
+def user_config_file() -> Path:
     """Return the file that `decube jobs config` writes."""
     return user_token_file().with_name(FILE_NAME)
 
 
-def client_settings() -> ClientSettings | None:
-    """Return the settings, None without a file and `CP_HOST`. Raises `Invalid`."""
-    file = own_file()
+def client_settings() -> OctaviusSettings | None:
+    """Return Octavius' client settings; None without a file or `CP_HOST`. Raises `Invalid`."""
+    file = user_config_file()
     if not file.exists():
         file = OCTAVIUS_FILE
-        if _is_own(file):
+        if _is_owned_by_user(file):
             report(f"using {file}", "`decube jobs config` stores these settings for you")
         elif not os.environ.get(HOST):
             return None
-    given = _values_in(file) if file.exists() else {}
+    given = _read_settings(file) if file.exists() else {}
     values = {name: os.environ.get(name) or given.get(name) for name in (HOST, TOKEN, TIMEOUT)}
     if not values[HOST]:
         raise Invalid(f"mandatory config {HOST} is missing in {file}", field=HOST)
-    return ClientSettings(
-        str(values[HOST]), str(values[TOKEN] or "").strip(), _timeout_in(values[TIMEOUT])
+    return OctaviusSettings(
+        str(values[HOST]), str(values[TOKEN] or "").strip(), _parse_timeout(values[TIMEOUT])
     )
 
 
-def _is_own(file: Path) -> bool:
-    """Return whether the user wrote a file: another one could name any server."""
+def _is_owned_by_user(file: Path) -> bool:
+    """Return whether the current user owns a file. A foreign one could name any server."""
     try:
         return file.stat().st_uid == os.geteuid()
     except OSError:
         return False
 
 
-def _values_in(file: Path) -> dict[str, Any]:
+def _read_settings(file: Path) -> dict[str, Any]:
     from decube.cli.documents import read_documents
 
     name, documents = read_documents(file)
@@ -99,8 +96,8 @@ def _values_in(file: Path) -> dict[str, Any]:
     return {str(key).upper(): value for key, value in documents[0].items()}
 
 
-def _timeout_in(value: object) -> Duration:
-    """Return the timeout; Octavius writes 0 for the default one."""
+def _parse_timeout(value: object) -> Duration:
+    """Parse a timeout in seconds. As in Octavius, 0 means the default."""
     text = str(value or 0).strip()
     if not text.isdecimal() or int(text) > _SECONDS_MAX:
         raise Invalid(f'{TIMEOUT} "{text}" is not a number of seconds', field=TIMEOUT)

@@ -25,5 +25,5 @@ _COMMANDS: Final = {
 }
 
 app = App(name="jobs", help="Publish commands and images, and run them.", version_flags=[])
-for _name, _place in _COMMANDS.items():
-    app.command(f"decube.cli.jobs.{_place}", name=_name)
+for _name, _target in _COMMANDS.items():
+    app.command(f"decube.cli.jobs.{_target}", name=_name)

@@ -1,4 +1,4 @@
-"""`decube jobs config`: Octavius' command for the server and the user."""
+"""`decube jobs config`: Octavius' command to store the server address and credentials."""
 
 import sys
 from typing import Annotated
@@ -6,7 +6,7 @@ from typing import Annotated
 from cyclopts import Parameter
 
 from decube.cli.confirmation import Yes
-from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, own_file
+from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, user_config_file
 from decube.cli.options import Output
 from decube.cli.output import as_yaml, print_line, print_object
 from decube.client.rest import RestClient
@@ -35,7 +35,7 @@ def config(
     if time_out < 0:
         raise Invalid("--time-out must not be negative", field="time_out")
     RestClient(cp_host, 1.0)  # raises an error for what is not an address
-    file = own_file()
+    file = user_config_file()
     if file.exists() and not yes:
         _confirm()
     values = {HOST: cp_host, EMAIL: email_id, TOKEN: token, TIMEOUT: time_out}
@@ -51,9 +51,9 @@ def config(
 
 
 def _confirm() -> None:
-    """Ask as Octavius does, which also accepts an answer from a pipe. Raises `Invalid`."""
+    """Ask for confirmation as Octavius does, also from a pipe. Raises `Invalid` if declined."""
     sys.stderr.write("This will overwrite the current config.\nDo you want to continue (Y/n)? ")
     sys.stderr.flush()
-    answer = sys.stdin.readline() if sys.stdin is not None else ""
-    if answer.strip() not in ("y", "Y"):
+    reply = sys.stdin.readline() if sys.stdin is not None else ""
+    if reply.strip() not in ("y", "Y"):
         raise Invalid("not confirmed: nothing was changed", field="yes")

@@ -1,4 +1,4 @@
-"""`decube jobs create`, `update` and `delete`."""
+"""The commands for job definitions: create, update, delete, list, describe and template."""
 
 import json
 import shlex
@@ -57,7 +57,7 @@ def update(*, job_path: JobFile, node: Node = Node(), output: Output = "table") 
 def _publish(
     file: JobFile, verb: Literal["created", "updated"], node: Node, output: OutputFormat
 ) -> int:
-    """Send each job of a file; one that fails does not stop the others."""
+    """Create or update each job of a file. A failure does not stop the remaining jobs."""
     jobs = read_jobs(file)
     client = job_client(node)
     codes = []
@@ -83,10 +83,10 @@ def _publish(
 
 def _send(client: RestClient, job: Object, verb: Literal["created", "updated"]) -> Object:
     if verb == "created":
-        answer = client.call("POST", JOBS, body=job)
+        response = client.call("POST", JOBS, body=job)
     else:
-        answer = client.call("PUT", JOB.path(job["name"]), body=job)
-    stored: Object = answer["job"]
+        response = client.call("PUT", JOB.path(job["name"]), body=job)
+    stored: Object = response["job"]
     return stored
 
 
@@ -121,17 +121,14 @@ def delete(
 
     def delete_one(name: str) -> bool:
         is_deleted = bool(client.call("DELETE", JOB.path(name))["deleted"])
-        if is_deleted and (left := _schedules_of(client, name)):
+        if is_deleted and (schedules := _schedules_of(client, name)):
             report(
-                f"job {name} is deleted, but still has schedules: {', '.join(left)}",
-                f"`decube jobs schedule remove {' '.join(left)}` deletes them",
+                f"job {name} is deleted, but still has schedules: {', '.join(schedules)}",
+                f"`decube jobs schedule remove {' '.join(schedules)}` deletes them",
             )
         return is_deleted
 
     JOB.delete_each(identities, delete_one, ignore_not_found=ignore_not_found, output=output)
-
-
-# MERGED `decube jobs list` and `describe`.
 
 
 def list_jobs(
@@ -151,13 +148,13 @@ def list_jobs(
         decube jobs list --long --selector team=web
     """
     query = {"label_selector": selector} if selector else {}
-    found = read_list(job_client(node), JOBS, query)
-    if output != "table" or long or found.unreadable:
-        JOB.print_listing(found, output)
+    listing = read_list(job_client(node), JOBS, query)
+    if output != "table" or long or listing.unreadable:
+        JOB.print_listing(listing, output)
         return
-    for job in found.items:
+    for job in listing.items:
         print_line(job["name"])
-    if not found.items:
+    if not listing.items:
         print_line("No jobs available")
 
 
@@ -183,24 +180,24 @@ def describe(
         JOB.print_one(job, output)
         return
     print_line(f"Job name: {job['name']}")
-    print_line(f"Job Description: {_lines(job['description'])}")
-    for title, value in _facts(job):
-        print_line(f"{title}: {_lines(value)}")
+    print_line(f"Job Description: {_sanitize(job['description'])}")
+    for title, value in _details(job):
+        print_line(f"{title}: {_sanitize(value)}")
     parameters = job["env_vars"].get("args") or []
     if parameters:
         print_line("Usage with arguments : ")
-        rows = [_row(parameter) for parameter in parameters]
+        rows = [_parameter_row(parameter) for parameter in parameters]
         print_table(("Argument", "Description", "Is Required", "Values"), rows)
-    required = [f"{each['name']}=..." for each in parameters if each.get("required")]
+    required = [f"{parameter['name']}=..." for parameter in parameters if parameter.get("required")]
     print_line(f"\nRun it with: decube jobs run {' '.join([job['name'], *required])}")
 
 
-def _lines(text: str) -> str:
-    """Return text without the control characters that a terminal would obey."""
+def _sanitize(text: str) -> str:
+    """Escape the control characters in a multi-line string, for printing to a terminal."""
     return "\n".join(in_one_line(line) for line in text.splitlines())
 
 
-def _facts(job: Object) -> Iterator[tuple[str, str]]:
+def _details(job: Object) -> Iterator[tuple[str, str]]:
     secrets = [secret["name"] for secret in job["env_vars"].get("secrets") or ()]
     for title, value in (
         ("Image", job["image_name"]),
@@ -215,31 +212,28 @@ def _facts(job: Object) -> Iterator[tuple[str, str]]:
             yield title, value
 
 
-def _row(parameter: Object) -> tuple[str, str, str, str]:
+def _parameter_row(parameter: Object) -> tuple[str, str, str, str]:
     return (
         parameter["name"],
         parameter.get("description") or "-",
         "YES" if parameter.get("required") else "NO",
-        accepted_by(parameter) or "-",
+        _describe_constraints(parameter) or "-",
     )
 
 
-def accepted_by(parameter: Object) -> str:
-    """Return in words which values a parameter accepts, "" for any text."""
+def _describe_constraints(parameter: Object) -> str:
+    """Describe the values that a parameter accepts; "" if it accepts any string."""
     kind = parameter.get("type", "string")
-    facts = [] if kind == "string" else [kind]
+    constraints = [] if kind == "string" else [kind]
     if choices := parameter.get("choices"):
-        facts.append(f"one of {', '.join(choices)}")
+        constraints.append(f"one of {', '.join(choices)}")
     if pattern := parameter.get("pattern"):
-        facts.append(f"must match {pattern}")
+        constraints.append(f"must match {pattern}")
     if parameter.get("secret"):
-        facts.append("secret")
+        constraints.append("secret")
     if (default := parameter.get("default")) is not None:
-        facts.append(f"default {default!r}")
-    return "; ".join(facts)
-
-
-# MERGED `decube jobs template`: a file with the parameters of a job, to fill in.
+        constraints.append(f"default {default!r}")
+    return "; ".join(constraints)
 
 
 def template(
@@ -280,10 +274,10 @@ def _template_lines(job: Object) -> Iterator[str]:
         yield ""
         for line in (parameter.get("description") or "").splitlines():
             yield f"# {line}".rstrip()
-        facts = ["required"] if parameter.get("required") else []
-        facts += [accepted] if (accepted := accepted_by(parameter)) else []
-        if facts:
-            yield f"# ({'; '.join(facts)})"
+        constraints = ["required"] if parameter.get("required") else []
+        constraints += [accepted] if (accepted := _describe_constraints(parameter)) else []
+        if constraints:
+            yield f"# ({'; '.join(constraints)})"
         default = parameter.get("default")
         # JSON texts are YAML texts.
         value = "" if default is None else f" {json.dumps(default, ensure_ascii=False)}"

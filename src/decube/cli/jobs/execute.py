@@ -9,7 +9,7 @@ from typing import Annotated, Final, TextIO
 from cyclopts import Parameter
 
 from decube.cli.failures import report, report_error
-from decube.cli.jobs.arguments import pairs_of, pairs_of_file, pairs_of_list
+from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
 from decube.cli.jobs.runs import RUN, RUNS, describe_end, exit_code_of
@@ -20,8 +20,8 @@ from decube.client.rest import RestClient
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
 
 _WAIT_S_MAX: Final = 20
-_LATE_S: Final = 2.0
-"""Some reasons to wait, such as a missing secret, are found only when an executor is free."""
+_LATE_REASON_S: Final = 2.0
+"""Some reasons for a pending run, such as an unset secret, appear only at its first dispatch."""
 
 ParameterFile = Annotated[
     Path | None,
@@ -70,7 +70,7 @@ def run(
     client = job_client(node)
     body = {
         "job": job,
-        "arguments": {**pairs_of_file(file), **pairs_of(arguments)},
+        "arguments": {**read_argument_file(file), **parse_arguments(arguments)},
         "priority": priority,
         "idempotency_key": idempotency_key,
         "callback_url": callback_url,
@@ -85,17 +85,17 @@ def run(
         return 0
     report(f"run {queued['id']} is queued")
     _report_reason(queued)
-    late = threading.Timer(_LATE_S, _report_late_reason, (client, queued["id"]))
-    late.daemon = True
+    late_reason_timer = threading.Timer(_LATE_REASON_S, _report_late_reason, (client, queued["id"]))
+    late_reason_timer.daemon = True
     if not queued["reason"]:
-        late.start()
-    ended = _followed(client, queued["id"], sys.stdout if output == "table" else sys.stderr)
-    late.cancel()
+        late_reason_timer.start()
+    finished = _follow_run(client, queued["id"], sys.stdout if output == "table" else sys.stderr)
+    late_reason_timer.cancel()
     if output != "table":
-        RUN.print_one(ended, output)
-    if ended["state"] != "SUCCEEDED":
-        report(describe_end(ended))
-    return exit_code_of(ended)
+        RUN.print_one(finished, output)
+    if finished["state"] != "SUCCEEDED":
+        report(describe_end(finished))
+    return exit_code_of(finished)
 
 
 def execute(
@@ -117,7 +117,7 @@ def execute(
         decube jobs execute --job-name hello --args name=Ann,surname=Lee
     """
     client = job_client(node)
-    arguments = pairs_of_list(args)
+    arguments = parse_argument_lists(args)
     if output == "table":
         report(f"Job {job_name} is being added to pending list")
     body = {"job": job_name, "arguments": arguments}
@@ -136,15 +136,15 @@ def _report_reason(queued: Object) -> None:
         report(f"it waits: {queued['reason']}")
 
 
-def _followed(client: RestClient, run_id: str, log: TextIO) -> Object:
-    """Print the log of a run, and return the run after its end."""
+def _follow_run(client: RestClient, run_id: str, log: TextIO) -> Object:
+    """Print a run's log until its end, and return the finished run."""
     try:
         try:
             follow_to_end(client, run_id, log)
         except DecubeError as error:
             # For example, only another server has the log. The result counts.
             report_error(error)
-        return _ended(client, run_id)
+        return _wait_until_finished(client, run_id)
     except KeyboardInterrupt:
         report(
             f"run {run_id} continues",
@@ -153,27 +153,27 @@ def _followed(client: RestClient, run_id: str, log: TextIO) -> Object:
         raise
 
 
-def _ended(client: RestClient, run_id: str) -> Object:
-    """Return a run after its end. A server that cannot answer does not change the result."""
+def _wait_until_finished(client: RestClient, run_id: str) -> Object:
+    """Long-poll a run until it has finished, retrying while the server is unavailable."""
     from decube.kit.backoff import Backoff, BackoffPolicy
 
     backoff = Backoff(BackoffPolicy(max_s=2.0))
     wait_s = min(_WAIT_S_MAX, max(1, int(client.timeout_s / 2)))
     while True:
         try:
-            found: Object = client.call("GET", RUN.path(run_id), query={"wait": str(wait_s)})["run"]
+            run: Object = client.call("GET", RUN.path(run_id), query={"wait": str(wait_s)})["run"]
         except (Unavailable, NotLeader, Exhausted) as error:
             if not backoff.failures:
                 report(f"{error.message}; trying again")
             threading.Event().wait(backoff.next_delay_s())
             continue
-        if found["finished_at"]:
-            return found
+        if run["finished_at"]:
+            return run
         backoff.reset()
 
 
-def _report_late_reason(client: RestClient, run: str) -> None:
+def _report_late_reason(client: RestClient, run_id: str) -> None:
     with contextlib.suppress(DecubeError):
-        found = client.call("GET", f"{RUNS}/{run}")["run"]
-        if found["state"] == "PENDING":
-            _report_reason(found)
+        run = client.call("GET", f"{RUNS}/{run_id}")["run"]
+        if run["state"] == "PENDING":
+            _report_reason(run)

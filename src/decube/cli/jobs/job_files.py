@@ -1,4 +1,4 @@
-"""The jobs of a file: Octavius' `metadata.json`, the same as YAML, or several of them."""
+"""Reads job definitions from a file: Octavius' `metadata.json`, or the same as YAML."""
 
 import math
 from collections.abc import Iterator
@@ -23,65 +23,67 @@ JobFile = Annotated[
 
 
 class FileJob(NamedTuple):
-    """A job, and its place in the file for messages."""
+    """A job definition from a file, and its location there for error messages."""
 
     job: Object
-    place: str
+    location: str
 
     @contextmanager
     def named_in_errors(self) -> Iterator[None]:
-        """Add the place of the job to the message of an error."""
+        """Prefix the messages of errors with the job's location in the file."""
         try:
             yield
         except (Invalid, AlreadyExists, Conflict, NotFound) as error:
-            if self.place:
-                error.message = f"{self.place}: {error.message}"
+            if self.location:
+                error.message = f"{self.location}: {error.message}"
             raise
 
 
 def read_jobs(file: Path) -> list[FileJob]:
     """Read the jobs of a file. Raises `Invalid`. The server checks their fields."""
-    from decube.cli.jobs.job_yaml import typed
+    from decube.cli.jobs.job_yaml import resolve_scalars
     from decube.kit.yaml_documents import SCALARS
 
     name, documents = read_documents(file, SCALARS)
     try:
-        found = [job for document in documents for job in _jobs_in(typed(document))]
+        definitions = [job for document in documents for job in _jobs_in(resolve_scalars(document))]
     except ValueError as error:
         raise Invalid(f"{name} is neither YAML nor JSON: {error}", field="file") from error
-    if not found or not all(isinstance(job, dict) for job in found):
+    if not definitions or not all(isinstance(job, dict) for job in definitions):
         raise Invalid(
             f"{name} does not contain a job: write name: ..., image_name: ... or command: [...]",
             field="file",
         )
     jobs = []
-    for number, job in enumerate(found, start=1):
-        place = f"{name}, job {number} ({job.get('name')})" if len(found) > 1 else name
-        jobs.append(FileJob({key: value for key, value in job.items() if value is not None}, place))
+    for number, job in enumerate(definitions, start=1):
+        location = f"{name}, job {number} ({job.get('name')})" if len(definitions) > 1 else name
+        jobs.append(
+            FileJob({key: value for key, value in job.items() if value is not None}, location)
+        )
         with jobs[-1].named_in_errors():
-            _check_types(jobs[-1].job, "")
+            _validate_json_types(jobs[-1].job, "")
             if not isinstance(job.get("name"), str) or not job["name"]:
                 raise Invalid("name is missing", field="name")
     return jobs
 
 
 def _jobs_in(document: Any) -> list[Any]:  # noqa: ANN401 - what YAML holds
-    """Return the jobs of a document: one, a list as for Proctor, or a list below `jobs`."""
-    several = document.get("jobs") if isinstance(document, dict) else document
-    return several if isinstance(several, list) else [document]
+    """Return the jobs of a document: a single job, a list as in Proctor, or a list in `jobs`."""
+    jobs = document.get("jobs") if isinstance(document, dict) else document
+    return jobs if isinstance(jobs, list) else [document]
 
 
-def _check_types(value: Any, field: str) -> None:  # noqa: ANN401
-    """Refuse what JSON does not have, such as a date."""
+def _validate_json_types(value: Any, field: str) -> None:  # noqa: ANN401
+    """Reject YAML values that JSON cannot represent, such as dates."""
     if isinstance(value, dict):
-        for key, item in value.items():
+        for key, element in value.items():
             inner = f"{field}.{key}" if field else str(key)
             if not isinstance(key, str):
                 raise Invalid(f"the name {inner} is not text: write it in quotes", field=inner)
-            _check_types(item, inner)
+            _validate_json_types(element, inner)
     elif isinstance(value, list):
-        for item in value:
-            _check_types(item, field)
+        for element in value:
+            _validate_json_types(element, field)
     elif not (value is None or isinstance(value, str | int) or _is_number(value)):
         raise Invalid(f"{field} has {value}, which is not text: write it in quotes", field=field)
 

@@ -1,4 +1,4 @@
-"""YAML in which the texts of a job need no quotes: `default: 1.10` is the text `1.10`.
+"""Resolves YAML scalars so that a job's string fields need no quotes: `1.10` stays a string.
 
 Import this module only to read a file: it imports the YAML library.
 """
@@ -7,34 +7,36 @@ from typing import Any, Final
 
 from decube.kit.yaml_documents import Scalar
 
-_TEXTS: Final = frozenset(
+_STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}
     | {"authorized_groups", "author", "contributors", "organization"}
     | {"choices", "default", "pattern"}
 )
-"""Fields that contain only texts, where YAML would read 3, true or a date as another type."""
+"""The fields that hold only strings, where YAML would read 3, true or a date as another type."""
 _NUMBERS_BY_LABEL: Final = "max_running_by_label"
 
 
-def typed(
+def resolve_scalars(
     value: Any,  # noqa: ANN401 - what YAML holds
-    text_fields: frozenset[str] = _TEXTS,
+    string_fields: frozenset[str] = _STRING_FIELDS,
     *,
-    is_text: bool = False,
+    is_string: bool = False,
 ) -> Any:  # noqa: ANN401
-    """Resolve the scalars of a document, except in text fields. Raises `ValueError`."""
+    """Give the scalars of a document their YAML types, except in string fields."""
     if isinstance(value, list):
-        return [typed(item, text_fields, is_text=is_text) for item in value]
+        return [resolve_scalars(element, string_fields, is_string=is_string) for element in value]
     if isinstance(value, dict):
         return {
-            typed(key): typed(item, frozenset())
+            resolve_scalars(key): resolve_scalars(element, frozenset())
             if key == _NUMBERS_BY_LABEL
-            else typed(item, text_fields, is_text=is_text or key in text_fields)
-            for key, item in value.items()
+            else resolve_scalars(
+                element, string_fields, is_string=is_string or key in string_fields
+            )
+            for key, element in value.items()
         }
     if not isinstance(value, Scalar):
         return value
     try:
-        return str(value) if is_text else value.resolved()
+        return str(value) if is_string else value.resolved()
     except ValueError as error:
         raise ValueError(f"{error} (line {value.line})") from error

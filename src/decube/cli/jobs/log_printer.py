@@ -1,7 +1,7 @@
-r"""Prints the output of jobs: unchanged to files and pipes, and without harm to terminals.
+r"""Prints the logs of jobs: unchanged to files and pipes, and sanitized to terminals.
 
 A terminal gets colours, line ends and what progress bars need. Other control characters could set
-its title, answer questions to it as if typed, or hide text. They are shown as `\x1b`, like bytes
+its title, inject input through terminal queries, or hide text. They are shown as `\x1b`, like bytes
 that are not UTF-8.
 """
 
@@ -17,53 +17,53 @@ _UNFINISHED: Final = re.compile(r"\x1b(\[[0-9;:]{0,64})?\Z")
 
 
 class LogPrinter:
-    """Writes pieces of a log to stdout or stderr."""
+    """Writes chunks of a log to stdout or stderr, sanitizing them for a terminal."""
 
     def __init__(self, output: TextIO) -> None:
         self._output = output
         self._is_terminal = output.isatty()
-        self._text = TerminalText()
+        self._text = TerminalSanitizer()
 
-    def write(self, piece: bytes) -> None:
-        """Write the next bytes at once."""
+    def write(self, chunk: bytes) -> None:
+        """Write a chunk and flush it."""
         if self._is_terminal:
-            self._output.write(self._text.next(piece))
+            self._output.write(self._text.next(chunk))
         else:
-            self._output.buffer.write(piece)
+            self._output.buffer.write(chunk)
         self._output.flush()
 
     def end(self) -> None:
-        """Write what was incomplete, and end colours."""
+        """Write any incomplete trailing sequence, and reset the terminal's colours."""
         if self._is_terminal:
             self._output.write(self._text.end())
             self._output.flush()
 
 
-class TerminalText:
-    """Turns the bytes of a log into harmless text."""
+class TerminalSanitizer:
+    """Decodes log bytes, and escapes control characters other than colour sequences."""
 
     def __init__(self) -> None:
         self._decoder = codecs.getincrementaldecoder("utf-8")("backslashreplace")
         self._unfinished = ""
         self._has_colours = False
 
-    def next(self, piece: bytes) -> str:
-        """Return text without characters and sequences that are not complete yet."""
-        text = self._unfinished + self._decoder.decode(piece)
+    def next(self, chunk: bytes) -> str:
+        """Return a chunk as sanitized text, holding back incomplete characters and sequences."""
+        text = self._unfinished + self._decoder.decode(chunk)
         unfinished = _UNFINISHED.search(text)
         self._unfinished = unfinished[0] if unfinished else ""
-        return self._shown(text.removesuffix(self._unfinished))
+        return self._escape(text.removesuffix(self._unfinished))
 
     def end(self) -> str:
-        """Return the rest."""
-        rest = self._shown(self._unfinished + self._decoder.decode(b"", final=True))
+        """Return the text that was held back, and a colour reset if colours were used."""
+        rest = self._escape(self._unfinished + self._decoder.decode(b"", final=True))
         return rest + (_COLOUR_RESET if self._has_colours else "")
 
-    def _shown(self, text: str) -> str:
-        return _COLOUR_OR_CONTROL.sub(self._shown_control, text)
+    def _escape(self, text: str) -> str:
+        return _COLOUR_OR_CONTROL.sub(self._escape_match, text)
 
-    def _shown_control(self, found: re.Match[str]) -> str:
-        if found[1]:
+    def _escape_match(self, match: re.Match[str]) -> str:
+        if match[1]:
             self._has_colours = True
-            return found[1]
-        return f"\\x{ord(found[0]):02x}"
+            return match[1]
+        return f"\\x{ord(match[0]):02x}"

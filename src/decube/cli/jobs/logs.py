@@ -70,37 +70,37 @@ def logs(
 
 
 def print_log(client: RestClient, run: str, query: dict[str, str], *, follow: bool) -> None:
-    """Print a log. `query` selects its start and its attempt; without one, also later attempts."""
+    """Print a run's log. `query` selects the start and the attempt; by default, retries follow."""
     run_id = RUN.parse(run)
     if not (run_id.isascii() and run_id.isdigit()):
         raise Invalid(f'"{run}" is not the id of a run: it has 19 digits', field="run")
-    printing = _Printing(client, run_id, query, sys.stdout)
+    stream = _LogStream(client, run_id, query, sys.stdout)
     try:
         if follow:
-            printing.follow(is_known=False)
+            stream.follow(is_known=False)
         else:
-            printing.print_part({})
+            stream.print_response({})
     finally:
-        printing.printer.end()
+        stream.printer.end()
 
 
 def follow_to_end(
     client: RestClient, run: str, output: TextIO, seen: dict[str, str] | None = None
 ) -> None:
-    """Print the log of a run that exists until its end, also while its server restarts.
+    """Follow the log of an existing run to its end, reconnecting if the server restarts.
 
-    `seen` is the attempt and the offset up to which it was printed.
+    `seen` holds the attempt and the offset up to which the log is already printed.
     """
-    printing = _Printing(client, run, {}, output)
-    printing.query = seen or {}
+    stream = _LogStream(client, run, {}, output)
+    stream.query = seen or {}
     try:
-        printing.follow(is_known=True)
+        stream.follow(is_known=True)
     finally:
-        printing.printer.end()
+        stream.printer.end()
 
 
-class _Printing:
-    """One log over any number of requests. `query` continues it."""
+class _LogStream:
+    """Prints one run's log across any number of requests. `query` is the resume position."""
 
     def __init__(self, client: RestClient, run: str, query: dict[str, str], output: TextIO) -> None:
         self.printer = LogPrinter(output)
@@ -110,15 +110,15 @@ class _Printing:
         self._is_one_attempt = "attempt" in query
         self._is_over = False
 
-    def print_part(self, following: dict[str, str]) -> bool:
-        """Print what one response has. Return whether that is the whole log."""
-        query = {**self.query, **following}
+    def print_response(self, extra_query: dict[str, str]) -> bool:
+        """Print the body of one response, and return whether the log is now complete."""
+        query = {**self.query, **extra_query}
         with self._client.read(self._path, query, idle_timeout_s=_SILENCE_S_MAX) as (headers, body):
             attempt, offset = headers["decube-log-attempt"], int(headers["decube-log-offset"])
             self.query = {"attempt": attempt, "offset": str(offset)}
-            for piece in body:
-                self.printer.write(piece)
-                offset += len(piece)
+            for chunk in body:
+                self.printer.write(chunk)
+                offset += len(chunk)
                 self.query["offset"] = str(offset)
         self._is_over = headers["decube-run-over"] == "true"
         return headers["decube-log-complete"] == "true" and offset >= int(
@@ -126,9 +126,10 @@ class _Printing:
         )
 
     def follow(self, *, is_known: bool) -> None:
-        """Print until the run ends.
+        """Print the log until the run finishes.
 
-        A server that cannot answer is an error only at first, if the run is not known to exist.
+        An unavailable server is an error only on the first request, unless the run `is_known` to
+        exist.
         """
         from decube.kit.backoff import Backoff, BackoffPolicy
 
@@ -136,30 +137,32 @@ class _Printing:
         backoff = Backoff(BackoffPolicy(max_s=2.0))
         has_begun, is_reported = is_known, False
         while True:
-            before = dict(self.query)
+            previous_query = dict(self.query)
             try:
-                is_complete = self.print_part({"follow": "true"})
+                is_complete = self.print_response({"follow": "true"})
                 has_begun, is_reported = True, False
                 if is_complete and self._is_one_attempt:
                     return
                 # A short last attempt can be over before it was looked for.
-                if is_complete and not self._look_for_next_attempt() and self._is_over:
+                if is_complete and not self._switch_to_latest_attempt() and self._is_over:
                     return
             except (Unavailable, NotLeader, Exhausted) as error:
-                if not has_begun and self.query == before:
+                if not has_begun and self.query == previous_query:
                     raise
                 has_begun = True
                 if not is_reported:
                     report(f"{error.message}; trying again")
                 is_reported = True
-            if self.query != before:
+            if self.query != previous_query:
                 backoff.reset()
             threading.Event().wait(backoff.next_delay_s())
 
-    def _look_for_next_attempt(self) -> bool:
-        """Continue with the latest attempt. Return whether that is another one."""
-        with self._client.read(self._path, {"limit": "0"}, idle_timeout_s=_SILENCE_S_MAX) as answer:
-            latest = answer[0]["decube-log-attempt"]
+    def _switch_to_latest_attempt(self) -> bool:
+        """Switch to the run's latest attempt, and return whether that is a new one."""
+        with self._client.read(
+            self._path, {"limit": "0"}, idle_timeout_s=_SILENCE_S_MAX
+        ) as response:
+            latest = response[0]["decube-log-attempt"]
         if latest == self.query["attempt"]:
             return False
         report(f"attempt {latest}:")

@@ -1,4 +1,4 @@
-"""How jobs are named and printed."""
+"""The table columns and the name syntax of jobs in the CLI."""
 
 from typing import Final
 

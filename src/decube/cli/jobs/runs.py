@@ -17,7 +17,7 @@ from decube.client.routes import USER
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
 
 RUNS: Final = "/api/v1/runs"
-_SHOWN: Final = 50
+_LIMIT_DEFAULT: Final = 50
 _EXIT_CODES: Final = {"SUCCEEDED": 0, "TIMED_OUT": 124, "CANCELLED": 130}
 InDoubt = Annotated[
     bool,
@@ -57,7 +57,7 @@ def exit_code_of(run: dict[str, Any]) -> int:
 
 
 def describe_end(run: dict[str, Any]) -> str:
-    """Say how a run ended."""
+    """Return a message with a finished run's state, exit code and reason."""
     code = "" if run["exit_code"] is None else f" with exit code {run['exit_code']}"
     reason = f": {in_one_line(run['reason'])}" if run["reason"] else ""
     return f"run {run['id']} ended as {run['state']}{code}{reason}"
@@ -71,7 +71,7 @@ def runs(
     ] = "",
     user: Annotated[str, Parameter(help="Only runs of this user.")] = "",
     mine: Annotated[bool, Parameter(negative=(), help="Only your own runs.")] = False,
-    limit: Annotated[int, Parameter(help="The maximum number; 0 lists all.")] = _SHOWN,
+    limit: Annotated[int, Parameter(help="The maximum number; 0 lists all.")] = _LIMIT_DEFAULT,
     node: Node = Node(),
     output: Output = "table",
 ) -> None:
@@ -86,14 +86,16 @@ def runs(
     if mine:
         if user:
             raise Invalid("give either --user or --mine", field="user")
-        user = _own_name(client)
+        user = _caller_name(client)
     query = {"job": job, "state": state.upper(), "user": user}
-    found = read_list(client, RUNS, {name: one for name, one in query.items() if one}, limit)
-    RUN.print_listing(found, output)
+    listing = read_list(
+        client, RUNS, {name: value for name, value in query.items() if value}, limit
+    )
+    RUN.print_listing(listing, output)
 
 
-def _own_name(client: RestClient) -> str:
-    """Return the user of the caller's runs: without access control, the owner of the server."""
+def _caller_name(client: RestClient) -> str:
+    """Return the caller's user name, which is the server's owner if access control is off."""
     from decube.access.users import OWNER
 
     caller = client.call("GET", USER)
@@ -107,15 +109,15 @@ def status(run: str, /, *, node: Node = Node(), output: Output = "table") -> Non
 
         decube jobs status 1851234567890123456 -o yaml
     """
-    found = job_client(node).call("GET", RUN.path(run))["run"]
+    details = job_client(node).call("GET", RUN.path(run))["run"]
     if output != "table":
-        RUN.print_one(found, output)
+        RUN.print_one(details, output)
         return
-    for name, value in found.items():
+    for name, value in details.items():
         if value not in ("", None, {}, []) and name not in ("attempts", "resource_version"):
-            print_line(f"{name.replace('_', ' ') + ':':<15} {_text(value)}")
-    for attempt in found["attempts"]:
-        print_line(f"{'attempt ' + str(attempt['number']) + ':':<15} {_text(attempt)}")
+            print_line(f"{name.replace('_', ' ') + ':':<15} {_format_value(value)}")
+    for attempt in details["attempts"]:
+        print_line(f"{'attempt ' + str(attempt['number']) + ':':<15} {_format_value(attempt)}")
 
 
 def cancel(
@@ -128,19 +130,19 @@ def cancel(
         decube jobs cancel 1851234567890123456
         decube jobs cancel --in-doubt
     """
-    identities = _chosen(runs, node, in_doubt=in_doubt)
+    identities = _select_runs(runs, node, in_doubt=in_doubt)
     client = job_client(node)
     codes = []
     for run in identities:
         try:
-            found = client.call("POST", f"{RUN.path(run)}/cancel")["run"]
+            cancelled = client.call("POST", f"{RUN.path(run)}/cancel")["run"]
         except (Denied, Invalid, NotFound) as error:
             codes.append(report_error(error))
             continue
-        done = "is cancelled" if found["finished_at"] else "is being stopped"
-        if found["finished_at"] and found["state"] != "CANCELLED":
-            done = f"has already ended as {found['state']}"
-        RUN.print_done(found, done, output)
+        done = "is cancelled" if cancelled["finished_at"] else "is being stopped"
+        if cancelled["finished_at"] and cancelled["state"] != "CANCELLED":
+            done = f"has already ended as {cancelled['state']}"
+        RUN.print_done(cancelled, done, output)
     return codes[0] if codes else 0
 
 
@@ -157,36 +159,36 @@ def retry(
         decube jobs retry 1851234567890123456
         decube jobs retry --in-doubt
     """
-    identities = _chosen(runs, node, in_doubt=in_doubt)
+    identities = _select_runs(runs, node, in_doubt=in_doubt)
     client = job_client(node)
     codes = []
     for run in identities:
         try:
-            found = client.call("POST", f"{RUN.path(run)}/retry")["run"]
+            queued = client.call("POST", f"{RUN.path(run)}/retry")["run"]
         except (Conflict, Denied, Invalid, NotFound) as error:
             codes.append(report_error(error))
             continue
         if output == "table":
-            print_line(found["id"])
+            print_line(queued["id"])
         else:
-            RUN.print_one(found, output)
+            RUN.print_one(queued, output)
     return codes[0] if codes else 0
 
 
-def _chosen(runs: Sequence[str], node: Node, *, in_doubt: bool) -> Sequence[str]:
-    """Return the given runs, or all that wait for a decision, the oldest first."""
+def _select_runs(runs: Sequence[str], node: Node, *, in_doubt: bool) -> Sequence[str]:
+    """Return the given run ids or, with `in_doubt`, all runs in doubt, oldest first."""
     if not in_doubt:
         return RUN.parse_all(runs)
     if runs:
         raise Invalid("give either runs or --in-doubt", field="in_doubt")
-    found = read_list(job_client(node), RUNS, {"state": "IN_DOUBT"}, 0)
-    identities = sorted(run["id"] for run in found.items)
+    listing = read_list(job_client(node), RUNS, {"state": "IN_DOUBT"}, 0)
+    identities = sorted(run["id"] for run in listing.items)
     if not identities:
         report("no run waits for a decision")
     return identities
 
 
-def _text(value: object) -> str:
+def _format_value(value: object) -> str:
     if isinstance(value, dict):
-        return ", ".join(f"{name}={_text(one)}" for name, one in value.items())
+        return ", ".join(f"{name}={_format_value(element)}" for name, element in value.items())
     return in_one_line(str(value))

@@ -4,7 +4,7 @@ from typing import Annotated, Any, Final, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.jobs.arguments import pairs_of
+from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN
@@ -87,7 +87,7 @@ def create(
     body = {
         "name": SCHEDULE.parse(name),
         "job": job,
-        "arguments": pairs_of(arguments),
+        "arguments": parse_arguments(arguments),
         "cron": cron,
         "at": at,
         "time_zone": time_zone,
@@ -125,31 +125,35 @@ def describe(schedule: str, /, *, node: Node = Node(), output: Output = "table")
         decube jobs schedule describe nightly
     """
     client = job_client(node)
-    found = client.call("GET", SCHEDULE.path(schedule))["schedule"]
+    details = client.call("GET", SCHEDULE.path(schedule))["schedule"]
     if output != "table":
-        SCHEDULE.print_one(found, output)
+        SCHEDULE.print_one(details, output)
         return
-    arguments = " ".join(f"{key}={value}" for key, value in sorted(found["arguments"].items()))
+    arguments = " ".join(f"{key}={value}" for key, value in sorted(details["arguments"].items()))
     rows = [
-        ("name", found["name"]),
-        ("job", f"{found['job']} {arguments}".strip()),
-        *([("problem", problem)] if (problem := _problem(client, found["job"])) else []),
-        ("when", _when(found)),
-        ("overlap", found["overlap"]),
-        ("user", found["user"]),
-        *([("paused", "yes")] if found["paused"] else []),
-        *(("next", moment) for moment in found["next"]),
+        ("name", details["name"]),
+        ("job", f"{details['job']} {arguments}".strip()),
         *(
-            [("last", f"{found['last_time']}: {_result(client, found)}")]
-            if found["last_time"]
+            [("problem", problem)]
+            if (problem := _missing_job_warning(client, details["job"]))
+            else []
+        ),
+        ("when", _when(details)),
+        ("overlap", details["overlap"]),
+        ("user", details["user"]),
+        *([("paused", "yes")] if details["paused"] else []),
+        *(("next", time) for time in details["next"]),
+        *(
+            [("last", f"{details['last_time']}: {_last_result(client, details)}")]
+            if details["last_time"]
             else []
         ),
     ]
     print_table(("FIELD", "VALUE"), rows)
 
 
-def _problem(client: RestClient, job: str) -> str:
-    """Return why a schedule can start no runs, or ""."""
+def _missing_job_warning(client: RestClient, job: str) -> str:
+    """Return a warning if a schedule's job does not exist, or ""."""
     try:
         client.call("GET", JOB.path(job))
     except NotFound:
@@ -159,8 +163,8 @@ def _problem(client: RestClient, job: str) -> str:
     return ""
 
 
-def _result(client: RestClient, schedule: Object) -> str:
-    """Say what happened at the last time: the run with its state, or why there was none."""
+def _last_result(client: RestClient, schedule: Object) -> str:
+    """Describe a schedule's last launch: its run and state, or why it was skipped."""
     run_id = schedule["last_run"]
     if not run_id:
         return str(schedule["last_reason"])
@@ -179,7 +183,7 @@ def pause(schedule: str, /, *, node: Node = Node(), output: Output = "table") ->
 
         decube jobs schedule pause nightly
     """
-    _act(schedule, "pause", "paused", node, output)
+    _post_action(schedule, "pause", "paused", node, output)
 
 
 @app.command
@@ -190,7 +194,7 @@ def resume(schedule: str, /, *, node: Node = Node(), output: Output = "table") -
 
         decube jobs schedule resume nightly
     """
-    _act(schedule, "resume", "resumed", node, output)
+    _post_action(schedule, "resume", "resumed", node, output)
 
 
 @app.command
@@ -232,6 +236,6 @@ def remove(
     SCHEDULE.delete_each(names, remove_one, ignore_not_found=ignore_not_found, output=output)
 
 
-def _act(schedule: str, action: str, verb: str, node: Node, output: OutputFormat) -> None:
+def _post_action(schedule: str, action: str, verb: str, node: Node, output: OutputFormat) -> None:
     changed: Any = job_client(node).call("POST", f"{SCHEDULE.path(schedule)}/{action}")
     SCHEDULE.print_done(changed["schedule"], verb, output)

@@ -50,7 +50,7 @@ def set_secret(
         decube jobs secrets set deploy API_KEY < key.txt
     """
     client = job_client(node)
-    value = _read(None if str(file) == "-" else file, name)
+    value = _read_value(None if str(file) == "-" else file, name)
     client.call("PUT", _path(job, name), body={"value": value})
     if output in ("json", "yaml"):
         print_object({"job": JOB.parse(job), "name": name}, output)
@@ -66,16 +66,16 @@ def list_secrets(job: str, /, *, node: Node = Node(), output: Output = "table") 
 
         decube jobs secrets list deploy
     """
-    found = job_client(node).call("GET", f"{JOB.path(job)}/secrets")
+    listing = job_client(node).call("GET", f"{JOB.path(job)}/secrets")
     if output in ("json", "yaml"):
-        print_object(found, output)
+        print_object(listing, output)
     elif output == "name":
-        for secret in found["secrets"]:
+        for secret in listing["secrets"]:
             print_line(f"secret/{secret['name']}")
     else:
         rows = [
-            (each["name"], "yes" if each["is_set"] else "no", each["description"] or "-")
-            for each in found["secrets"]
+            (secret["name"], "yes" if secret["is_set"] else "no", secret["description"] or "-")
+            for secret in listing["secrets"]
         ]
         print_table(("NAME", "SET", "DESCRIPTION"), rows)
 
@@ -107,19 +107,19 @@ def rotate(*, node: Node = Node(), output: Output = "table") -> None:
 
         decube jobs secrets rotate
     """
-    done = job_client(node, _ROTATION_S_MAX).call("POST", f"{JOB_SECRETS}/encrypt-again")
+    result = job_client(node, _ROTATION_S_MAX).call("POST", f"{JOB_SECRETS}/encrypt-again")
     if output in ("json", "yaml"):
-        print_object(done, output)
+        print_object(result, output)
     else:
-        print_line(f"{done['count']} encrypted again")
+        print_line(f"{result['count']} encrypted again")
 
 
 def _path(job: str, name: str) -> str:
     return f"{JOB.path(job)}/secrets/{quote(name, safe='')}"
 
 
-def _read(file: Path | None, name: str) -> str:
-    """Return the value. Raises `Invalid`, without a part of it."""
+def _read_value(file: Path | None, name: str) -> str:
+    """Read a secret from a prompt, stdin or a file. Errors never contain its value."""
     if file is None and sys.stdin is not None and sys.stdin.isatty():
         return ask_hidden(f"Value of {name}: ")
     try:

@@ -28,7 +28,7 @@ from decube.objects.kind import ROOT
 from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS
 from decube.parts.jobs.definitions.service import JOBS
 from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
-from decube.parts.jobs.runs.storage import FINISHED, RUNS
+from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.parts.jobs.schedules.types import SCHEDULES
 from decube.parts.leases.service import LEASES
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS
@@ -54,7 +54,7 @@ if TYPE_CHECKING:
 
 _KINDS: Final[tuple[Kind[Any], ...]] = (
     *(TOKENS, SIGNING_KEYS, ROLES, CLUSTER_ROLES, ROLE_BINDINGS, CLUSTER_ROLE_BINDINGS),
-    *(JOBS, RUNS, FINISHED, SCHEDULES, EXECUTORS, OCTAVIUS_EXECUTORS, LEASES),
+    *(JOBS, RUNS, FINISHED_RUNS, SCHEDULES, EXECUTORS, OCTAVIUS_EXECUTORS, LEASES),
 )
 _KUBERNETES: Final = f"{ROOT}kubernetes/".encode()
 _NOT_OBJECTS: Final = (_KUBERNETES + b"reserved/", _KUBERNETES + b"servers/")

@@ -1,8 +1,7 @@
-"""Encrypts everything again with the first key, so that the others can be removed.
+"""Re-encrypts all secrets of jobs with the current key, so that older keys can be removed.
 
-It goes through the secrets of jobs, the tokens of Octavius' executors, and the secret parameters
-of schedules and runs, also of finished ones, which can be repeated. It can be interrupted and
-repeated.
+It covers job secrets, the tokens of Octavius' executors, and the secret arguments of schedules and
+runs, including finished runs, which can be retried. It is safe to interrupt and to repeat.
 """
 
 from __future__ import annotations
@@ -10,7 +9,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-import msgspec
+from msgspec.structs import replace
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import NotFound
@@ -20,76 +19,76 @@ from decube.objects.listing import ListQuery
 from decube.objects.objects import Objects
 from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS
 from decube.parts.jobs.definitions.secrets import JOB_SECRETS
-from decube.parts.jobs.runs.storage import FINISHED, RUNS
+from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.parts.jobs.schedules.types import SCHEDULES
 
 if TYPE_CHECKING:
     from decube.objects.unreadable import UnreadableRows
     from decube.parts.jobs.compat.octavius.registrations import OctaviusExecutor
-    from decube.parts.jobs.definitions.secrets import JobSecrets, Secrets
+    from decube.parts.jobs.definitions.secrets import JobSecrets, SecretService
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.schedules.types import Schedule
     from decube.store.protocol import Store
 
 
-class Rotation:
-    """Changes the objects of a store that have encrypted values."""
+class KeyRotation:
+    """Rewrites every stored object of jobs that holds a value encrypted with an older key."""
 
-    def __init__(self, store: Store, secrets: Secrets, unreadable: UnreadableRows) -> None:
+    def __init__(self, store: Store, secrets: SecretService, unreadable: UnreadableRows) -> None:
         self._store = store
         self._secrets = secrets
         self._unreadable = unreadable
 
     async def run(self) -> int:
-        """Return the number of changed objects. Raises `KeyMissing` for an unknown key."""
+        """Re-encrypt, and return the number of changed objects. Raises `KeyMissing`."""
         await self._secrets.refresh_keys()
-        # A run that ends in between is among the finished ones then.
+        # Finished runs come last, so a run that finishes in the meantime is not missed.
         return (
-            await self._renew(JOB_SECRETS, self._of_job)
-            + await self._renew(OCTAVIUS_EXECUTORS, self._of_executor)
-            + await self._renew(SCHEDULES, self._of_schedule)
-            + await self._renew(RUNS, self._of_run)
-            + await self._renew(FINISHED, self._of_run)
+            await self._reencrypt_all(JOB_SECRETS, self._reencrypt_secrets)
+            + await self._reencrypt_all(OCTAVIUS_EXECUTORS, self._reencrypt_token)
+            + await self._reencrypt_all(SCHEDULES, self._reencrypt_schedule)
+            + await self._reencrypt_all(RUNS, self._reencrypt_run)
+            + await self._reencrypt_all(FINISHED_RUNS, self._reencrypt_run)
         )
 
-    async def _renew(self, kind: Any, renewed: Any) -> int:  # noqa: ANN401 - one kind after another
+    async def _reencrypt_all(self, kind: Any, reencrypt: Any) -> int:  # noqa: ANN401 - one kind after another
         objects = Objects(self._store, kind, self._unreadable, clock=SystemClock(), ids=RandomIds())
         count, token = 0, ""
         while True:
             page = await objects.list(ListQuery(namespace=None, continue_token=token))
-            for item in page.items:
-                if renewed(item) is not item:
+            for stored in page.items:
+                if reencrypt(stored) is not stored:
                     with suppress(NotFound):
-                        await objects.update(Namespace(""), item.metadata.name, renewed)
+                        await objects.update(Namespace(""), stored.metadata.name, reencrypt)
                         count += 1
             token = page.continue_token
             if not token:
                 return count
 
-    def _of_job(self, item: JobSecrets) -> JobSecrets:
-        values = self._secrets.renewed_values(item.metadata.name, item.spec.values)
-        if values == item.spec.values:
-            return item
-        return msgspec.structs.replace(item, spec=msgspec.structs.replace(item.spec, values=values))
+    def _reencrypt_secrets(self, secrets: JobSecrets) -> JobSecrets:
+        values = self._secrets.reencrypt_values(secrets.metadata.name, secrets.spec.values)
+        if values == secrets.spec.values:
+            return secrets
+        return replace(secrets, spec=replace(secrets.spec, values=values))
 
-    def _of_executor(self, item: OctaviusExecutor) -> OctaviusExecutor:
-        text = self._secrets.renewed(item.spec.token)
-        if text == item.spec.token:
-            return item
-        return msgspec.structs.replace(item, spec=msgspec.structs.replace(item.spec, token=text))
+    def _reencrypt_token(self, executor: OctaviusExecutor) -> OctaviusExecutor:
+        ciphertext = self._secrets.reencrypt(executor.spec.token)
+        if ciphertext == executor.spec.token:
+            return executor
+        return replace(executor, spec=replace(executor.spec, token=ciphertext))
 
-    def _of_schedule(self, item: Schedule) -> Schedule:
-        arguments = item.spec.arguments
-        text = self._secrets.renewed(arguments.secret)
-        if text == arguments.secret:
-            return item
-        arguments = msgspec.structs.replace(arguments, secret=text)
-        spec = msgspec.structs.replace(item.spec, arguments=arguments)
-        return msgspec.structs.replace(item, spec=spec)
+    def _reencrypt_schedule(self, schedule: Schedule) -> Schedule:
+        arguments = schedule.spec.arguments
+        ciphertext = self._secrets.reencrypt(arguments.secret)
+        if ciphertext == arguments.secret:
+            return schedule
+        arguments = replace(arguments, secret=ciphertext)
+        spec = replace(schedule.spec, arguments=arguments)
+        return replace(schedule, spec=spec)
 
-    def _of_run(self, item: Run) -> Run:
-        text = self._secrets.renewed(item.spec.secret_arguments)
-        if text == item.spec.secret_arguments:
-            return item
-        spec = msgspec.structs.replace(item.spec, secret_arguments=text)
-        return msgspec.structs.replace(item, spec=spec)
+    def _reencrypt_run(self, run: Run) -> Run:
+        ciphertext = self._secrets.reencrypt(run.spec.secret_arguments)
+        if ciphertext == run.spec.secret_arguments:
+            return run
+        spec = replace(run.spec, secret_arguments=ciphertext)
+        return replace(run, spec=spec)

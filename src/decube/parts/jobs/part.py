@@ -22,23 +22,23 @@ from decube.parts.jobs.api.rest.schedule_operations import SCHEDULE_ROUTES
 from decube.parts.jobs.api.rest.schedules import ScheduleRoutes
 from decube.parts.jobs.api.rest.secrets import SECRET_ROUTES, SecretRoutes
 from decube.parts.jobs.api.services import JobServices
-from decube.parts.jobs.compat.octavius.registrations import Registrations
-from decube.parts.jobs.definitions.catalog import Catalogue
-from decube.parts.jobs.definitions.secrets import SecretKeys, Secrets
-from decube.parts.jobs.definitions.service import Jobs
-from decube.parts.jobs.key_rotation import Rotation
-from decube.parts.jobs.logs.run_lookup import StoredRuns
+from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
+from decube.parts.jobs.definitions.catalog import JobCatalog
+from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
+from decube.parts.jobs.definitions.service import DefinitionService
+from decube.parts.jobs.key_rotation import KeyRotation
+from decube.parts.jobs.logs.run_lookup import StoredRunLookup
 from decube.parts.jobs.logs.service import open_logs
 from decube.parts.jobs.notifications.sender import LazyDelivery, NotificationSender
 from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
-from decube.parts.jobs.runs.dispatch.environment import Environments
-from decube.parts.jobs.runs.dispatch.sessions import Sessions
-from decube.parts.jobs.runs.history import History
-from decube.parts.jobs.runs.service import Runs
-from decube.parts.jobs.runs.storage import RunRows
-from decube.parts.jobs.schedules.launcher import ScheduleTimer, Starter
-from decube.parts.jobs.schedules.runs import RunsForSchedules
-from decube.parts.jobs.schedules.service import Schedules
+from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
+from decube.parts.jobs.runs.dispatch.sessions import ExecutorSessions
+from decube.parts.jobs.runs.history import RunHistory
+from decube.parts.jobs.runs.service import RunService
+from decube.parts.jobs.runs.storage import RunStorage
+from decube.parts.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
+from decube.parts.jobs.schedules.runs import QueueSubmitter
+from decube.parts.jobs.schedules.service import ScheduleService
 from decube.parts.jobs.schedules.types import SCHEDULES
 from decube.serving.part import Part, Task
 from decube.serving.rest.cors import Cors
@@ -91,49 +91,51 @@ class JobsPart(Part):
         store, unreadable, settings = needs.store, needs.unreadable, needs.settings
         clock, ids = SystemClock(), RandomIds()
         access = LocalAccess(needs.guard, settings, needs.data_directory)
-        jobs = Jobs(store, unreadable)
-        secrets = Secrets(store, SecretKeys(needs.keyring), unreadable)
-        catalogue = Catalogue(jobs, secrets)
+        jobs = DefinitionService(store, unreadable)
+        secrets = SecretService(store, SecretCipher(needs.keyring), unreadable)
+        catalog = JobCatalog(jobs, secrets)
 
-        rows = RunRows(store, unreadable)
-        runs = Runs(store, rows, catalogue, clock)
+        rows = RunStorage(store, unreadable)
+        runs = RunService(store, rows, catalog, clock)
         lease_s = int(settings.jobs.executor_ttl.seconds)
-        sessions = Sessions(store, unreadable, clock=clock, ids=ids, lease_s=lease_s)
-        environment = Environments(catalogue).of
+        sessions = ExecutorSessions(store, unreadable, clock=clock, ids=ids, lease_s=lease_s)
+        environment = EnvironmentBuilder(catalog).build
         dispatcher = Dispatcher(rows, sessions, environment, clock, settings.node.id)
         dispatcher.reconciler.limits_of = runs.limits_of
 
         stored_schedules = Objects(store, SCHEDULES, unreadable, clock=clock, ids=ids)
-        submitter = RunsForSchedules(runs, catalogue, dispatcher)
-        starter = Starter(stored_schedules, submitter)
-        delivery = LazyDelivery(settings.jobs.notifications, catalogue.secret)
+        submitter = QueueSubmitter(runs, catalog, dispatcher)
+        launcher = ScheduleLauncher(stored_schedules, submitter)
+        delivery = LazyDelivery(settings.jobs.notifications, catalog.secret)
 
         self.services = JobServices(
             access=access,
             jobs=jobs,
             secrets=secrets,
             runs=runs,
-            history=History(store, unreadable),
+            history=RunHistory(store, unreadable),
             dispatcher=dispatcher,
-            schedules=Schedules(stored_schedules, submitter, starter, clock),
-            logs=open_logs(settings, needs.data_directory, StoredRuns(rows)),
+            schedules=ScheduleService(stored_schedules, submitter, launcher, clock),
+            logs=open_logs(settings, needs.data_directory, StoredRunLookup(rows)),
             environment=environment,
             unreadable=unreadable,
-            rotate_keys=Rotation(store, secrets, unreadable).run,
+            rotate_keys=KeyRotation(store, secrets, unreadable).run,
         )
         self.cors = Cors(settings.api.rest.cors_origins, settings.api.rest.cors_headers)
         self._needs = needs
         self._clock = clock
         self._rows = rows
-        self._registrations = Registrations(store, secrets, unreadable)
-        self._timer = ScheduleTimer(store, unreadable, starter, is_leader=needs.is_leader)
+        self._registrations = OctaviusRegistrations(store, secrets, unreadable)
+        self._timer = ScheduleTimer(store, unreadable, launcher, is_leader=needs.is_leader)
         self._sender = NotificationSender(store, runs.get, delivery, is_leader=needs.is_leader)
 
     def rest(self, streams: RestStreams) -> RestRoutes:
         """Return the REST routes of jobs, secrets, logs, runs, executors and schedules."""
         services = self.services
         dispatcher, user_of = services.dispatcher, services.access.user_of
-        waiting = Waiting(dispatcher.wait_until_finished, streams.recheck, dispatcher.explained)
+        waiting = Waiting(
+            dispatcher.wait_until_finished, streams.recheck, dispatcher.with_pending_reason
+        )
         return RestRoutes(
             handlers=[
                 *JobRoutes(services.jobs, services.access, dispatcher.unblock).handlers(),
@@ -164,8 +166,8 @@ class JobsPart(Part):
         """Return the background tasks. The last four change the store only on the leader."""
         logs = self.services.logs
         return (
-            Task("job-logs", logs.appending.run),
-            Task("job-log-upkeep", logs.upkeep.run),
+            Task("job-logs", logs.writer.run),
+            Task("job-log-upkeep", logs.maintenance.run),
             Task("runs", self.services.dispatcher.run),
             Task("lost-executors", self._detect_lost_executors),
             Task("old-runs", self._collect_garbage),
@@ -175,13 +177,13 @@ class JobsPart(Part):
 
     async def close(self) -> None:
         """Flush the buffered logs of runs."""
-        await self.services.logs.appending.close()
+        await self.services.logs.writer.close()
 
     async def _detect_lost_executors(self) -> None:
         while True:
             await self._clock.sleep(_LOST_EXECUTORS_INTERVAL_S)
             if self._needs.is_leader():
-                await self.services.dispatcher.end_lost()
+                await self.services.dispatcher.handle_lost_executors()
 
     async def _collect_garbage(self) -> None:
         """Periodically free leaked concurrency slots, and delete runs older than `jobs.history`."""

@@ -1,19 +1,19 @@
-"""What executors and servers say to each other, as JSON over HTTP.
+"""The protocol between executors and servers: JSON over HTTP, always initiated by the executor.
 
     POST /api/v1/executors/NAME/sessions    Registration -> Session
-    POST /api/v1/executors/NAME/work        WorkRequest  -> Work       waits until there is some
+    POST /api/v1/executors/NAME/work        WorkRequest  -> Work           long poll
     POST /api/v1/executors/NAME/reports     Reports      -> Verdicts
-    POST /api/v1/executors/NAME/logs        LogAppends   -> LogOutcomes    pieces of many logs
-    PUT  /api/v1/runs/ID/log?attempt=N&offset=N[&end=true]             the next bytes of one log
-    DELETE /api/v1/executors/NAME/sessions/ID                          after all reports
+    POST /api/v1/executors/NAME/logs        LogAppends   -> LogOutcomes    chunks of many logs
+    PUT  /api/v1/runs/ID/log?attempt=N&offset=N[&end=true]                 a chunk of one log
+    DELETE /api/v1/executors/NAME/sessions/ID                              after all reports
 
-Each successful request renews the session for `lease_seconds`, counted from when the executor sent
-it. Without one, the executor stops its jobs before that time is over, except those with `keep`.
-A request of a session that is over gets a 409 with the reason `session_over` in its details: the
-executor registers again, with what still runs.
+Every successful request is a heartbeat: it renews the session for `lease_seconds`, counted from
+when the executor sent it. Without heartbeats, the executor stops its jobs before the lease expires,
+except jobs with `on_lost: keep`. A request in an expired session gets a 409 with the reason
+`session_over` in its details; the executor then registers again and lists what it still runs.
 
-The executor keeps each log until an append with its end has succeeded. After a crash of a server,
-or when it uses another one, a `conflict` names a lower offset at which to continue.
+The executor keeps each log until the append with its end has succeeded. After a server crash or a
+switch to another server, a `conflict` names a lower offset from which to resend.
 """
 
 from __future__ import annotations
@@ -32,14 +32,15 @@ Verdict = Literal["accepted", "stale"]
 
 
 class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A new process of an executor, or one whose session is over.
+    """An executor's request to open a session, sent at startup and after a session expired.
 
-    `instance` is a random text in the executor's data directory. A process with the same one takes
-    over the name; another gets a 409 as long as the name is in use. `resumed` are the attempts that
-    still run here, or whose end was not reported; all others of this executor count as lost.
+    `instance` is a random id from the executor's data directory. A process with the same id takes
+    over the executor's name; any other gets a 409 while the name is in use. `resumed` lists the
+    attempts that still run there or whose end is not reported yet; all its other attempts count as
+    lost.
 
-    `results` are the latest ones that a server has accepted, and `jobs` has the job of each resumed
-    run without one, "" if it is not known. A store that went back in time has lost these facts.
+    `results` and `jobs` restore what a rollback of the store has lost: the latest results that a
+    server accepted, and the job of each resumed run without such a result ("" if unknown).
     """
 
     instance: str
@@ -53,16 +54,16 @@ class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True
 
 
 class AttemptId(msgspec.Struct, frozen=True):
-    """One start of a run."""
+    """Identifies one attempt of a run: the run's id and the attempt's number, from 1."""
 
     run: str
     attempt: int
 
 
 class Session(msgspec.Struct, frozen=True):
-    """The server's answer. Attempts in `stop` belong to others now.
+    """The response to a registration. The executor must stop the stale attempts in `stop`.
 
-    With `takes_reports`, requests for work may have reports.
+    If `takes_reports` is set, the server accepts reports inside a `WorkRequest`.
     """
 
     session: str
@@ -72,10 +73,11 @@ class Session(msgspec.Struct, frozen=True):
 
 
 class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """A run to start. `environment` has parameters, secrets and facts of the run.
+    """An attempt that the executor must start.
 
-    If the executor reports nothing, because the answer was lost, it gets the same one again.
-    The values of the variables in `secret_names` are masked in the log.
+    `environment` holds the parameters, the secrets and the run's metadata; the values of the
+    variables in `secret_names` are masked in the log. The server resends an assignment until the
+    executor reports on it.
     """
 
     run: str
@@ -87,7 +89,7 @@ class Assignment(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Stop(msgspec.Struct, frozen=True):
-    """A run to stop: somebody cancelled it, or it belongs to another attempt."""
+    """An attempt that the executor must stop, because it was cancelled or replaced."""
 
     run: str
     attempt: int
@@ -95,10 +97,11 @@ class Stop(msgspec.Struct, frozen=True):
 
 
 class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The state of an attempt. PENDING hands back a run that was not started.
+    """An executor's status update for an attempt. Reports are idempotent.
 
-    LOST: the executor stops, and has stopped the job. The server applies `on_lost` at once.
-    Times are RFC 3339 with microseconds. A report may be repeated.
+    PENDING hands back a run that was not started. LOST means that the executor is shutting down and
+    has stopped the job; the server applies `on_lost` at once. Timestamps are RFC 3339 with
+    microseconds.
     """
 
     run: str
@@ -111,23 +114,23 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class Reports(msgspec.Struct, frozen=True):
-    """Reports in the order of their events."""
+    """A batch of status updates from an executor, oldest first."""
 
     session: str
     reports: tuple[Report, ...]
 
 
 class Verdicts(msgspec.Struct, frozen=True):
-    """One verdict for each report. A stale one changed nothing: stop that attempt."""
+    """One verdict per report. A `stale` report was ignored, and its attempt must be stopped."""
 
     verdicts: tuple[Verdict, ...]
 
 
 class WorkRequest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """Asks for up to `free` runs, and waits at most `wait_seconds` for the first one.
+    """An executor's long poll for up to `free` runs, which waits at most `wait_seconds`.
 
-    A newer request ends the one that waits, which then gets no runs. `reports` are stored before
-    the wait, so that an executor of short jobs needs one request for each batch.
+    A newer poll of the same session ends the waiting one, which then gets no runs. `reports` are
+    stored before the wait, so an executor of short jobs needs only one request per batch.
     """
 
     session: str
@@ -137,9 +140,9 @@ class WorkRequest(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True)
 
 
 class Work(msgspec.Struct, frozen=True):
-    """New runs, those to stop, and the verdicts about the reports. All can be empty.
+    """The response to a long poll: attempts to start, attempts to stop, and report verdicts.
 
-    A stale report ends the wait.
+    All three can be empty. A stale report ends the wait at once.
     """
 
     assignments: tuple[Assignment, ...] = ()
@@ -148,7 +151,7 @@ class Work(msgspec.Struct, frozen=True):
 
 
 class LogAppend(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """The next bytes of a log, in JSON as base64. `end` says that they are the last ones."""
+    """The next chunk of an attempt's log, base64 in JSON. `end` marks the last chunk."""
 
     run: str
     attempt: int
@@ -158,13 +161,13 @@ class LogAppend(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
 
 class LogAppends(msgspec.Struct, frozen=True):
-    """One append for each log that has new bytes. An answer to an end takes up to a second."""
+    """One chunk per log that has grown. A last chunk delays the response by up to a second."""
 
     appends: tuple[LogAppend, ...]
 
 
 class LogOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Where to continue a log. `code` is that of an error, such as `conflict`, or empty."""
+    """The offset of the next chunk of a log. `code` is an error code such as `conflict`, or ""."""
 
     offset: int
     code: str = ""
@@ -172,6 +175,6 @@ class LogOutcome(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class LogOutcomes(msgspec.Struct, frozen=True):
-    """One outcome for each append."""
+    """One outcome per appended chunk, in the order of the request."""
 
     outcomes: tuple[LogOutcome, ...]

@@ -1,13 +1,15 @@
-"""Plans the recovery of runs, schedules and notifications after a rollback. Pure.
+"""Plans how runs, schedules and notifications are repaired after a rollback of the store.
 
-| an unfinished run of the restored data | becomes |
+A rollback is a restore from a snapshot, or the promotion of a standby that lagged behind.
+
+| an unfinished run in the restored data | becomes |
 |---|---|
-| has finished in later data | that finished run |
-| is unfinished in the store that a restore in place replaces | that run |
-| anything else | *in doubt*: it never starts by itself, see `dispatch/reconciliation.py` |
+| has finished in the later data | that finished run |
+| is unfinished in the store that an in-place restore replaces | that run |
+| anything else | *in doubt*: it is never dispatched again; see `runs/dispatch/rollback.py` |
 
-All sessions end, so that each executor registers again and says which runs it has. A plan can be
-computed again from partly corrected rows, with the same result.
+All sessions are deleted, so that each executor registers again and lists its runs. Planning does no
+I/O and is idempotent: partly repaired rows yield the same result.
 """
 
 from __future__ import annotations
@@ -23,9 +25,9 @@ from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.objects.unknown_fields import keep_unknown
 from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
-from decube.parts.jobs.runs.outbox import OUTBOX
-from decube.parts.jobs.runs.states import HELD, in_doubt, restored
-from decube.parts.jobs.runs.storage import FINISHED, RUNS, SLOTS, idempotency_key
+from decube.parts.jobs.runs.outbox import OUTBOX_PREFIX
+from decube.parts.jobs.runs.states import DISPATCHED_STATES, mark_in_doubt, mark_restored
+from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, SLOTS_PREFIX, idempotency_key
 from decube.parts.jobs.runs.types import Run
 from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, due_time
 
@@ -37,22 +39,22 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 _RUNS: Final = RUNS.root.encode()
-_FINISHED: Final = FINISHED.root.encode()
+_FINISHED: Final = FINISHED_RUNS.root.encode()
 _SCHEDULES: Final = SCHEDULES.root.encode()
 _EXECUTORS: Final = EXECUTORS.root.encode()
-_OUTBOX: Final = OUTBOX.encode()
+_OUTBOX: Final = OUTBOX_PREFIX.encode()
 _REGISTRATIONS: Final = f"{ROOT}octavius-executors/".encode()
-PREFIXES: Final = (_RUNS, SLOTS, _SCHEDULES, _EXECUTORS, _OUTBOX, _REGISTRATIONS)
-"""What the plan reads, besides the `result_keys` of later data."""
+PREFIXES: Final = (_RUNS, SLOTS_PREFIX, _SCHEDULES, _EXECUTORS, _OUTBOX, _REGISTRATIONS)
+"""The key prefixes that the plan reads, in addition to the `result_keys` of the later data."""
 
 
 def result_keys(rows: Iterable[bytes]) -> frozenset[bytes]:
-    """Return the keys at which the unfinished runs among some rows are once they have finished."""
-    return frozenset(_result_key(key) for key in rows if key.startswith(_RUNS))
+    """Map the keys of unfinished runs to the keys that the runs have once they finish."""
+    return frozenset(_finished_key(key) for key in rows if key.startswith(_RUNS))
 
 
 def plan_jobs(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Add the corrections of runs, schedules, notifications and executors to a plan."""
+    """Add the repairs of runs, schedules, notifications and executors to a recovery plan."""
     unfinished = _plan_runs(rollback, plan)
     _plan_slots(rollback, unfinished, plan)
     for key, value in below(_SCHEDULES, rollback.restored).items():
@@ -65,26 +67,26 @@ def plan_jobs(rollback: Rollback, plan: RecoveryPlan) -> None:
 
 
 def _plan_runs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
-    """Plan the runs, and return those that stay unfinished."""
+    """Plan the repair of unfinished runs, and return the runs that stay unfinished."""
     later, unfinished = rollback.later or {}, []
     keys = below(_RUNS, rollback.restored).keys()
     for key in sorted(keys | below(_RUNS, later).keys() if rollback.is_complete else keys):
-        value = later.get(_result_key(key)) if key not in later else None
+        value = later.get(_finished_key(key)) if key not in later else None
         if value is not None and (run := _decode(value, Run)) is not None:
-            plan.writes |= {key: None, _result_key(key): value}
+            plan.writes |= {key: None, _finished_key(key): value}
             _report(plan, run, "finished", f"has ended as {run.status.state} since the snapshot")
             continue
         value = later.get(key) or rollback.restored.get(key, b"")
         if (run := _decode(value, Run)) is None:
             continue  # no server starts an unreadable run
-        if key not in keys and run.status.state not in HELD:
+        if key not in keys and run.status.state not in DISPATCHED_STATES:
             _report(plan, run, "removed", "was queued after the snapshot and has not started")
             continue
         is_known = rollback.is_complete and key in later
-        changed = restored(run) if is_known else in_doubt(run, rollback.cause)
+        changed = mark_restored(run) if is_known else mark_in_doubt(run, rollback.cause)
         plan.writes[key] = _encode(value, run, changed)
         if key not in keys:
-            plan.writes[_result_key(key)] = None
+            plan.writes[_finished_key(key)] = None
             if run.spec.idempotency_key:
                 plan.writes[idempotency_key(run.spec)] = run.metadata.name.encode()
         unfinished.append(changed)
@@ -95,7 +97,7 @@ def _plan_runs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
 def _report_unfinished(plan: RecoveryPlan, run: Run) -> None:
     status = run.status
     if not status.is_in_doubt:
-        where = f"on executor {status.executor}" if status.state in HELD else "to wait"
+        where = f"on executor {status.executor}" if status.state in DISPATCHED_STATES else "to wait"
         _report(plan, run, "continues", f"continues {where}")
     elif status.state == "PENDING":
         _report(plan, run, "in_doubt", "may have run since; it waits for a decision")
@@ -104,20 +106,20 @@ def _report_unfinished(plan: RecoveryPlan, run: Run) -> None:
         _report(plan, run, "in_doubt", f"{fate} unless executor {status.executor} knows it")
 
 
-def _report(plan: RecoveryPlan, run: Run, outcome: Outcome, text: str) -> None:
-    plan.report("run", run.metadata.name, outcome, f"job {run.spec.job}: {text}")
+def _report(plan: RecoveryPlan, run: Run, outcome: Outcome, message: str) -> None:
+    plan.report("run", run.metadata.name, outcome, f"job {run.spec.job}: {message}")
 
 
 def _plan_slots(rollback: Rollback, unfinished: Iterable[Run], plan: RecoveryPlan) -> None:
-    """Give the slots below limits to the runs that have them now."""
-    plan.writes |= dict.fromkeys(below(SLOTS, rollback.restored))
+    """Rebuild the keys of concurrency slots from the runs that hold them."""
+    plan.writes |= dict.fromkeys(below(SLOTS_PREFIX, rollback.restored))
     for run in unfinished:
         for slot in run.status.slots:
-            plan.writes[SLOTS + slot.encode()] = run.metadata.name.encode()
+            plan.writes[SLOTS_PREFIX + slot.encode()] = run.metadata.name.encode()
 
 
 def _plan_schedule(rollback: Rollback, key: bytes, value: bytes, plan: RecoveryPlan) -> None:
-    """Keep a schedule from starting a run for a time that may have had one."""
+    """Keep a schedule from launching again for a time that may already have had its run."""
     schedule = _decode(value, Schedule)
     if schedule is None:
         return
@@ -132,11 +134,11 @@ def _plan_schedule(rollback: Rollback, key: bytes, value: bytes, plan: RecoveryP
             changed.status, decided_until=due, last_time=due, last_run="", last_reason=reason
         )
         changed = replace(changed, status=status)
-        text = f"job {schedule.spec.job}: no run starts for {due} or earlier, {reason}"
-        plan.report("schedule", schedule.metadata.name, "skipped", text)
+        message = f"job {schedule.spec.job}: no run starts for {due} or earlier, {reason}"
+        plan.report("schedule", schedule.metadata.name, "skipped", message)
     elif changed is not schedule:
-        text = f"job {schedule.spec.job}: times up to {changed.status.decided_until} are done"
-        plan.report("schedule", schedule.metadata.name, "continues", text)
+        message = f"job {schedule.spec.job}: times up to {changed.status.decided_until} are done"
+        plan.report("schedule", schedule.metadata.name, "continues", message)
     if changed is not schedule:
         plan.writes[key] = _encode(value, schedule, changed)
 
@@ -150,7 +152,7 @@ def _due_time(schedule: Schedule, now: datetime) -> str:
 
 
 def _plan_notifications(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Drop notifications that were probably sent. After a promotion they stay: at least once."""
+    """Drop notifications that were probably sent. A promotion keeps them: at least once."""
     if rollback.cause == "promotion":
         return
     unsent: Mapping[bytes, bytes] = below(_OUTBOX, rollback.later) if rollback.is_complete else {}
@@ -158,11 +160,11 @@ def _plan_notifications(rollback: Rollback, plan: RecoveryPlan) -> None:
     for key in below(_OUTBOX, rollback.restored).keys() - unsent.keys():
         plan.writes[key] = None
         if not rollback.is_complete:
-            text = "may have been sent since, and is not sent again"
-            plan.report("notification", name_in(key, _OUTBOX), "skipped", text)
+            message = "may have been sent since, and is not sent again"
+            plan.report("notification", name_in(key, _OUTBOX), "skipped", message)
 
 
-def _result_key(key: bytes) -> bytes:
+def _finished_key(key: bytes) -> bytes:
     return _FINISHED + key.removeprefix(_RUNS)
 
 
@@ -173,7 +175,9 @@ def _decode(value: bytes, kind: type[T]) -> T | None:
         return None
 
 
-def _encode(value: bytes, before: T, after: T) -> bytes:
-    """Return the new value of a row, with the fields that only a newer version knows."""
-    known, changed = (msgspec.json.decode(msgspec.json.encode(item)) for item in (before, after))
-    return msgspec.json.encode(keep_unknown(msgspec.json.decode(value), known, changed))
+def _encode(value: bytes, old: T, new: T) -> bytes:
+    """Encode a changed object, preserving the fields that only a newer release knows."""
+    old_json, new_json = (
+        msgspec.json.decode(msgspec.json.encode(version)) for version in (old, new)
+    )
+    return msgspec.json.encode(keep_unknown(msgspec.json.decode(value), old_json, new_json))

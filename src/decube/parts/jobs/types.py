@@ -1,6 +1,6 @@
-"""Jobs as administrators publish them, in the form of Octavius' `metadata.json`.
+"""The definition of a job, a superset of the `metadata.json` of the job runner Octavius.
 
-The file, the APIs and the stored `spec` have the same field names.
+Job files, the APIs and the stored `spec` use the same field names.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import msgspec
 from decube.model.metadata import Resource
 
 OnLost = Literal["retry", "fail", "keep"]
-"""What happens to a run whose executor is lost; see `Task.on_lost`."""
+"""The policy for a run whose executor is lost; see `Task.on_lost`."""
 ParameterType = Literal["string", "integer", "number", "boolean"]
 
 TIMEOUT_S_DEFAULT: Final = 3600
@@ -21,10 +21,10 @@ PRIORITY_MAX: Final = 100
 
 
 class Parameter(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One parameter. It reaches the job as an environment variable of its name.
+    """A parameter of a job, passed to it as an environment variable of the same name.
 
-    `pattern` must match the whole value. The value of a secret parameter is treated like the job's
-    secrets: encrypted, masked in logs, and never shown.
+    `pattern` must match the whole value. The value of a `secret` parameter is treated like the
+    job's secrets: encrypted, masked in logs, and never returned.
     """
 
     name: str
@@ -38,25 +38,26 @@ class Parameter(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class SecretName(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A secret that the job needs. Its value is set with `decube jobs secrets set`."""
+    """Declares a secret that the job needs. `decube jobs secrets set` sets its value."""
 
     name: str
     description: str = ""
 
 
 class EnvVars(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What reaches the job as environment variables."""
+    """The secrets and parameters that a job receives as environment variables."""
 
     secrets: tuple[SecretName, ...] = ()
     args: tuple[Parameter, ...] = ()
 
 
 class Retries(msgspec.Struct, frozen=True, omit_defaults=True):
-    """How often a run is started again after a failure, and after the loss of its executor.
+    """The retry policy of a run, for failures and for lost executors.
 
-    With `exit_codes`, only these failures are retried. The delay doubles with each retry, up to
-    `delay_seconds_max`. After `lost_max` lost executors, a run with `on_lost: retry` ends as LOST,
-    because its job can be the cause; 0 means no limit. The first loss has no delay.
+    If `exit_codes` is set, only failures with these codes are retried. The delay doubles with each
+    retry, up to `delay_seconds_max`. After `lost_max` lost executors, a run with `on_lost: retry`
+    ends as LOST, because the job may be what kills them; 0 means no limit. The first loss has no
+    delay.
     """
 
     max: int = 0
@@ -67,10 +68,10 @@ class Retries(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Notification(msgspec.Struct, frozen=True, omit_defaults=True):
-    """A receiver that learns when a run of the job ends.
+    """A receiver that is notified when a run of the job finishes.
 
-    `to` is a URL, or for `mail` an address. A URL that must stay secret, such as that of a Slack
-    channel, can be the value of one of the job's secrets, whose name is `secret`.
+    `to` is a URL, or an address for `mail`. A confidential URL, such as a Slack webhook, can be
+    kept in one of the job's secrets; `secret` is then the name of that secret.
     """
 
     type: Literal["webhook", "slack", "mail"]
@@ -80,14 +81,14 @@ class Notification(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Task(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What an executor needs to know. A run keeps the version with which it was queued.
+    """The fields of a job that an executor needs. A run copies them when it is queued.
 
     A `process` executor runs `command`; a `container` or `kubernetes` executor runs `image_name`,
-    with `command` in place of the image's own. `requires` are labels that an executor must have.
-    `timeout_seconds` 0 means no limit. `on_lost`, when the executor is lost: `retry` stops the job
-    there and starts it again; `fail` stops it there, and the run ends as LOST; `keep` lets it
-    continue, and nothing else starts until its executor reports or an administrator decides.
-    `log_bytes_max` 0 means the server's limit, `memory_bytes` and `cpus` 0 no limit.
+    and `command` overrides the image's entry point. `requires` selects executors by label.
+    `timeout_seconds` 0 means no limit. `on_lost` applies when the executor is lost: `retry` stops
+    the job there and requeues the run; `fail` stops it, and the run ends as LOST; `keep` lets it
+    continue, and no new attempt starts until its executor reports or an administrator decides.
+    `log_bytes_max` 0 means the server's limit; `memory_bytes` and `cpus` 0 mean no limit.
     """
 
     image_name: str = ""
@@ -102,13 +103,13 @@ class Task(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class JobSpec(Task, frozen=True, omit_defaults=True):
-    """The contents of a job.
+    """The specification of a job: its task, parameters, permissions and concurrency limits.
 
-    Members of one of the `authorized_groups` may run it; without any, everybody who may run jobs.
-    `max_running` limits how many of its runs exist at once; others wait. 0 means no limit.
-    `max_running_by_label` limits runs of all jobs that have the same value of a label: with
-    `{"database": 1}` and the label `database=orders`, one run at a time works with `orders`. The
-    job must have these labels.
+    Members of `authorized_groups` may run it; if that is empty, everybody who may create runs.
+    `max_running` limits how many of its runs are active at once; the others wait. 0 means no limit.
+    `max_running_by_label` limits the runs of all jobs that share the value of a label: with
+    `{"database": 1}` and the label `database=orders`, one run at a time works on `orders`. The job
+    must have these labels.
     """
 
     description: str = ""
@@ -124,6 +125,6 @@ class JobSpec(Task, frozen=True, omit_defaults=True):
 
 
 class Job(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """A job as it is stored."""
+    """A published job, stored at `/decube/jobs/NAME`."""
 
     spec: JobSpec = JobSpec()

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from decube.cli.executor.start import options_of, read_plainly
+from decube.cli.executor.start import options_of, parse_simple_options
 from decube.kit.errors import Invalid
 
 # As in https://github.com/gopay-bootcamp/octavius
@@ -36,7 +36,9 @@ def _directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_usual_options_need_no_parser(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("DECUBE_ADDRESS", "HOST:1")
-    typed = read_plainly(["--label", "a=b", "--label=c=d=e", "--capacity", "4", "--grace", "5m"])
+    typed = parse_simple_options(
+        ["--label", "a=b", "--label=c=d=e", "--capacity", "4", "--grace", "5m"]
+    )
     assert typed is not None
     options = options_of(typed)
     assert (options.server, options.labels) == ("HOST:1", {"a": "b", "c": "d=e"})
@@ -47,7 +49,7 @@ def test_usual_options_need_no_parser(monkeypatch: pytest.MonkeyPatch) -> None:
     "typed", [["--help"], ["--capacity"], ["--capacity", "x"], ["--label", "a"], ["more"]]
 )
 def test_the_parser_handles_mistakes(typed: list[str]) -> None:
-    assert read_plainly(typed) is None
+    assert parse_simple_options(typed) is None
 
 
 def test_octavius_file_loads_unchanged(

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.cli.jobs.arguments import pairs_of, pairs_of_file, pairs_of_list
+from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -14,21 +14,21 @@ if TYPE_CHECKING:
 
 
 def test_values_can_contain_everything() -> None:
-    assert pairs_of(["a=b=c,d", "e=\n"]) == {"a": "b=c,d", "e": "\n"}
-    assert pairs_of_list(["a=b=c,d,e=f", "g=,"]) == {"a": "b=c,d", "e": "f", "g": ","}
+    assert parse_arguments(["a=b=c,d", "e=\n"]) == {"a": "b=c,d", "e": "\n"}
+    assert parse_argument_lists(["a=b=c,d,e=f", "g=,"]) == {"a": "b=c,d", "e": "f", "g": ","}
 
 
 @pytest.mark.parametrize("words", [["a"], ["=a"], ["a=1", "a=2"]])
 def test_a_mistake_is_refused(words: list[str]) -> None:
     """A schedule took the last of two values without notice."""
     with pytest.raises(Invalid):
-        pairs_of(words)
+        parse_arguments(words)
 
 
 def test_the_template_of_a_job_without_parameters_can_be_used(tmp_path: Path) -> None:
     """It has only a comment, and was refused."""
     file = tmp_path / "values.yaml"
     file.write_text("# Parameters of the job hello.\n")
-    assert pairs_of_file(file) == {}
+    assert read_argument_file(file) == {}
     file.write_text("version: 1.10\nempty:\nname: Zoë\n", encoding="utf-16")
-    assert pairs_of_file(file) == {"version": "1.10", "name": "Zoë"}
+    assert read_argument_file(file) == {"version": "1.10", "name": "Zoë"}

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.cli.jobs.log_printer import TerminalText
+from decube.cli.jobs.log_printer import TerminalSanitizer
 
 
 @pytest.mark.parametrize(
@@ -23,9 +23,9 @@ from decube.cli.jobs.log_printer import TerminalText
     ],
 )
 def test_only_colours_reach_a_terminal(content: bytes, shown: str) -> None:
-    text = TerminalText()
+    text = TerminalSanitizer()
     assert text.next(content) + text.end() == shown
     # The same in pieces of one byte.
-    text = TerminalText()
+    text = TerminalSanitizer()
     pieces = [text.next(bytes([byte])) for byte in content]
     assert "".join(pieces) + text.end() == shown

@@ -18,7 +18,7 @@ from decube.model.recovery import RecoveryPlan, Rollback
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.protocol import AttemptId, Report
 from decube.parts.jobs.runs.states import awaits_decision
-from decube.parts.jobs.runs.storage import RunRows
+from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.types import Notification, Retries, Task
 
 if TYPE_CHECKING:
@@ -83,9 +83,9 @@ async def test_a_run_that_no_executor_knows_is_lost_and_not_retried() -> None:
         await dispatcher.sessions.cache.wait_until((await store.status()).revision)
         with pytest.raises(Conflict, match="register again"):
             await executor.work()
-        rows = RunRows(store, UnreadableRows())
+        rows = RunStorage(store, UnreadableRows())
         dispatcher.sessions.lease_s = 0
-        await dispatcher.end_lost()
+        await dispatcher.handle_lost_executors()
         status = (await rows.get(run_id)).status
         assert (status.state, bool(status.finished_at)) == ("LOST", True)
 
@@ -98,11 +98,11 @@ async def test_an_executor_has_time_to_return_and_its_run_counts_for_limits() ->
         await roll_back(store)
         await dispatcher.runs.wait_until((await store.status()).revision)
         await dispatcher.sessions.cache.wait_until((await store.status()).revision)
-        await dispatcher.end_lost()
+        await dispatcher.handle_lost_executors()
 
         resumed = (AttemptId(assigned[0], 1), AttemptId(queued, 2))
         executor = await FakeExecutor.connect(dispatcher, resumed=resumed)
-        rows = RunRows(store, UnreadableRows())
+        rows = RunStorage(store, UnreadableRows())
         for attempt in resumed:
             status = (await rows.get(attempt.run)).status
             assert (status.state, status.attempt) == ("RUNNING", attempt.attempt)
@@ -121,7 +121,7 @@ async def test_a_remembered_result_is_neither_retried_nor_announced_again() -> N
             Report(run=succeeded, attempt=1, state="SUCCEEDED", exit_code=0),
         )
         await FakeExecutor.connect(dispatcher, results=results, resumed=(AttemptId(failed, 1),))
-        rows = RunRows(store, UnreadableRows())
+        rows = RunStorage(store, UnreadableRows())
         assert awaits_decision(await rows.get(failed))
         assert (await rows.get(succeeded)).status.state == "SUCCEEDED"
         left = await RowCollector().read_store(store)

@@ -1,4 +1,7 @@
-"""`proto.DeCubeJobService` on the gRPC port."""
+"""The gRPC service `proto.DeCubeJobService`: runs, logs, executors and schedules.
+
+Its messages have the field names of the REST bodies, so the two are converted generically.
+"""
 
 from __future__ import annotations
 
@@ -65,11 +68,8 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
     return {f"{_SERVICE}/{name}": declared for name, declared in calls.items()}
 
 
-# MERGED The calls about runs, their logs, and executors.
-
-
 class RunCalls:
-    """Translates between messages and the operations on runs."""
+    """The gRPC handlers for runs, logs and executors."""
 
     def __init__(self, services: JobServices) -> None:
         self._services = services
@@ -79,11 +79,11 @@ class RunCalls:
     async def create_run(self, request: pb.CreateRunRequest, caller: Caller) -> pb.RunResponse:
         """Queue a run."""
         user = self._user_of(caller)
-        creation = await read_message(request, RunCreation)
+        creation = await _decode(request, RunCreation)
         return self._response(await self._runs.queue(user, creation.request()))
 
     async def get_run(self, request: pb.GetRunRequest, caller: Caller) -> pb.RunResponse:
-        """Read a run, after it has finished or after some seconds."""
+        """Read a run, optionally waiting up to `wait_seconds` for it to finish."""
         self._user_of(caller)
         if not 0 <= request.wait_seconds <= WAIT_S_MAX:
             raise Invalid(f"wait_seconds is not between 0 and {WAIT_S_MAX}", field="wait_seconds")
@@ -96,7 +96,7 @@ class RunCalls:
     async def list_runs(self, request: pb.ListRunsRequest, caller: Caller) -> pb.ListRunsResponse:
         """Read a page of runs."""
         self._user_of(caller)
-        _check_count("limit", request.limit)
+        _validate_count("limit", request.limit)
         query = RunQuery(
             job=request.job,
             user=request.user,
@@ -122,22 +122,22 @@ class RunCalls:
     async def read_log(
         self, request: pb.ReadLogRequest, caller: Caller
     ) -> AsyncIterator[pb.LogPiece]:
-        """Send a log, also while it grows."""
+        """Stream the log of a run, and follow it if requested."""
         self._user_of(caller)
         for field in ("attempt", "offset", "tail"):
-            _check_count(field, getattr(request, field))
-        reading = self._services.logs.reading
-        log = (await reading.choose(request.id, request.attempt)).id
+            _validate_count(field, getattr(request, field))
+        reader = self._services.logs.reader
+        log = (await reader.select(request.id, request.attempt)).id
         offset = request.offset
         if request.HasField("tail"):
-            offset = await reading.offset_of_tail(log, request.tail)
+            offset = await reader.offset_of_tail(log, request.tail)
         if request.follow:
-            pieces = reading.follow(log, offset)
+            chunks = reader.follow(log, offset)
         else:
-            pieces = reading.pieces(log, offset, (await reading.state(log)).size)
-        async for piece in pieces:
-            yield pb.LogPiece(content=piece, offset=offset, attempt=log.attempt)
-            offset += len(piece)
+            chunks = reader.chunks(log, offset, (await reader.state(log)).size)
+        async for chunk in chunks:
+            yield pb.LogPiece(content=chunk, offset=offset, attempt=log.attempt)
+            offset += len(chunk)
 
     async def list_executors(
         self, _request: pb.ListExecutorsRequest, caller: Caller
@@ -146,26 +146,26 @@ class RunCalls:
         self._user_of(caller)
         executors = self._services.dispatcher.executors()
         return pb.ListExecutorsResponse(
-            executors=[message_of(executor_view_of(*one), pb.Executor) for one in executors]
+            executors=[
+                _to_message(executor_view_of(executor, running), pb.Executor)
+                for executor, running in executors
+            ]
         )
 
     def _response(self, run: Run) -> pb.RunResponse:
         return pb.RunResponse(run=self._message(run))
 
     def _message(self, run: Run) -> pb.Run:
-        return message_of(run_view_of(self._services.dispatcher.explained(run)), pb.Run)
+        return _to_message(run_view_of(self._services.dispatcher.with_pending_reason(run)), pb.Run)
 
 
-def _check_count(field: str, value: int) -> None:
+def _validate_count(field: str, value: int) -> None:
     if not 0 <= value <= _COUNT_MAX:
         raise Invalid(f"{field} is not between 0 and {_COUNT_MAX}", field=field)
 
 
-# MERGED The calls about schedules.
-
-
 class ScheduleCalls:
-    """Translates between messages and the operations on schedules."""
+    """The gRPC handlers for schedules."""
 
     def __init__(self, services: JobServices) -> None:
         self._user_of = services.access.caller_of
@@ -176,7 +176,7 @@ class ScheduleCalls:
     ) -> pb.ScheduleResponse:
         """Create a schedule."""
         user = self._user_of(caller)
-        change = await read_message(request.schedule, ScheduleChange)
+        change = await _decode(request.schedule, ScheduleChange)
         return self._response(await self._schedules.create(request.schedule.name, change, user))
 
     async def get_schedule(
@@ -189,7 +189,7 @@ class ScheduleCalls:
     async def list_schedules(
         self, request: pb.ListSchedulesRequest, caller: Caller
     ) -> pb.ListSchedulesResponse:
-        """Read a page of schedules, each with its next time."""
+        """Read a page of schedules, each with its next launch time."""
         self._user_of(caller)
         if request.limit < 0:
             raise Invalid("limit must not be negative", field="limit")
@@ -205,9 +205,9 @@ class ScheduleCalls:
     async def update_schedule(
         self, request: pb.UpdateScheduleRequest, caller: Caller
     ) -> pb.ScheduleResponse:
-        """Change fields of a schedule."""
+        """Update the fields of a schedule that `update_mask` names."""
         user = self._user_of(caller)
-        change = await read_message(request.schedule, ScheduleChange, request.update_mask.paths)
+        change = await _decode(request.schedule, ScheduleChange, request.update_mask.paths)
         return self._response(await self._schedules.update(request.schedule.name, change, user))
 
     async def delete_schedule(
@@ -220,21 +220,21 @@ class ScheduleCalls:
     async def pause_schedule(
         self, request: pb.PauseScheduleRequest, caller: Caller
     ) -> pb.ScheduleResponse:
-        """Start no runs until the schedule is resumed."""
+        """Pause a schedule."""
         self._user_of(caller)
         return self._response(await self._schedules.set_paused(request.name, paused=True))
 
     async def resume_schedule(
         self, request: pb.ResumeScheduleRequest, caller: Caller
     ) -> pb.ScheduleResponse:
-        """Start runs again."""
+        """Resume a paused schedule."""
         self._user_of(caller)
         return self._response(await self._schedules.set_paused(request.name, paused=False))
 
     async def trigger_schedule(
         self, request: pb.TriggerScheduleRequest, caller: Caller
     ) -> pb.TriggerScheduleResponse:
-        """Start a run now."""
+        """Launch a run of a schedule now."""
         user = self._user_of(caller)
         return pb.TriggerScheduleResponse(id=await self._schedules.trigger(request.name, user))
 
@@ -243,32 +243,29 @@ class ScheduleCalls:
 
     def _message(self, schedule: Schedule, times: int) -> pb.Schedule:
         view = schedule_view_of(schedule, self._schedules.next_times(schedule, times))
-        return message_of(view, pb.Schedule)
+        return _to_message(view, pb.Schedule)
 
 
-# MERGED Converts between messages and the bodies of REST, whose fields have the same names.
-
-
-def message_of(body: msgspec.Struct, kind: type[M]) -> M:
-    """Return a body as a message."""
+def _to_message(body: msgspec.Struct, kind: type[M]) -> M:
+    """Convert a REST body to the protobuf message with the same fields."""
     return json_format.ParseDict(msgspec.to_builtins(body), kind())
 
 
-async def read_message(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
-    """Return `body_of` a message, which is computed in a thread if the message is large."""
-    return await offload(message.ByteSize() // _BYTES_PER_UNIT, body_of, message, shape, paths)
+async def _decode(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+    """Convert a protobuf message to a REST body, in a worker thread if it is large."""
+    return await offload(message.ByteSize() // _BYTES_PER_UNIT, _to_struct, message, shape, paths)
 
 
-def body_of(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
-    """Return the fields that a body has, too: those in `paths`, or all that are not empty.
+def _to_struct(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+    """Convert a protobuf message to a REST body. Raises `Invalid`.
 
-    Raises `Invalid`.
+    Only the fields in `paths` are copied or, without any, all fields that are not empty.
     """
-    known = shape.__struct_fields__
+    field_names = shape.__struct_fields__
     for path in paths:
-        if path not in known:
+        if path not in field_names:
             raise Invalid(
-                f"update_mask names {shown(path)}: known are {', '.join(known)}",
+                f"update_mask names {shown(path)}: known are {', '.join(field_names)}",
                 field="update_mask",
             )
     fields = json_format.MessageToDict(
@@ -276,9 +273,9 @@ def body_of(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
         preserving_proto_field_name=True,
         always_print_fields_with_no_presence=bool(paths),
     )
-    wanted = {name: fields[name] for name in paths or known if name in fields}
+    selected = {name: fields[name] for name in paths or field_names if name in fields}
     try:
-        return msgspec.convert(wanted, shape, strict=False)
+        return msgspec.convert(selected, shape, strict=False)
     except msgspec.ValidationError as error:
-        text = str(error)
-        raise Invalid(f"{text[:1].lower()}{text[1:]}") from error
+        reason = str(error)
+        raise Invalid(f"{reason[:1].lower()}{reason[1:]}") from error

@@ -1,10 +1,9 @@
-"""Who may use jobs while access control is off: the owner of the server, who alone can read a file.
+"""Restricts jobs to the server's owner while access control is off.
 
-Without this, every local user could run commands as the user of an executor. A server that other
-machines or web pages reach refuses jobs, unless `jobs.insecure` is set. While access control is on,
-it has decided about the request already.
-
-`client.local_token` describes how commands and executors find the file.
+The owner proves identity with a token file that only they can read; `client.local_token` describes
+how commands and executors find it. Without this, every local user could run commands as an
+executor's user. A server that other machines or web pages can reach rejects all jobs, unless
+`jobs.insecure` is set. While access control is on, it has already authorized the request.
 """
 
 from __future__ import annotations
@@ -40,20 +39,20 @@ _HINT_FOR_OWNER: Final = (
 
 
 class LocalAccess:
-    """Checks requests about jobs.
+    """Authenticates requests about jobs, whether access control is on or off.
 
-    All routes about jobs, runs, executors and schedules begin with it, also those that read:
+    Every REST handler for jobs, runs, executors and schedules, including reads, begins with:
 
         user = self._access.user_of(scope)
 
-    The result is the user for `may_run`, the run and the audit log. gRPC calls begin with
-    `caller_of`.
+    The result is the user for `may_run`, for the run and for the audit log. gRPC handlers begin
+    with `caller_of`.
     """
 
     def __init__(self, guard: Guard, settings: Settings, data_directory: Path) -> None:
-        """Read the token, or create one. Raises `OSError`."""
+        """Read the owner's token file, or create it. Raises `OSError`."""
         self._guard = guard
-        self._refusal = "" if settings.jobs.insecure else exposure_of(settings)
+        self._exposure = "" if settings.jobs.insecure else exposure_of(settings)
         self._owner = OwnerToken(*ensure_token(data_directory))
 
     def user_of(self, scope: Scope) -> User:
@@ -75,7 +74,7 @@ class LocalAccess:
         return caller.user
 
     def check_token(self, authorization: str) -> None:
-        """Check the token of a request, with or without `Bearer`, while access control is off.
+        """Verify the owner's token, with or without `Bearer`, if access control is off.
 
         Raises `Unauthenticated` and `Denied`.
         """
@@ -91,10 +90,10 @@ class LocalAccess:
             )
 
     def _check_exposure(self) -> None:
-        if self._refusal:
+        if self._exposure:
             raise Denied(
-                f"this server accepts no jobs without access control, because {self._refusal}: run "
-                "`decube access init`",
+                f"this server accepts no jobs without access control, because {self._exposure}: "
+                "run `decube access init`",
                 reason="exposed",
                 hint="that lets only known users in; on a protected network, jobs.insecure: true "
                 "accepts jobs without",
@@ -102,7 +101,7 @@ class LocalAccess:
 
 
 def exposure_of(settings: Settings) -> str:
-    """Return how others than the users of this machine reach the server, "" if they do not."""
+    """Describe how the server is reachable from beyond this machine, or return ""."""
     for key, address in configured_addresses(settings).values():
         if not address.is_loopback:
             return f"other machines reach it ({key} is {address})"

@@ -1,4 +1,4 @@
-"""What the other APIs of jobs use: the services of REST, which the parts of jobs make."""
+"""The bundle of job services that the REST, gRPC and compatibility APIs share."""
 
 from __future__ import annotations
 
@@ -10,30 +10,30 @@ if TYPE_CHECKING:
 
     from decube.objects.unreadable import UnreadableRows
     from decube.parts.jobs.api.local_access import LocalAccess
-    from decube.parts.jobs.definitions.secrets import Secrets
-    from decube.parts.jobs.definitions.service import Jobs
-    from decube.parts.jobs.logs.service import Logs
+    from decube.parts.jobs.definitions.secrets import SecretService
+    from decube.parts.jobs.definitions.service import DefinitionService
+    from decube.parts.jobs.logs.service import LogService
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
-    from decube.parts.jobs.runs.history import History
-    from decube.parts.jobs.runs.service import Runs
+    from decube.parts.jobs.runs.history import RunHistory
+    from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.runs.types import Run
-    from decube.parts.jobs.schedules.service import Schedules
+    from decube.parts.jobs.schedules.service import ScheduleService
 
     Environment = Callable[[Run], Awaitable[Mapping[str, str]]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobServices:
-    """The services of one server. `environment` returns what the job of a run gets."""
+    """The job services of one server. `environment` builds a run's environment variables."""
 
     access: LocalAccess
-    jobs: Jobs
-    secrets: Secrets
-    runs: Runs
-    history: History
+    jobs: DefinitionService
+    secrets: SecretService
+    runs: RunService
+    history: RunHistory
     dispatcher: Dispatcher
-    schedules: Schedules
-    logs: Logs
+    schedules: ScheduleService
+    logs: LogService
     environment: Environment
     unreadable: UnreadableRows
     rotate_keys: Callable[[], Awaitable[int]]

@@ -1,1 +1,1 @@
-"""Definitions of jobs: what administrators publish, and the values that its parameters accept."""
+"""Job definitions: their validation, storage and secrets, and the arguments that they accept."""

@@ -1,7 +1,10 @@
-"""Checks the values that a user gives to the parameters of a job, before a run is queued. Pure.
+"""Validates the arguments of a run against the job's parameters, before the run is queued.
 
-Values are texts, because they reach the job as environment variables. Errors name the parameter,
-and contain no value of a secret one.
+Values are strings, because they become environment variables. Errors name the parameter, and never
+contain the value of a secret one.
+
+Patterns use RE2, which matches in linear time and bounded memory, so no pattern can stall the
+server. It supports neither look-around nor backreferences.
 """
 
 from __future__ import annotations
@@ -27,18 +30,18 @@ _INTEGER: Final = re.compile(r"[+-]?[0-9]{1,100}")
 _NUMBER: Final = re.compile(
     r"[+-]?([0-9]{1,100}(\.[0-9]{0,100})?|\.[0-9]{1,100})([eE][+-]?[0-9]{1,3})?"
 )
-_NOT_IN_VARIABLES: Final = re.compile("[\0\ud800-\udfff]")
-_KINDS: Final = {"boolean": "true or false", "integer": "an integer", "number": "a number"}
+_INVALID_ENV_CHARACTERS: Final = re.compile("[\0\ud800-\udfff]")
+_TYPE_NAMES: Final = {"boolean": "true or false", "integer": "an integer", "number": "a number"}
 _NAMES_SHOWN_MAX: Final = 10
 PATTERN_LENGTH_MAX: Final = 1000
 _MEMORY_BYTES_MAX: Final = 1 << 20
 _INSTRUCTIONS_PER_UNIT: Final = 3000
-_CACHED_MAX: Final = 256
-_cache: Final[dict[str, Any]] = {}
+_COMPILED_PATTERNS_MAX: Final = 256
+_compiled_patterns: Final[dict[str, Any]] = {}
 
 
-class Arguments(NamedTuple):
-    """The values of a job's parameters by name, with defaults. `secret` ones are never shown."""
+class RunArguments(NamedTuple):
+    """The arguments of a run by name, including defaults. `repr` hides the `secret` values."""
 
     plain: dict[str, str]
     secret: dict[str, str]
@@ -47,20 +50,20 @@ class Arguments(NamedTuple):
         return f"Arguments(plain={self.plain!r}, secret={sorted(self.secret)!r})"
 
 
-def read_arguments(job: Job, given: Mapping[str, str]) -> Arguments:
-    """Return the arguments of a run. Raises `Invalid` with the name of the parameter as `field`."""
+def resolve_arguments(job: Job, given: Mapping[str, str]) -> RunArguments:
+    """Validate arguments and apply defaults. Raises `Invalid`, with the parameter as `field`."""
     parameters = {parameter.name: parameter for parameter in job.spec.env_vars.args}
-    _refuse_unknown(job, given, parameters)
-    arguments = Arguments({}, {})
+    _reject_unknown_parameters(job, given, parameters)
+    arguments = RunArguments({}, {})
     size = 0
     for name, parameter in parameters.items():
         value = given.get(name, parameter.default)
         if value is None:
             if parameter.required:
-                text = f": {parameter.description}" if parameter.description else ""
-                raise Invalid(f"parameter {name} is required{text}", field=name)
+                description = f": {parameter.description}" if parameter.description else ""
+                raise Invalid(f"parameter {name} is required{description}", field=name)
             continue
-        if reason := value_fault(parameter, value):
+        if reason := value_error(parameter, value):
             raise Invalid(f"parameter {name} {reason}", field=name)
         size += len(name) + len(value.encode())
         (arguments.secret if parameter.secret else arguments.plain)[name] = value
@@ -72,7 +75,7 @@ def read_arguments(job: Job, given: Mapping[str, str]) -> Arguments:
 
 
 def arguments_weight(job: Job, given: Mapping[str, str]) -> int:
-    """Return the weight of `read_arguments`, for `kit.offload`."""
+    """Estimate the CPU cost of `resolve_arguments`, for `kit.offload`."""
     return sum(
         match_weight(parameter.pattern, len(given.get(parameter.name, parameter.default or "")))
         for parameter in job.spec.env_vars.args
@@ -80,19 +83,19 @@ def arguments_weight(job: Job, given: Mapping[str, str]) -> int:
     )
 
 
-def value_fault(parameter: Parameter, value: str) -> str:
-    """Return why a parameter cannot have this value, as the end of a sentence; "" if it can."""
-    text = "the value" if parameter.secret else shown(value)
-    if _NOT_IN_VARIABLES.search(value):
+def value_error(parameter: Parameter, value: str) -> str:
+    """Return why a value is invalid for a parameter, as the end of a sentence, or ""."""
+    displayed = "the value" if parameter.secret else shown(value)
+    if _INVALID_ENV_CHARACTERS.search(value):
         return "has a character that no environment variable can have"
     if (size := len(value.encode())) > VALUE_BYTES_MAX:
         return f"has {size} bytes, at most {VALUE_BYTES_MAX} are allowed"
     if not _has_type(parameter, value):
-        return f"must be {_KINDS[parameter.type]}, not {text}"
+        return f"must be {_TYPE_NAMES[parameter.type]}, not {displayed}"
     if parameter.choices and value not in parameter.choices:
-        return f"must be one of {', '.join(parameter.choices)}, not {text}"
-    if parameter.pattern and not matches(parameter.pattern, value):
-        return f"must match {parameter.pattern}, and {text} does not"
+        return f"must be one of {', '.join(parameter.choices)}, not {displayed}"
+    if parameter.pattern and not matches_pattern(parameter.pattern, value):
+        return f"must match {parameter.pattern}, and {displayed} does not"
     return ""
 
 
@@ -108,7 +111,7 @@ def _has_type(parameter: Parameter, value: str) -> bool:
             return True
 
 
-def _refuse_unknown(
+def _reject_unknown_parameters(
     job: Job, given: Mapping[str, str], parameters: Mapping[str, Parameter]
 ) -> None:
     secrets = {secret.name for secret in job.spec.env_vars.secrets}
@@ -120,46 +123,40 @@ def _refuse_unknown(
                 field=name,
             )
         if name not in parameters:
-            known = ", ".join(list(parameters)[:_NAMES_SHOWN_MAX])
+            names = ", ".join(list(parameters)[:_NAMES_SHOWN_MAX])
             more = ", ..." if len(parameters) > _NAMES_SHOWN_MAX else ""
-            has = f"has the parameters {known}{more}" if known else "has no parameters"
-            raise Invalid(f"unknown parameter {shown(name)}: the job {has}", field=name)
+            expected = f"has the parameters {names}{more}" if names else "has no parameters"
+            raise Invalid(f"unknown parameter {shown(name)}: the job {expected}", field=name)
 
 
-# MERGED Patterns for the values of parameters.
-# MERGED
-# MERGED RE2 matches in linear time and with limited memory, so no pattern can stop the server. It does not
-# MERGED support look-around and references to groups.
-
-
-def check_pattern(pattern: str, field: str) -> None:
-    """Raise `Invalid` for a pattern that cannot be used."""
+def validate_pattern(pattern: str, field: str) -> None:
+    """Raise `Invalid` if a parameter's pattern is too long or not valid RE2."""
     if len(pattern) > PATTERN_LENGTH_MAX:
         raise Invalid(f"{field} is longer than {PATTERN_LENGTH_MAX} characters", field=field)
     try:
-        _compiled(pattern)
+        _compile(pattern)
     except ValueError as error:
         raise Invalid(
             f"{field} is not a regular expression of RE2: {error}", field=field
         ) from error
 
 
-def matches(pattern: str, value: str) -> bool:
+def matches_pattern(pattern: str, value: str) -> bool:
     """Return whether a valid pattern matches the whole value."""
-    return _compiled(pattern).fullmatch(value) is not None
+    return _compile(pattern).fullmatch(value) is not None
 
 
 def match_weight(pattern: str, characters: int) -> int:
-    """Return the weight of matching some text, for `kit.offload`. Compiling is never light."""
-    compiled = _cache.get(pattern)
+    """Estimate the CPU cost of a match, for `kit.offload`. Compiling always counts as large."""
+    compiled = _compiled_patterns.get(pattern)
     if compiled is None:
         return LARGE
     return int(compiled.programsize) * characters // _INSTRUCTIONS_PER_UNIT
 
 
-def _compiled(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
+def _compile(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
     """Compile a pattern. Raises `ValueError` with the reason."""
-    if (compiled := _cache.get(pattern)) is not None:
+    if (compiled := _compiled_patterns.get(pattern)) is not None:
         return compiled
     import re2  # noqa: PLC0415 - only jobs with patterns need it
 
@@ -170,9 +167,9 @@ def _compiled(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
         compiled = re2.compile(pattern, options)
     except re2.error as error:
         reason = error.args[0]
-        text = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
-        raise ValueError(text) from error
-    if len(_cache) >= _CACHED_MAX:
-        _cache.clear()
-    _cache[pattern] = compiled
+        message = reason.decode(errors="replace") if isinstance(reason, bytes) else str(reason)
+        raise ValueError(message) from error
+    if len(_compiled_patterns) >= _COMPILED_PATTERNS_MAX:
+        _compiled_patterns.clear()
+    _compiled_patterns[pattern] = compiled
     return compiled

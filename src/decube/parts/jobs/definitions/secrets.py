@@ -1,4 +1,8 @@
-"""The secrets of a job as they are stored, at `/decube/job-secrets/JOB`."""
+"""Stores the secrets of jobs, and encrypts the secret arguments of runs.
+
+A job's secrets are one object at `/decube/job-secrets/JOB`. Each value is encrypted with a key from
+the cluster's keyring, and bound to its job and name.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +21,7 @@ from decube.model.names import Name, Namespace, shown
 from decube.objects.kind import Kind
 from decube.objects.objects import Objects
 from decube.parts.jobs.definitions.arguments import VALUE_BYTES_MAX
-from decube.parts.jobs.definitions.validation import check_job_name
+from decube.parts.jobs.definitions.validation import validate_job_name
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
@@ -29,27 +33,27 @@ if TYPE_CHECKING:
     from decube.parts.jobs.types import Job
     from decube.store.protocol import Store
 _NO_NAMESPACE: Final = Namespace("")
-_OF_JOB: Final = "secret of a job"
-_OF_RUN: Final = "secret parameters of a run"
+_JOB_PURPOSE: Final = "secret of a job"
+_RUN_PURPOSE: Final = "secret parameters of a run"
 _CLOCK: Final = SystemClock()
 _IDS: Final = RandomIds()
 _decode_values = msgspec.json.Decoder(dict[str, str]).decode
 
 
 class JobSecretsSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Encrypted values by name."""
+    """The ciphertext of each secret, by name."""
 
     values: dict[str, str] = {}
 
 
 class JobSecrets(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """The secrets of the job with the same name."""
+    """The stored secrets of the job that has the same name."""
 
     spec: JobSecretsSpec = JobSecretsSpec()
 
 
 def _accept_any(_secrets: JobSecrets) -> None:
-    """Accept everything: names are checked with the job's definition."""
+    """Skip validation: the names of secrets are validated with the job's definition."""
 
 
 JOB_SECRETS: Final = Kind(
@@ -58,24 +62,21 @@ JOB_SECRETS: Final = Kind(
     JobSecrets,
     _accept_any,
     is_namespaced=False,
-    check_name=check_job_name,
+    check_name=validate_job_name,
 )
 
 
-# MERGED Keeps the secrets of jobs, and the secret parameters of their runs.
+class SecretService:
+    """Sets and reads the secrets of jobs, and encrypts and decrypts secret arguments.
 
-
-class Secrets:
-    """Encrypts, stores and decrypts.
-
-    Everything that encrypts or decrypts raises `KeyMissing` without the necessary key: what needs
-    the values waits, and shows the message of the error.
+    Methods that encrypt or decrypt raise `KeyMissing` if this server lacks the key. A run that
+    needs the values then stays pending, with the error's message as its reason.
     """
 
     def __init__(
         self,
         store: Store,
-        keys: SecretKeys,
+        keys: SecretCipher,
         unreadable: UnreadableRows,
         *,
         clock: Clock = _CLOCK,
@@ -86,36 +87,38 @@ class Secrets:
         self._objects = Objects(store, JOB_SECRETS, unreadable, clock=clock, ids=ids)
 
     async def seal(self, values: Mapping[str, str]) -> str:
-        """Encrypt the secret parameters of a run; "" without any. Raises `KeyMissing`."""
+        """Encrypt the secret arguments of a run; "" if there are none. Raises `KeyMissing`."""
         if not values:
             return ""
         await self._keys.ensure_stored()
-        return self._keys.encrypt(msgspec.json.encode(values), _OF_RUN, "")
+        return self._keys.encrypt(msgspec.json.encode(values), _RUN_PURPOSE, "")
 
-    def open(self, text: str) -> dict[str, str]:
-        """Return what `seal` encrypted. Raises `KeyMissing` and `Corrupt`."""
-        return _decode_values(self._keys.decrypt(text, _OF_RUN, "")) if text else {}
+    def open(self, ciphertext: str) -> dict[str, str]:
+        """Decrypt the output of `seal`. Raises `KeyMissing` and `Corrupt`."""
+        return (
+            _decode_values(self._keys.decrypt(ciphertext, _RUN_PURPOSE, "")) if ciphertext else {}
+        )
 
     async def of_job(self, name: str) -> dict[str, str]:
-        """Return all values that were set for a job. Raises `KeyMissing` and `Corrupt`."""
-        values = await self._stored(name)
+        """Return the decrypted secrets of a job. Raises `KeyMissing` and `Corrupt`."""
+        values = await self._read_ciphertexts(name)
         return {
-            secret: self._keys.decrypt(text, _OF_JOB, _owner(name, secret)).decode()
-            for secret, text in values.items()
+            secret: self._keys.decrypt(ciphertext, _JOB_PURPOSE, _owner(name, secret)).decode()
+            for secret, ciphertext in values.items()
         }
 
     async def names(self, job: str) -> tuple[str, ...]:
-        """Return the names of the secrets that are set."""
-        return tuple(sorted(await self._stored(job)))
+        """Return the names of a job's secrets that have a value."""
+        return tuple(sorted(await self._read_ciphertexts(job)))
 
     async def set(self, job: Job, secret: str, value: str) -> None:
-        """Set a secret that the job declares. Raises `Invalid`, without the value, and others."""
+        """Set a secret that the job declares. Errors never contain the value."""
         name = job.metadata.name
         declared = [declared.name for declared in job.spec.env_vars.secrets]
         if secret not in declared:
-            known = f"it has {', '.join(declared)}" if declared else "it has none"
+            choices = f"it has {', '.join(declared)}" if declared else "it has none"
             raise Invalid(
-                f"job {name} declares no secret {shown(secret)} in env_vars.secrets: {known}",
+                f"job {name} declares no secret {shown(secret)} in env_vars.secrets: {choices}",
                 field="name",
             )
         if "\0" in value or not value or len(value.encode()) > VALUE_BYTES_MAX:
@@ -124,46 +127,56 @@ class Secrets:
                 field="value",
             )
         await self._keys.ensure_stored()
-        text = self._keys.encrypt(value.encode(), _OF_JOB, _owner(name, secret))
-        created = JobSecrets(ObjectMeta(name=Name(name)), JobSecretsSpec({secret: text}))
+        ciphertext = self._keys.encrypt(value.encode(), _JOB_PURPOSE, _owner(name, secret))
+        created = JobSecrets(ObjectMeta(name=Name(name)), JobSecretsSpec({secret: ciphertext}))
         try:
             await self._objects.create(created)
         except AlreadyExists:
-            await self._change(name, lambda values: {**values, secret: text})
+            await self._update(name, lambda values: {**values, secret: ciphertext})
 
     async def remove(self, job: str, secret: str) -> bool:
         """Remove the value of a secret. Return whether it was set."""
-        if secret not in await self._stored(job):
+        if secret not in await self._read_ciphertexts(job):
             return False
-        await self._change(
-            job, lambda values: {name: text for name, text in values.items() if name != secret}
+        await self._update(
+            job,
+            lambda values: {
+                name: ciphertext for name, ciphertext in values.items() if name != secret
+            },
         )
         return True
 
-    def renewed(self, text: str) -> str:
-        """Return what `seal` encrypted, encrypted with the first key. Raises like `open`."""
-        if not text or self._keys.is_current(text):
-            return text
-        return self._keys.encrypt(self._keys.decrypt(text, _OF_RUN, ""), _OF_RUN, "")
+    def reencrypt(self, ciphertext: str) -> str:
+        """Re-encrypt the output of `seal` with the current key. Raises like `open`."""
+        if not ciphertext or self._keys.is_current(ciphertext):
+            return ciphertext
+        return self._keys.encrypt(
+            self._keys.decrypt(ciphertext, _RUN_PURPOSE, ""), _RUN_PURPOSE, ""
+        )
 
-    def renewed_values(self, job: str, values: Mapping[str, str]) -> dict[str, str]:
-        """Return the stored secrets of a job, encrypted with the first key. Raises like `open`."""
-        return {secret: self._renewed_value(job, secret, text) for secret, text in values.items()}
+    def reencrypt_values(self, job: str, values: Mapping[str, str]) -> dict[str, str]:
+        """Re-encrypt the stored secrets of a job with the current key. Raises like `open`."""
+        return {
+            secret: self._reencrypt_value(job, secret, ciphertext)
+            for secret, ciphertext in values.items()
+        }
 
-    def _renewed_value(self, job: str, secret: str, text: str) -> str:
-        if self._keys.is_current(text):
-            return text
+    def _reencrypt_value(self, job: str, secret: str, ciphertext: str) -> str:
+        if self._keys.is_current(ciphertext):
+            return ciphertext
         owner = _owner(job, secret)
-        return self._keys.encrypt(self._keys.decrypt(text, _OF_JOB, owner), _OF_JOB, owner)
+        return self._keys.encrypt(
+            self._keys.decrypt(ciphertext, _JOB_PURPOSE, owner), _JOB_PURPOSE, owner
+        )
 
-    async def _change(self, job: str, change: Callable[[dict[str, str]], dict[str, str]]) -> None:
-        def changed(item: JobSecrets) -> JobSecrets:
-            spec = JobSecretsSpec(change(item.spec.values))
-            return msgspec.structs.replace(item, spec=spec)
+    async def _update(self, job: str, change: Callable[[dict[str, str]], dict[str, str]]) -> None:
+        def changed(secrets: JobSecrets) -> JobSecrets:
+            spec = JobSecretsSpec(change(secrets.spec.values))
+            return msgspec.structs.replace(secrets, spec=spec)
 
         await self._objects.update(_NO_NAMESPACE, job, changed)
 
-    async def _stored(self, job: str) -> dict[str, str]:
+    async def _read_ciphertexts(self, job: str) -> dict[str, str]:
         try:
             return (await self._objects.get(_NO_NAMESPACE, job)).spec.values
         except NotFound:
@@ -174,56 +187,53 @@ def _owner(job: str, secret: str) -> str:
     return f"{secret} of job {job}"
 
 
-# MERGED Encrypts the secrets of jobs with their keys in the cluster's keyring.
-
-
 class KeyMissing(Unavailable):
-    """This server cannot encrypt or decrypt until it has the cluster secret, or a key file."""
+    """This server lacks the encryption key: it needs the cluster secret or a key file."""
 
 
-class SecretKeys:
-    """Encrypts and decrypts. Every method can raise `KeyMissing`."""
+class SecretCipher:
+    """Encrypts and decrypts with the keyring's keys for jobs. Methods can raise `KeyMissing`."""
 
     def __init__(self, keyring: Keyring) -> None:
         self._keyring = keyring
 
     async def ensure_stored(self) -> None:
-        """Make sure that the store has a key. Call it before `encrypt`."""
+        """Create the encryption key in the store if there is none. Call it before `encrypt`."""
         with _as_key_missing():
             await self._keyring.ensure_jobs_key()
 
     async def refresh(self) -> None:
-        """Learn the current keys, without creating one."""
+        """Reload the keys from the store, without creating one."""
         with _as_key_missing():
             await self._keyring.refresh()
         if self._keyring.stored.jobs:
             await self.ensure_stored()
 
     def encrypt(self, value: bytes, purpose: str, owner: str) -> str:
-        """Encrypt with the current key. The result is only valid for its purpose and owner."""
+        """Encrypt with the current key. The ciphertext is bound to `purpose` and `owner`."""
         return self._keyring.jobs.encrypt(value, purpose, owner.encode())
 
-    def decrypt(self, text: str, purpose: str, owner: str) -> bytes:
-        """Decrypt. Raises `Corrupt` for a changed text."""
+    def decrypt(self, ciphertext: str, purpose: str, owner: str) -> bytes:
+        """Decrypt a ciphertext. Raises `Corrupt` if it was tampered with."""
         try:
-            return self._keyring.jobs.decrypt(text, purpose, owner.encode())
+            return self._keyring.jobs.decrypt(ciphertext, purpose, owner.encode())
         except UnknownSecret as error:
             raise KeyMissing(
-                f"{owner or purpose} was encrypted with the key {secret_id(text)}, which this "
-                "server does not have",
+                f"{owner or purpose} was encrypted with the key {secret_id(ciphertext)}, which "
+                "this server does not have",
                 reason="key_missing",
                 hint="give it the cluster secret of the other servers, or add the key as a line "
                 f"to {self._keyring.sources.jobs_file}",
             ) from error
 
-    def is_current(self, text: str) -> bool:
-        """Return whether a text was encrypted with the current key."""
-        return self._keyring.jobs.is_current(text)
+    def is_current(self, ciphertext: str) -> bool:
+        """Return whether a ciphertext was encrypted with the current key."""
+        return self._keyring.jobs.is_current(ciphertext)
 
 
 @contextmanager
 def _as_key_missing() -> Iterator[None]:
-    """Report a problem of the server's files as such, not as a mistake of the client."""
+    """Turn errors about the server's key files into `KeyMissing`: the client is not at fault."""
     try:
         yield
     except (SecretMissing, Invalid) as error:

@@ -1,4 +1,4 @@
-"""Publishes, reads and removes jobs."""
+"""Creates, reads, updates and deletes job definitions in the store."""
 
 from __future__ import annotations
 
@@ -21,10 +21,10 @@ from decube.objects.listing import ListQuery, Page
 from decube.objects.objects import Objects
 from decube.parts.jobs.definitions.secrets import JOB_SECRETS
 from decube.parts.jobs.definitions.validation import (
-    check_definition,
-    check_job,
-    check_job_name,
     parameters_weight,
+    validate_definition,
+    validate_job,
+    validate_job_name,
 )
 from decube.parts.jobs.types import Job, JobSpec
 from decube.store.types import Delete, KeyRange
@@ -37,15 +37,15 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 JOBS: Final = Kind(
-    "jobs", "job", Job, check_definition, is_namespaced=False, check_name=check_job_name
+    "jobs", "job", Job, validate_definition, is_namespaced=False, check_name=validate_job_name
 )
 _NO_NAMESPACE: Final = Namespace("")
 _CLOCK: Final = SystemClock()
 _IDS: Final = RandomIds()
 
 
-class Jobs:
-    """The jobs of one store."""
+class DefinitionService:
+    """CRUD operations on job definitions."""
 
     def __init__(
         self, store: Store, unreadable: UnreadableRows, *, clock: Clock = _CLOCK, ids: Ids = _IDS
@@ -56,7 +56,7 @@ class Jobs:
     async def create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
         """Publish a job. Raises `Invalid` and `AlreadyExists`."""
         job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
-        await _check(job)
+        await _validate(job)
         # A job never gets the secrets of a deleted one with the same name.
         leftovers = Delete(KeyRange(self._secrets.key(_NO_NAMESPACE, name)))
         return await self._objects.create(job, companions=Companions(writes=(leftovers,)))
@@ -76,18 +76,20 @@ class Jobs:
     async def update(
         self, name: str, spec: JobSpec, labels: dict[str, str], *, resource_version: str = ""
     ) -> Job:
-        """Replace the definition of a job; with `resource_version` only at that version.
+        """Replace the definition of a job, only at `resource_version` if that is given.
 
-        Runs that are queued keep the old one. Raises `NotFound`, `Conflict`, `Invalid`, `Corrupt`.
+        Queued runs keep the old definition. Raises `NotFound`, `Conflict`, `Invalid` and `Corrupt`.
         """
 
-        def changed(job: Job) -> Job:
+        def replace_definition(job: Job) -> Job:
             metadata = msgspec.structs.replace(job.metadata, labels=labels)
             return msgspec.structs.replace(job, metadata=metadata, spec=spec)
 
         expected = parse_resource_version(resource_version) if resource_version else None
-        await _check(Job(ObjectMeta(name=Name(name), labels=labels), spec))
-        return await self._objects.update(_NO_NAMESPACE, name, changed, expected=expected)
+        await _validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))
+        return await self._objects.update(
+            _NO_NAMESPACE, name, replace_definition, expected=expected
+        )
 
     async def delete(self, name: str, *, resource_version: str = "") -> bool:
         """Delete a job with its secrets. Return whether it existed.
@@ -95,22 +97,22 @@ class Jobs:
         Its runs continue, except those that still need a secret. Raises `Conflict` and `Invalid`.
         """
         expected = parse_resource_version(resource_version) if resource_version else None
-        secrets = await self._version_of_secrets(name)
+        secrets_version = await self._version_of_secrets(name)
         is_deleted = await self._objects.delete(_NO_NAMESPACE, name, expected=expected)
-        if is_deleted and secrets is not None:
-            # They can belong to a new job of this name by now.
+        if is_deleted and secrets_version is not None:
+            # A conflict means that they belong to a new job of the same name by now.
             with suppress(Conflict):
-                await self._secrets.delete(_NO_NAMESPACE, name, expected=secrets)
+                await self._secrets.delete(_NO_NAMESPACE, name, expected=secrets_version)
         return is_deleted
 
     async def _version_of_secrets(self, name: str) -> ResourceVersion | None:
         try:
-            found = await self._secrets.get(_NO_NAMESPACE, name)
+            secrets = await self._secrets.get(_NO_NAMESPACE, name)
         except (NotFound, Corrupt, Invalid):
             return None
-        return found.metadata.resource_version
+        return secrets.metadata.resource_version
 
 
-async def _check(job: Job) -> None:
-    """Check a whole job, in a thread if that is slow. Raises `Invalid`."""
-    await offload(len(job.metadata.labels) + parameters_weight(job.spec), check_job, job)
+async def _validate(job: Job) -> None:
+    """Validate a job, in a worker thread if that is expensive. Raises `Invalid`."""
+    await offload(len(job.metadata.labels) + parameters_weight(job.spec), validate_job, job)

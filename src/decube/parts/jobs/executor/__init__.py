@@ -1,7 +1,8 @@
-"""The process that runs jobs, on any machine. It connects to a server and never imports one.
+"""The executor: the worker process that runs jobs on any machine. It imports no server code.
 
-    server <- HTTP -> executor <- socket -> guard -> jobs
+    server <- HTTP -> executor <- Unix socket -> supervisor -> jobs
 
-The executor pulls runs, reports what became of them, and uploads their logs. A `Runtime` runs them.
-For processes that is the guard, which outlives the executor.
+The executor long-polls the server for runs, reports their status, and uploads their logs. A
+`JobRuntime` starts the jobs. All real runtimes do so through a *supervisor*, a separate process
+that survives restarts and upgrades of the executor.
 """

@@ -1,39 +1,39 @@
-"""The attempts that an executor has, and the report about the end of one."""
+"""The executor's state of one attempt, and the final status report for it."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.boot_clock import timestamp
-from decube.parts.jobs.executor.runtimes.interface import split
+from decube.parts.jobs.executor.runtimes.interface import parse_attempt_key
 from decube.parts.jobs.protocol import AttemptId, Report
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.supervisor.protocol import Cause, End
+    from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
     from decube.parts.jobs.protocol import ReportedState
 
-_STATES: Final[dict[Cause, ReportedState]] = {
+_STATES: Final[dict[EndCause, ReportedState]] = {
     "timeout": "TIMED_OUT",
     "cancelled": "CANCELLED",
     "stopped": "LOST",
     "not_started": "PENDING",
     "vanished": "FAILED",
 }
-_REASONS: Final[dict[Cause, str]] = {
+_REASONS: Final[dict[EndCause, str]] = {
     "timeout": "it was stopped after its timeout",
-    "vanished": "its result is not known, because the executor's machine or guard was restarted",
+    "vanished": "its result is unknown, because the executor's machine or supervisor restarted",
 }
 
 
-class Attempt:
-    """One start of a run.
+class LocalAttempt:
+    """The executor's state of one attempt: its result, and the progress of its log upload.
 
-    `log_bytes` are in its log here, and `sent_bytes` of them on the server; that is a guess until
-    `is_sent_certain`. A dropped attempt belongs to others.
+    The local log has `log_bytes`, of which the server has `sent_bytes`; that is an estimate until
+    `is_sent_certain`. A dropped attempt is stale: it is stopped, and its result is not reported.
+    `is_settled` is set once the server has accepted the final report.
     """
 
     __slots__ = (
-        "end",
         "id",
         "is_dropped",
         "is_log_done",
@@ -44,17 +44,18 @@ class Attempt:
         "keep",
         "log",
         "log_bytes",
+        "result",
         "sent_bytes",
         "started_at",
         "upload_at_s",
     )
 
-    def __init__(self, text: str) -> None:
-        self.id = AttemptId(*split(text))
+    def __init__(self, key: str) -> None:
+        self.id = AttemptId(*parse_attempt_key(key))
         self.started_at = ""
         self.job = ""
         self.keep = False
-        self.end: End | None = None
+        self.result: AttemptResult | None = None
         self.log = ""
         self.log_bytes = 0
         self.sent_bytes = 0
@@ -67,33 +68,33 @@ class Attempt:
 
     @property
     def unsent_bytes(self) -> int:
-        """The size of the log that the server does not have."""
+        """The number of log bytes that are not uploaded yet."""
         return max(0, self.log_bytes - self.sent_bytes)
 
     @property
     def needs_upload(self) -> bool:
-        """Whether the server lacks bytes, the end, or may lack bytes."""
-        is_known = self.end is None and self.is_sent_certain and not self.unsent_bytes
-        return not self.is_log_done and not is_known
+        """Whether the server lacks log bytes or the log's end, or might lack them."""
+        is_up_to_date = self.result is None and self.is_sent_certain and not self.unsent_bytes
+        return not self.is_log_done and not is_up_to_date
 
     @property
     def is_lost(self) -> bool:
-        """Whether the server must decide by the job's policy, because there is no result."""
-        end = self.end
-        if end is None:
+        """Whether the attempt ended without a result, so that the job's `on_lost` applies."""
+        result = self.result
+        if result is None:
             return False
-        return end["cause"] == "lease" or (end["cause"] == "vanished" and not end["keep"])
+        return result["cause"] == "lease" or (result["cause"] == "vanished" and not result["keep"])
 
-    def running(self) -> Report:
-        """Return the report that the job runs."""
+    def running_report(self) -> Report:
+        """Return the RUNNING report for this attempt."""
         return Report(
             run=self.id.run, attempt=self.id.attempt, state="RUNNING", started_at=self.started_at
         )
 
 
-def report_of(attempt: AttemptId, end: End) -> Report:
-    """Return the report about the end of an attempt."""
-    cause, exit_code = end["cause"], end["exit_code"]
+def final_report(attempt: AttemptId, result: AttemptResult) -> Report:
+    """Convert the runtime's result of an attempt to its final status report."""
+    cause, exit_code = result["cause"], result["exit_code"]
     state = _STATES.get(cause) or ("SUCCEEDED" if exit_code == 0 else "FAILED")
     if state == "PENDING":
         return Report(run=attempt.run, attempt=attempt.attempt, state=state)
@@ -101,8 +102,8 @@ def report_of(attempt: AttemptId, end: End) -> Report:
         run=attempt.run,
         attempt=attempt.attempt,
         state=state,
-        started_at=end["started_at"],
-        finished_at=end["finished_at"] or timestamp(),
+        started_at=result["started_at"],
+        finished_at=result["finished_at"] or timestamp(),
         exit_code=exit_code,
-        reason=_REASONS.get(cause) or end["reason"],
+        reason=_REASONS.get(cause) or result["reason"],
     )

@@ -1,4 +1,4 @@
-"""The server as an executor sees it: the requests of `decube.parts.jobs.protocol`."""
+"""The executor's HTTP client for the requests of `decube.parts.jobs.protocol`."""
 
 from __future__ import annotations
 
@@ -31,90 +31,92 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_OK_BELOW: Final = 300
+_FIRST_ERROR_STATUS: Final = 300
 _UNAUTHENTICATED: Final = 401
 _TIMEOUT_S: Final = 10.0
 _LOG_TIMEOUT_S: Final = 20.0
-_TOKEN_S: Final = 5.0
-"""The time between looks at the token, which can wait for the server and need a thread."""
+_TOKEN_REFRESH_S: Final = 5.0
+"""The interval between token refreshes, which can block on the server and need a thread."""
 _encode: Final = msgspec.json.Encoder().encode
-_session: Final = msgspec.json.Decoder(Session)
-_work: Final = msgspec.json.Decoder(Work)
-_verdicts: Final = msgspec.json.Decoder(Verdicts)
-_outcomes: Final = msgspec.json.Decoder(LogOutcomes)
+_SESSION_DECODER: Final = msgspec.json.Decoder(Session)
+_WORK_DECODER: Final = msgspec.json.Decoder(Work)
+_VERDICTS_DECODER: Final = msgspec.json.Decoder(Verdicts)
+_OUTCOMES_DECODER: Final = msgspec.json.Decoder(LogOutcomes)
 
 
-class Token:
-    """The current token of an executor. Executors in one process can share it."""
+class TokenSource:
+    """Caches and refreshes the executor's bearer token. Executors in one process can share it."""
 
     def __init__(self, signed: SignedToken) -> None:
         self._signed = signed
-        self._text = ""
-        self._look_at_s = 0.0
+        self._cached = ""
+        self._refresh_at_s = 0.0
 
-    async def text(self) -> str:
-        """Return the token. Raises `Unauthenticated` and `Unavailable`."""
-        if boot_s() >= self._look_at_s:
-            if self._text:
-                self._look_at_s = boot_s() + _TOKEN_S  # other requests need not wait
+    async def current(self) -> str:
+        """Return the current token. Raises `Unauthenticated` and `Unavailable`."""
+        if boot_s() >= self._refresh_at_s:
+            if self._cached:
+                self._refresh_at_s = boot_s() + _TOKEN_REFRESH_S  # other requests need not wait
             self._set(await asyncio.to_thread(self._signed.get))
-        return self._text
+        return self._cached
 
-    async def after_refusal(self, refused: str) -> str:
-        """Return another token in place of one that the server refused."""
-        if self._text == refused:
+    async def replace_rejected(self, rejected: str) -> str:
+        """Return a fresh token to replace one that the server rejected."""
+        if self._cached == rejected:
 
-            def check(text: str) -> str:
-                if text == refused:
-                    raise Unauthenticated("the server refuses the executor's token")
-                return text
+            def check(token: str) -> str:
+                if token == rejected:
+                    raise Unauthenticated("the server rejects the executor's token")
+                return token
 
             self._set(await asyncio.to_thread(self._signed.use, check))
-        return self._text
+        return self._cached
 
-    def _set(self, text: str) -> None:
-        self._text, self._look_at_s = text, boot_s() + _TOKEN_S
+    def _set(self, token: str) -> None:
+        self._cached, self._refresh_at_s = token, boot_s() + _TOKEN_REFRESH_S
 
 
-class Server:
-    """Makes the requests of one executor. All raise `DecubeError`.
+class ExecutorClient:
+    """Sends one executor's requests to the server. All methods raise `DecubeError`.
 
-    Those that renew the session also return when they began, in seconds since the boot.
+    Methods that act as a heartbeat also return when the request began, in seconds since boot.
     """
 
-    def __init__(self, http: HttpClient, token: Token, name: str) -> None:
+    def __init__(self, http: HttpClient, token: TokenSource, name: str) -> None:
         self._http = http
         self._token = token
         self._path = f"/api/v1/executors/{quote(name, safe='')}"
 
     async def register(self, registration: Registration) -> tuple[Session, float]:
-        """Begin a session."""
+        """Open a session."""
         path = f"{self._path}/sessions"
-        return await self._post(path, registration, _session, _TIMEOUT_S)
+        return await self._post(path, registration, _SESSION_DECODER, _TIMEOUT_S)
 
     async def end(self, session: str) -> None:
-        """End the session. Runs that were not reported were not started."""
+        """End a session. The server treats unreported runs as not started."""
         path = f"{self._path}/sessions/{quote(session, safe='')}"
         await self._call("DELETE", path, b"", _TIMEOUT_S)
 
     async def work(
         self, session: str, free: int, wait_s: float, reports: Sequence[Report] = ()
     ) -> tuple[Work, float]:
-        """Report what became of attempts, and wait for runs to start and to stop."""
+        """Long-poll for attempts to start and to stop, sending status reports along."""
         request = WorkRequest(
             session=session, free=free, wait_seconds=wait_s, reports=tuple(reports)
         )
-        return await self._post(f"{self._path}/work", request, _work, wait_s + _TIMEOUT_S)
+        return await self._post(f"{self._path}/work", request, _WORK_DECODER, wait_s + _TIMEOUT_S)
 
     async def report(self, session: str, reports: Sequence[Report]) -> tuple[Verdicts, float]:
-        """Report what became of attempts."""
+        """Send status reports."""
         request = Reports(session=session, reports=tuple(reports))
-        return await self._post(f"{self._path}/reports", request, _verdicts, _TIMEOUT_S)
+        return await self._post(f"{self._path}/reports", request, _VERDICTS_DECODER, _TIMEOUT_S)
 
     async def append_logs(self, appends: Sequence[LogAppend]) -> tuple[LogOutcome, ...]:
-        """Append to logs."""
+        """Upload chunks of several logs."""
         request = LogAppends(tuple(appends))
-        outcomes, _ = await self._post(f"{self._path}/logs", request, _outcomes, _LOG_TIMEOUT_S)
+        outcomes, _ = await self._post(
+            f"{self._path}/logs", request, _OUTCOMES_DECODER, _LOG_TIMEOUT_S
+        )
         return outcomes.outcomes
 
     async def _post(
@@ -128,11 +130,11 @@ class Server:
             raise unexpected_response(f"with something else: {error}") from error
 
     async def _call(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
-        request, token = Request(method, path, body), await self._token.text()
-        answer = await self._http.send(request, token=token, timeout_s=timeout_s)
-        if answer.status == _UNAUTHENTICATED:
-            token = await self._token.after_refusal(token)
-            answer = await self._http.send(request, token=token, timeout_s=timeout_s)
-        if answer.status >= _OK_BELOW:
-            raise error_from_response(answer.status, answer.body)
-        return answer.body
+        request, token = Request(method, path, body), await self._token.current()
+        response = await self._http.send(request, token=token, timeout_s=timeout_s)
+        if response.status == _UNAUTHENTICATED:
+            token = await self._token.replace_rejected(token)
+            response = await self._http.send(request, token=token, timeout_s=timeout_s)
+        if response.status >= _FIRST_ERROR_STATUS:
+            raise error_from_response(response.status, response.body)
+        return response.body

@@ -1,10 +1,10 @@
-"""The data directory of an executor, which one process at a time uses.
+"""Creates and locks the data directory of an executor.
 
     lock        locked (flock) while the executor runs
-    instance    a random text, by which the server knows this executor after a restart
+    instance    a random id, by which the server recognizes this executor after a restart
 
-The other files belong to the guard, which deletes what it does not need. So a directory with files
-of others is refused.
+All other files belong to the supervisor, which deletes what it does not need. So a directory that
+contains foreign files is rejected.
 """
 
 from __future__ import annotations
@@ -23,22 +23,22 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from decube.parts.jobs.executor.supervisor.spawn import Identity
+    from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
 _INSTANCE: Final = "instance"
-_NOT_OF_OTHERS: Final = frozenset({"lock", "container", "kubernetes", "lost+found"})
-"""What a directory can contain before it has an instance: also those of other runtimes."""
+_EXPECTED_ENTRIES: Final = frozenset({"lock", "container", "kubernetes", "lost+found"})
+"""The entries allowed before `instance` exists, including the directories of other runtimes."""
 
 
 @contextmanager
-def own_directory(path: Path, user: Identity | None) -> Iterator[str]:
-    """Reserve the directory and return the instance. Jobs of another user can enter it.
+def lock_data_directory(path: Path, user: JobUser | None) -> Iterator[str]:
+    """Lock the data directory, make it accessible to the jobs' user, and yield the instance id.
 
-    Raises `StartFailure`, and `Invalid` if the directory has files of others.
+    Raises `StartFailure`, and `Invalid` if the directory contains foreign files.
     """
     try:
         path.mkdir(parents=True, exist_ok=True)
-        _check_content(path)
+        _reject_foreign_files(path)
         path.chmod(0o700 if user is None else 0o711)
         file = path / _INSTANCE
         if not file.exists():
@@ -56,19 +56,19 @@ def own_directory(path: Path, user: Identity | None) -> Iterator[str]:
         yield instance
 
 
-def _check_content(path: Path) -> None:
+def _reject_foreign_files(path: Path) -> None:
     names = {entry.name for entry in path.iterdir()}
-    others = {name for name in names - _NOT_OF_OTHERS if not name.endswith(PARTIAL)}
-    if _INSTANCE not in names and others:
+    foreign = {name for name in names - _EXPECTED_ENTRIES if not name.endswith(PARTIAL)}
+    if _INSTANCE not in names and foreign:
         raise Invalid(
-            f"{path} has files of others, such as {min(others)}",
+            f"{path} has files of others, such as {min(foreign)}",
             field="data_dir",
             hint="choose a new directory with --data-dir: the executor deletes files in it",
         )
 
 
-def _can_enter(path: Path, user: Identity) -> bool:
-    """Try it in a process with the rights of the user."""
+def _can_enter(path: Path, user: JobUser) -> bool:
+    """Return whether a user can enter a directory, by trying it in a forked process."""
     pid = os.fork()
     if pid == 0:
         code = 1

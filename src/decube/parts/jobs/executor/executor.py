@@ -1,4 +1,11 @@
-"""The executor: pulls runs for a runtime until it is told to stop."""
+"""The executor's main loop: long-poll for work, run it, and drain on shutdown.
+
+If capacity becomes free during a long poll, a newer poll is sent, and the server ends the older
+one. The older response still counts, because it can carry runs that were assigned at that moment. A
+response from an expired session does not: the server has reassigned those runs.
+
+Final reports ride along with the poll, so an executor of short jobs needs one request per batch.
+"""
 
 from __future__ import annotations
 
@@ -9,80 +16,80 @@ import structlog
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
-from decube.parts.jobs.executor.reports import is_over
-from decube.parts.jobs.executor.session import Sessions
-from decube.parts.jobs.executor.tracker import Ledger
+from decube.parts.jobs.executor.reports import is_session_over
+from decube.parts.jobs.executor.session import SessionKeeper
+from decube.parts.jobs.executor.tracker import AttemptTracker
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.jobs.executor.client import Server
-    from decube.parts.jobs.executor.reports import Reporter
-    from decube.parts.jobs.executor.runtimes.interface import Runtime
-    from decube.parts.jobs.executor.session import Identity
+    from decube.parts.jobs.executor.client import ExecutorClient
+    from decube.parts.jobs.executor.reports import AttemptReporter
+    from decube.parts.jobs.executor.runtimes.interface import JobRuntime
+    from decube.parts.jobs.executor.session import ExecutorInfo
     from decube.parts.jobs.protocol import Verdict, Work
 
 _EXIT_GRACE_S: Final = 5.0
-"""The time between SIGTERM and SIGKILL for jobs that the executor does not wait for."""
-_FULL_S: Final = 0.25
-"""The time after which an executor without a free place asks for runs to stop."""
+"""The time between SIGTERM and SIGKILL for jobs that outlast the drain period."""
+_FULL_POLL_DELAY_S: Final = 0.25
+"""How long an executor at full capacity waits before it polls just for stop requests."""
 _FLUSH_S_MAX: Final = 10.0
-_EARLIER_MAX: Final = 4
+_SUPERSEDED_POLLS_MAX: Final = 4
 _log = structlog.get_logger("decube.executor")
 
 
 class Executor:
-    """One executor. `run` ends after `drain`."""
+    """Long-polls a server for runs and executes them in a runtime, until it is drained."""
 
-    def __init__(self, server: Server, runtime: Runtime, identity: Identity) -> None:
-        self._server = server
+    def __init__(self, client: ExecutorClient, runtime: JobRuntime, info: ExecutorInfo) -> None:
+        self._client = client
         self._runtime = runtime
-        self._capacity = identity.capacity
-        self._sessions = Sessions(server, runtime, identity)
-        self._ledger = self._sessions.holder = Ledger(
-            server, runtime, self._sessions, self._place_freed
+        self._capacity = info.capacity
+        self._sessions = SessionKeeper(client, runtime, info)
+        self._tracker = self._sessions.attempts = AttemptTracker(
+            client, runtime, self._sessions, self._on_capacity_freed
         )
         self._freed = asyncio.Event()
-        self._requests = WorkRequests(
-            server, self._sessions, self._ledger.take, self._ledger.reporter
+        self._poller = WorkPoller(
+            client, self._sessions, self._tracker.take, self._tracker.reporter
         )
         self._is_draining = False
-        self._is_out_of_time = False
+        self._is_grace_over = False
 
     async def run(self) -> None:
-        """Pull and run jobs until `drain`.
+        """Poll for runs and execute them until `drain` completes.
 
-        Raises `DecubeError` if the server refuses the executor at the start.
+        Raises `DecubeError` if the server rejects the first registration.
         """
-        await self._runtime.open(self._ledger)
+        await self._runtime.open(self._tracker)
         try:
             await self._connect()
             async with asyncio.TaskGroup() as tasks:
-                reporting = tasks.create_task(self._ledger.run(), name="report")
-                await self._pull()
+                reporting = tasks.create_task(self._tracker.run(), name="report")
+                await self._poll_until_drained()
                 await self._finish()
                 reporting.cancel()
-                self._requests.close()
+                self._poller.close()
         finally:
             await self._runtime.close()
 
     def drain(self, grace_s: float) -> None:
-        """Take no new work; stop what still runs after the grace. Can be called again."""
+        """Accept no new runs, and stop the running ones after `grace_s`. May be called again."""
         if not self._is_draining:
-            _log.info("stopping", running=len(self._ledger.running), grace_s=grace_s)
-        self._is_draining = self._ledger.is_closing = True
+            _log.info("stopping", running=len(self._tracker.running), grace_s=grace_s)
+        self._is_draining = self._tracker.is_closing = True
         asyncio.get_running_loop().call_later(grace_s, self._stop_all)
         self._freed.set()
-        self._requests.interrupt(if_full=False)
+        self._poller.interrupt(if_full=False)
 
     def _stop_all(self) -> None:
-        self._is_out_of_time = True
-        self._ledger.stop_all(_EXIT_GRACE_S)
+        self._is_grace_over = True
+        self._tracker.stop_all(_EXIT_GRACE_S)
         self._freed.set()
-        self._requests.interrupt(if_full=False)
+        self._poller.interrupt(if_full=False)
 
     async def _connect(self) -> None:
-        """Open the first session."""
+        """Open the first session, retrying while the server is unavailable."""
         backoff = Backoff()
         while not self._is_draining:
             try:
@@ -96,82 +103,74 @@ class Executor:
 
     @property
     def _is_finished(self) -> bool:
-        """Whether a draining executor has nothing to wait for."""
+        """Whether the executor is draining and has no job left to wait for."""
         if not self._is_draining:
             return False
-        return not self._ledger.running or (self._is_out_of_time and self._ledger.only_kept_run())
+        return not self._tracker.running or (
+            self._is_grace_over and self._tracker.runs_only_kept_jobs()
+        )
 
-    async def _pull(self) -> None:
-        """Ask for work, and for runs to stop, until the executor has drained."""
+    async def _poll_until_drained(self) -> None:
+        """Long-poll for attempts to start and to stop, until the executor is drained."""
         backoff = Backoff()
         while not self._is_finished:
-            free = 0 if self._is_draining else max(0, self._capacity - len(self._ledger.running))
+            free = 0 if self._is_draining else max(0, self._capacity - len(self._tracker.running))
             if not free and not self._is_draining and not await self._stays_full():
                 continue
             try:
-                await self._requests.ask(free)
+                await self._poller.poll(free)
             except DecubeError as error:
-                if not is_over(error):
+                if not is_session_over(error):
                     _log.warning("cannot ask for work", error=error.message)
                 await backoff.pause()
             else:
                 backoff.reset()
 
     async def _stays_full(self) -> bool:
-        """Return whether no place becomes free within a moment."""
+        """Wait briefly for a job to finish, and return whether none did."""
         self._freed.clear()
         try:
-            async with asyncio.timeout(_FULL_S):
+            async with asyncio.timeout(_FULL_POLL_DELAY_S):
                 await self._freed.wait()
         except TimeoutError:
             return True
         return False
 
-    def _place_freed(self) -> None:
+    def _on_capacity_freed(self) -> None:
         self._freed.set()
-        self._requests.interrupt(if_full=True)
+        self._poller.interrupt(if_full=True)
 
     async def _finish(self) -> None:
-        """Report the last results and end the session. The next start reports what is left."""
+        """Flush the last reports and end the session. The next start reports whatever is left."""
         try:
             async with asyncio.timeout(_FLUSH_S_MAX):
-                await self._requests.finish()
-                await self._ledger.settled()
+                await self._poller.finish()
+                await self._tracker.wait_until_settled()
                 await self._sessions.end()
         except (TimeoutError, DecubeError) as error:
-            _log.warning("stopped without the server", error=str(error) or "no answer in time")
+            _log.warning("stopped without the server", error=str(error) or "timed out")
 
 
-# MERGED Requests for work, which wait on the server until there is some.
-# MERGED
-# MERGED If the number of free places changes during that, a newer request is sent, and the server ends the
-# MERGED earlier one. Its answer still counts: it can have runs that were assigned in the same moment. After
-# MERGED the end of the session it does not, because the server has given these runs to others.
-# MERGED
-# MERGED Reports about jobs that have just ended go with the request, so that an executor of short jobs needs
-# MERGED one request for each batch.
-
-
-class WorkRequests:
-    """Asks for work. `take` gets each answer."""
+class WorkPoller:
+    """Sends the executor's long polls, and passes each response to `take`."""
 
     def __init__(
         self,
-        server: Server,
-        sessions: Sessions,
+        client: ExecutorClient,
+        sessions: SessionKeeper,
         take: Callable[[Work], None],
-        reporter: Reporter,
+        reporter: AttemptReporter,
     ) -> None:
-        self._server = server
+        self._client = client
         self._sessions = sessions
         self._take = take
         self._reporter = reporter
         self._free = 0
-        self._earlier: set[asyncio.Task[None]] = set()
+        self._superseded: set[asyncio.Task[None]] = set()
         self._interrupted: asyncio.Future[None] | None = None
 
-    async def ask(self, free: int) -> None:
-        """Wait for an answer or `interrupt`. Raises `DecubeError`."""
+    async def poll(self, free: int) -> None:
+        """Send a long poll, and wait for its response or for `interrupt`. Raises `DecubeError`."""
         session = await self._sessions.id()
         request = asyncio.create_task(self._request(session, free, self._sessions.wait_s))
         self._free = free
@@ -180,13 +179,13 @@ class WorkRequests:
         if request.done():
             await request
             return
-        while len(self._earlier) >= _EARLIER_MAX:
-            await asyncio.wait(self._earlier, return_when=asyncio.FIRST_COMPLETED)
-        self._earlier.add(request)
-        request.add_done_callback(self._ended)
+        while len(self._superseded) >= _SUPERSEDED_POLLS_MAX:
+            await asyncio.wait(self._superseded, return_when=asyncio.FIRST_COMPLETED)
+        self._superseded.add(request)
+        request.add_done_callback(self._on_superseded_done)
 
     def interrupt(self, *, if_full: bool) -> None:
-        """End `ask`; with `if_full` only if it asked for no runs."""
+        """Make `poll` return early; with `if_full`, only if it requested no runs."""
         waiting = self._interrupted
         if waiting is not None and not waiting.done() and not (if_full and self._free):
             waiting.set_result(None)
@@ -195,11 +194,11 @@ class WorkRequests:
         reports = self._reporter.take() if self._sessions.takes_reports else []
         verdicts: tuple[Verdict, ...] = ()
         try:
-            work, began_s = await self._server.work(session, free, wait_s, reports)
+            work, began_s = await self._client.work(session, free, wait_s, reports)
             verdicts = work.verdicts
         except DecubeError as error:
-            if is_over(error):
-                self._sessions.over(session)
+            if is_session_over(error):
+                self._sessions.discard(session)
             raise
         finally:
             self._reporter.give_back(reports, verdicts)
@@ -207,18 +206,18 @@ class WorkRequests:
             self._sessions.renew(began_s)
             self._take(work)
 
-    def _ended(self, request: asyncio.Task[None]) -> None:
-        self._earlier.discard(request)
+    def _on_superseded_done(self, request: asyncio.Task[None]) -> None:
+        self._superseded.discard(request)
         if not request.cancelled() and (error := request.exception()) is not None:
             _log.debug("a request for work failed", error=str(error))
 
     async def finish(self) -> None:
-        """Wait for the answers of all requests. Raises `DecubeError`."""
-        if self._earlier:
+        """End the superseded polls and wait for their responses. Raises `DecubeError`."""
+        if self._superseded:
             await self._request(await self._sessions.id(), 0, 0.0)
-            await asyncio.gather(*self._earlier, return_exceptions=True)
+            await asyncio.gather(*self._superseded, return_exceptions=True)
 
     def close(self) -> None:
-        """Give up the requests that are left."""
-        for request in self._earlier:
+        """Cancel the polls that are still in flight."""
+        for request in self._superseded:
             request.cancel()

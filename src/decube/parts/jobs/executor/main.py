@@ -1,4 +1,4 @@
-"""Runs an executor until a signal."""
+"""The entry point of `decube executor start`: builds the executor and handles signals."""
 
 from __future__ import annotations
 
@@ -16,23 +16,27 @@ from decube.client.tokens import validate_token, with_token
 from decube.kit import logging
 from decube.kit.errors import Conflict
 from decube.kit.log_file import Rotation, reopen_logs
-from decube.parts.jobs.executor.client import Server, Token
-from decube.parts.jobs.executor.data_directory import own_directory
+from decube.parts.jobs.executor.client import ExecutorClient, TokenSource
+from decube.parts.jobs.executor.data_directory import lock_data_directory
 from decube.parts.jobs.executor.executor import Executor
-from decube.parts.jobs.executor.reports import is_over
-from decube.parts.jobs.executor.runtimes.simulated import Simulated
-from decube.parts.jobs.executor.runtimes.supervised import containers, kubernetes, processes
-from decube.parts.jobs.executor.session import Identity
+from decube.parts.jobs.executor.reports import is_session_over
+from decube.parts.jobs.executor.runtimes.simulated import SimulatedRuntime
+from decube.parts.jobs.executor.runtimes.supervised import (
+    containerd_runtime,
+    kubernetes_runtime,
+    process_runtime,
+)
+from decube.parts.jobs.executor.session import ExecutorInfo
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.options import Options
-    from decube.parts.jobs.executor.runtimes.interface import Runtime
-    from decube.parts.jobs.executor.supervisor.spawn import Identity as JobUser
+    from decube.parts.jobs.executor.options import ExecutorOptions
+    from decube.parts.jobs.executor.runtimes.interface import JobRuntime
+    from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
 _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 
 
-def run(options: Options) -> int:
+def run(options: ExecutorOptions) -> int:
     """Run an executor and return the exit code. Raises `DecubeError` if it cannot start."""
     logging.configure(
         level=options.log_level,
@@ -40,26 +44,26 @@ def run(options: Options) -> int:
         output=options.log_output,
         rotation=Rotation(max_size_bytes=options.log_bytes_max),
     )
-    identity = options.identity()
+    user = options.job_user()
     with (
-        own_directory(options.directory(), identity) as instance,
+        lock_data_directory(options.directory(), user) as instance,
         asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
     ):
-        runner.run(_run(options, instance, identity))
+        runner.run(_run(options, instance, user))
     return 0
 
 
-async def _run(options: Options, instance: str, user: JobUser | None) -> None:
+async def _run(options: ExecutorOptions, instance: str, user: JobUser | None) -> None:
     http = HttpClient(connect(options).destination)
-    token = Token(SignedToken(lambda: connect(options)))
+    token = TokenSource(SignedToken(lambda: connect(options)))
     executors = []
     for number in range(options.count):
         suffix = f"-{number + 1}" if options.count > 1 else ""
-        runtime = _runtime(options, instance, user)
+        runtime = _create_runtime(options, instance, user)
         labels = {"runtime": options.runtime, **options.labels}
-        own = Identity(instance + suffix, labels, options.capacity, options.runtime)
-        server = Server(http, token, options.name + suffix)
-        executors.append(Executor(server, runtime, own))
+        info = ExecutorInfo(instance + suffix, labels, options.capacity, options.runtime)
+        client = ExecutorClient(http, token, options.name + suffix)
+        executors.append(Executor(client, runtime, info))
     signals = 0
 
     def stop() -> None:
@@ -79,36 +83,38 @@ async def _run(options: Options, instance: str, user: JobUser | None) -> None:
         http.close()
 
 
-def _runtime(options: Options, instance: str, user: JobUser | None) -> Runtime:
+def _create_runtime(options: ExecutorOptions, instance: str, user: JobUser | None) -> JobRuntime:
     if options.runtime == "process":
-        return processes(options.directory(), user)
+        return process_runtime(options.directory(), user)
     if options.runtime == "container":
-        return containers(options.directory(), instance, options.containerd, options.network)
+        return containerd_runtime(
+            options.directory(), instance, options.containerd, options.network
+        )
     if options.runtime == "kubernetes":
-        return kubernetes(options.directory(), instance, options.cluster)
-    return Simulated()
+        return kubernetes_runtime(options.directory(), instance, options.cluster)
+    return SimulatedRuntime()
 
 
-def check(options: Options) -> None:
-    """Ask the server whether it accepts this executor. Raises the error in its answer."""
+def check_access(options: ExecutorOptions) -> None:
+    """Verify that the server accepts this executor's credentials. Raises the server's error."""
 
-    async def ask() -> None:
+    async def probe() -> None:
         http = HttpClient(connect(options).destination)
         try:
             # No session has this id. Other errors mean that the executor may not work at all.
-            token = Token(SignedToken(lambda: connect(options)))
-            await Server(http, token, options.name).work("none", 0, 0.0)
+            token = TokenSource(SignedToken(lambda: connect(options)))
+            await ExecutorClient(http, token, options.name).work("none", 0, 0.0)
         except Conflict as error:
-            if not is_over(error):
+            if not is_session_over(error):
                 raise
         finally:
             http.close()
 
-    asyncio.run(ask())
+    asyncio.run(probe())
 
 
-def connect(options: Options) -> RestClient:
-    """Return a client with the long-lived credential. Raises `Invalid`."""
+def connect(options: ExecutorOptions) -> RestClient:
+    """Return a REST client with the executor's long-lived credential. Raises `Invalid`."""
     client = RestClient(options.server, options.timeout_s, options.tls)
     if options.token:
         client.token = validate_token(options.token, "--token")

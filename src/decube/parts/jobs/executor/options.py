@@ -1,4 +1,4 @@
-"""What a user decides about an executor."""
+"""The options of `decube executor start`, with their defaults and validation."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from decube.client.rest import DEFAULT_ADDRESS
 from decube.client.tls import ClientTls
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.errors import Invalid
-from decube.parts.jobs.executor.supervisor.spawn import Identity
+from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -23,23 +23,23 @@ RuntimeName = Literal["process", "container", "kubernetes", "simulated"]
 NetworkName = Literal["pod", "host"]
 CAPACITY_DEFAULT: Final = 10
 GRACE_S_DEFAULT: Final = 60.0
-_NOT_IN_NAMES: Final = re.compile(r"[^a-z0-9.-]+")
+_INVALID_NAME_CHARACTERS: Final = re.compile(r"[^a-z0-9.-]+")
 _SYSTEM_DIRECTORY: Final = Path("/var/lib/decube-executor")
 _NO_TLS: Final = ClientTls()
 
 
-def name_of(text: str) -> str:
-    """Return a name that the server accepts, like `text`."""
-    return _NOT_IN_NAMES.sub("-", text.lower()).strip("-.") or "executor"
+def sanitize_name(text: str) -> str:
+    """Turn any string, such as a host name, into a valid executor name."""
+    return _INVALID_NAME_CHARACTERS.sub("-", text.lower()).strip("-.") or "executor"
 
 
 def _default_name() -> str:
-    return name_of(socket.gethostname())
+    return sanitize_name(socket.gethostname())
 
 
 @dataclass(frozen=True, kw_only=True)
 class ClusterOptions:
-    """Where jobs run on Kubernetes. An empty `kubeconfig` means the cluster of this process."""
+    """The target of the Kubernetes runtime. An empty `kubeconfig` means in-cluster credentials."""
 
     kubeconfig: str = ""
     context: str = ""
@@ -49,11 +49,11 @@ class ClusterOptions:
 
 
 @dataclass(frozen=True, kw_only=True)
-class Options:
-    """The options of `decube executor start`. Empty ones have a default.
+class ExecutorOptions:
+    """The options of `decube executor start`. Empty values select a default.
 
-    With a `count` above 1, the process is as many simulated executors. `containerd` and `network`
-    are for containers, `cluster` is for Kubernetes.
+    A `count` above 1 runs that many simulated executors in one process. `containerd` and `network`
+    apply to the container runtime, `cluster` to the Kubernetes runtime.
     """
 
     server: str = DEFAULT_ADDRESS
@@ -77,7 +77,7 @@ class Options:
     log_bytes_max: int = 100 << 20
 
     def __post_init__(self) -> None:
-        """Refuse what cannot work. Raises `Invalid`."""
+        """Reject invalid values and combinations. Raises `Invalid`."""
         for field_name in ("capacity", "count"):
             if getattr(self, field_name) < 1:
                 raise Invalid(f"--{field_name} must be at least 1", field=field_name)
@@ -95,7 +95,7 @@ class Options:
                     )
 
     def directory(self) -> Path:
-        """Return the data directory. Runtimes share none, because their guards differ."""
+        """Return the data directory. Each runtime has its own, because their supervisors differ."""
         has_own = self.runtime in ("container", "kubernetes")
         return self._base() / self.runtime if has_own else self._base()
 
@@ -109,8 +109,8 @@ class Options:
         base = state if state.is_absolute() else Path("~/.local/state").expanduser()
         return base / "decube-executor" / self.name
 
-    def identity(self) -> Identity | None:
-        """Return the user of the jobs, None for the one of this process. Raises `Invalid`."""
+    def job_user(self) -> JobUser | None:
+        """Resolve `--user`; None if jobs run as the executor's own user. Raises `Invalid`."""
         if self.runtime != "process":
             return None
         if not self.user:
@@ -123,12 +123,12 @@ class Options:
             return None
         try:
             by_id = self.user.isdecimal()
-            found = pwd.getpwuid(int(self.user)) if by_id else pwd.getpwnam(self.user)
+            entry = pwd.getpwuid(int(self.user)) if by_id else pwd.getpwnam(self.user)
         except KeyError as error:
             raise Invalid(f"there is no user {self.user}", field="user") from error
-        if found.pw_uid == os.geteuid():
+        if entry.pw_uid == os.geteuid():
             return None
         if os.geteuid() != 0:
             raise Invalid("only root can run jobs as another user", field="user")
-        groups = os.getgrouplist(found.pw_name, found.pw_gid)
-        return Identity(found.pw_uid, found.pw_gid, tuple(groups))
+        groups = os.getgrouplist(entry.pw_name, entry.pw_gid)
+        return JobUser(entry.pw_uid, entry.pw_gid, tuple(groups))

@@ -1,4 +1,4 @@
-"""Reports what became of attempts, many in one request, until the server has answered."""
+"""Batches the status reports of attempts, and retries them until the server responds."""
 
 from __future__ import annotations
 
@@ -13,28 +13,31 @@ from decube.kit.errors import Conflict, DecubeError
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.parts.jobs.executor.client import Server
-    from decube.parts.jobs.executor.session import Sessions
+    from decube.parts.jobs.executor.client import ExecutorClient
+    from decube.parts.jobs.executor.session import SessionKeeper
     from decube.parts.jobs.protocol import Report, Verdict
 
 SESSION_OVER: Final = "session_over"
 _BATCH_MAX: Final = 500
-_TOGETHER_S: Final = 0.002
-"""The time that a report waits for others, and for a request for work that takes it along."""
+_BATCH_DELAY_S: Final = 0.002
+"""How long a report waits for further reports, or for a long poll to carry it."""
 _log = structlog.get_logger("decube.executor")
 
 
-class Reporter:
-    """Sends reports. `settled` gets each with whether the server accepted it."""
+class AttemptReporter:
+    """Sends status reports. `on_verdict` gets each report, and whether the server accepted it."""
 
     def __init__(
-        self, server: Server, sessions: Sessions, settled: Callable[[Report, bool], None]
+        self,
+        client: ExecutorClient,
+        sessions: SessionKeeper,
+        on_verdict: Callable[[Report, bool], None],
     ) -> None:
-        self._server = server
+        self._client = client
         self._sessions = sessions
-        self._settled = settled
-        # The latest report about each attempt has all that the earlier ones have.
-        self._waiting: dict[tuple[str, int], Report] = {}
+        self._on_verdict = on_verdict
+        # The latest report on an attempt supersedes the earlier ones.
+        self._unsent: dict[tuple[str, int], Report] = {}
         self._taken: set[tuple[str, int]] = set()
         self._is_sending = False
         self._added = asyncio.Event()
@@ -42,36 +45,36 @@ class Reporter:
         self._empty.set()
 
     def add(self, report: Report) -> None:
-        """Report something soon."""
-        self._waiting[report.run, report.attempt] = report
+        """Queue a report, replacing any unsent report on the same attempt."""
+        self._unsent[report.run, report.attempt] = report
         self._added.set()
         self._empty.clear()
 
     def drop(self, run: str, attempt: int) -> None:
-        """Forget the report about an attempt that belongs to others."""
-        self._waiting.pop((run, attempt), None)
+        """Discard the unsent report on a stale attempt."""
+        self._unsent.pop((run, attempt), None)
 
     def take(self) -> list[Report]:
-        """Return reports that go with another request; `give_back` them after it.
+        """Check out final reports to send with a long poll; call `give_back` afterwards.
 
-        These are last reports about attempts, and there are none during a request of `run`: the
-        server must not get reports about an attempt in another order.
+        Returns none while `run` has a request in flight, because the reports on an attempt must
+        reach the server in order.
         """
         if self._is_sending:
             return []
-        ended = [one for one in self._waiting.values() if one.state != "RUNNING"]
-        reports = [one for one in ended if _key(one) not in self._taken][:_BATCH_MAX]
+        final = [report for report in self._unsent.values() if report.state != "RUNNING"]
+        reports = [report for report in final if _key(report) not in self._taken][:_BATCH_MAX]
         self._taken.update(map(_key, reports))
         return reports
 
     def give_back(self, reports: Sequence[Report], verdicts: Sequence[Verdict]) -> None:
-        """Settle reports that were taken; those without a verdict are sent again."""
+        """Apply the verdicts on checked-out reports. Reports without a verdict are resent."""
         self._taken.difference_update(map(_key, reports))
-        self._settle(reports, verdicts)
+        self._apply_verdicts(reports, verdicts)
         self._added.set()
 
     async def flushed(self) -> None:
-        """Wait until everything is reported."""
+        """Wait until the server has responded to all reports."""
         await self._empty.wait()
 
     async def run(self) -> None:
@@ -79,21 +82,21 @@ class Reporter:
         backoff = Backoff()
         while True:
             await self._added.wait()
-            await asyncio.sleep(_TOGETHER_S)
-            waiting = [one for key, one in self._waiting.items() if key not in self._taken]
+            await asyncio.sleep(_BATCH_DELAY_S)
+            waiting = [report for key, report in self._unsent.items() if key not in self._taken]
             if not waiting:
                 self._added.clear()
-                if not self._waiting:
+                if not self._unsent:
                     self._empty.set()
                 continue
             reports, session = waiting[:_BATCH_MAX], ""
             self._is_sending = True
             try:
                 session = await self._sessions.id()
-                answer, began_s = await self._server.report(session, reports)
+                response, began_s = await self._client.report(session, reports)
             except DecubeError as error:
-                if is_over(error):
-                    self._sessions.over(session)
+                if is_session_over(error):
+                    self._sessions.discard(session)
                 else:
                     _log.warning("cannot report to the server", error=error.message)
                 await backoff.pause()
@@ -102,19 +105,19 @@ class Reporter:
                 self._is_sending = False
             backoff.reset()
             self._sessions.renew(began_s)
-            self._settle(reports, answer.verdicts)
+            self._apply_verdicts(reports, response.verdicts)
 
-    def _settle(self, reports: Sequence[Report], verdicts: Sequence[Verdict]) -> None:
+    def _apply_verdicts(self, reports: Sequence[Report], verdicts: Sequence[Verdict]) -> None:
         for report, verdict in zip(reports, verdicts, strict=False):
-            if self._waiting.get(_key(report)) is report:
-                del self._waiting[_key(report)]
-            self._settled(report, verdict == "accepted")
+            if self._unsent.get(_key(report)) is report:
+                del self._unsent[_key(report)]
+            self._on_verdict(report, verdict == "accepted")
 
 
 def _key(report: Report) -> tuple[str, int]:
     return report.run, report.attempt
 
 
-def is_over(error: DecubeError) -> bool:
-    """Return whether the server refused a request because the session has ended."""
+def is_session_over(error: DecubeError) -> bool:
+    """Return whether the server rejected a request because the session has expired."""
     return isinstance(error, Conflict) and error.details.get("reason") == SESSION_OVER

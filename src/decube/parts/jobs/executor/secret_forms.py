@@ -1,7 +1,8 @@
-"""The forms in which programs print a secret: as it is, line by line, in base64, URLs and JSON.
+"""Lists the encodings in which a job may print a secret, so that logs can mask all of them.
 
-Base64 depends on what is before the secret, such as the user name in `Authorization: Basic`. So
-there are three forms, without the characters that also depend on the text around the secret.
+These are the raw value, its single lines, and its base64, URL and JSON encodings. Base64 depends on
+the length of the preceding data, such as the user name in `Authorization: Basic`. So there are
+three variants, each without the characters that depend on the surrounding bytes.
 """
 
 from __future__ import annotations
@@ -15,23 +16,25 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
 _DERIVED_LENGTH_MIN: Final = 6
-"""Shorter forms would also hide other text."""
-_BITS_A_CHARACTER: Final = 6
+"""Shorter encodings would also mask unrelated output."""
+_BASE64_BITS: Final = 6
 
 
-def forms_of(secrets: Iterable[str]) -> list[bytes]:
-    """Return all forms of the secrets."""
-    found: dict[bytes, None] = {}
+def secret_encodings(secrets: Iterable[str]) -> list[bytes]:
+    """Return every byte string to mask in a log for these secrets."""
+    encodings: dict[bytes, None] = {}
     for secret in filter(None, secrets):
         value = secret.encode(errors="surrogateescape")
-        found[value] = None
-        found |= dict.fromkeys(
-            form for form in _derived(secret, value) if len(form) >= _DERIVED_LENGTH_MIN
+        encodings[value] = None
+        encodings |= dict.fromkeys(
+            encoding
+            for encoding in _derived_encodings(secret, value)
+            if len(encoding) >= _DERIVED_LENGTH_MIN
         )
-    return list(found)
+    return list(encodings)
 
 
-def _derived(secret: str, value: bytes) -> Iterator[bytes]:
+def _derived_encodings(secret: str, value: bytes) -> Iterator[bytes]:
     yield value.strip()
     if b"\n" in value:
         yield from (line.strip() for line in value.splitlines())
@@ -41,10 +44,10 @@ def _derived(secret: str, value: bytes) -> Iterator[bytes]:
     for is_ascii in (True, False):
         text = json.dumps(secret, ensure_ascii=is_ascii)[1:-1]
         yield text.encode(errors="surrogateescape")
-    for before in range(3):
-        encoded = base64.b64encode(bytes(before) + value)
-        first = -(-before * 8 // _BITS_A_CHARACTER)
-        last = (before + len(value)) * 8 // _BITS_A_CHARACTER
+    for prefix_length in range(3):
+        encoded = base64.b64encode(bytes(prefix_length) + value)
+        first = -(-prefix_length * 8 // _BASE64_BITS)
+        last = (prefix_length + len(value)) * 8 // _BASE64_BITS
         yield encoded[first:last]
         yield encoded[first:last].translate(bytes.maketrans(b"+/", b"-_"))
 

@@ -1,7 +1,7 @@
-"""The executor's session: it is opened when something needs it, and renewed by each request.
+"""Keeps the executor's session: opens it on demand, and renews it with every heartbeat.
 
-Jobs are stopped before the lease ends for the server. The rest of the time is for slow machines and
-clocks that differ.
+Each heartbeat moves the deadline at which the runtime stops the jobs. That deadline comes before
+the lease expires on the server; the margin covers slow machines and clock drift.
 """
 
 from __future__ import annotations
@@ -17,23 +17,24 @@ from decube.parts.jobs.protocol import Registration
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.jobs.executor.client import Server
-    from decube.parts.jobs.executor.runtimes.interface import Runtime
+    from decube.parts.jobs.executor.client import ExecutorClient
+    from decube.parts.jobs.executor.runtimes.interface import JobRuntime
     from decube.parts.jobs.protocol import AttemptId, Report, Session
     from decube.parts.jobs.protocol import Runtime as RuntimeName
 
-_STOP_SHARE: Final = 0.7
-_KILL_SHARE: Final = 0.85
-_WAIT_SHARE: Final = 0.2
-"""A request for work may wait for this share of the lease, so that two can fail."""
-_WAIT_S_MAX: Final = 10.0
-_RENEWAL_SHARE: Final = 0.02
-"""Busy executors make many requests, of which the runtime needs only some."""
+_STOP_LEASE_FRACTION: Final = 0.7
+_KILL_LEASE_FRACTION: Final = 0.85
+_LONG_POLL_LEASE_FRACTION: Final = 0.2
+"""A long poll waits at most this fraction of the lease, so that two in a row can fail."""
+_LONG_POLL_S_MAX: Final = 10.0
+_RENEWAL_LEASE_FRACTION: Final = 0.02
+"""A busy executor sends many heartbeats; the runtime hears of one per this fraction of the
+lease."""
 _log = structlog.get_logger("decube.executor")
 
 
-class Identity(NamedTuple):
-    """How an executor introduces itself."""
+class ExecutorInfo(NamedTuple):
+    """The instance id, labels, capacity and runtime with which an executor registers."""
 
     instance: str
     labels: dict[str, str]
@@ -41,11 +42,11 @@ class Identity(NamedTuple):
     runtime: RuntimeName
 
 
-class Holder(Protocol):
-    """Knows the attempts of this executor."""
+class AttemptSource(Protocol):
+    """Lists the executor's attempts for a registration; implemented by `AttemptTracker`."""
 
     def held(self) -> Sequence[AttemptId]:
-        """Return the attempts that a new session continues."""
+        """Return the attempts that a new session must resume."""
         ...
 
     def results(self) -> Sequence[Report]:
@@ -53,23 +54,23 @@ class Holder(Protocol):
         ...
 
     def jobs(self) -> dict[str, str]:
-        """Return the jobs of the held runs without such a result."""
+        """Return the job of each held run whose result no server has accepted."""
         ...
 
     def drop(self, attempt: AttemptId) -> None:
-        """End an attempt that belongs to others."""
+        """Stop an attempt that the server has declared stale."""
         ...
 
 
-class Sessions:
-    """Holds the session. `holder` is set before the first use."""
+class SessionKeeper:
+    """Opens and renews the executor's session. `attempts` must be set before the first use."""
 
-    holder: Holder
+    attempts: AttemptSource
 
-    def __init__(self, server: Server, runtime: Runtime, identity: Identity) -> None:
-        self._server = server
+    def __init__(self, client: ExecutorClient, runtime: JobRuntime, info: ExecutorInfo) -> None:
+        self._client = client
         self._runtime = runtime
-        self._identity = identity
+        self._info = info
         self._session: Session | None = None
         self._is_abandoned = False
         self._opening = asyncio.Lock()
@@ -77,13 +78,13 @@ class Sessions:
 
     @property
     def wait_s(self) -> float:
-        """The time that a request for work may wait."""
+        """How long a long poll may wait on the server."""
         lease_s = 0 if self._session is None else self._session.lease_seconds
-        return min(_WAIT_S_MAX, lease_s * _WAIT_SHARE)
+        return min(_LONG_POLL_S_MAX, lease_s * _LONG_POLL_LEASE_FRACTION)
 
     @property
     def takes_reports(self) -> bool:
-        """Whether requests for work may have reports."""
+        """Whether the server accepts status reports inside a long poll."""
         return self._session is not None and self._session.takes_reports
 
     async def id(self) -> str:
@@ -94,53 +95,57 @@ class Sessions:
             return self._session.session
 
     def is_current(self, session: str) -> bool:
-        """Return whether an answer in this session still counts.
+        """Return whether a session is still the current one, so that its responses count.
 
-        A new session continues only what was known when it was requested.
+        A new session resumes only the attempts that were known when it was requested.
         """
         return self._session is not None and self._session.session == session
 
     async def _open(self) -> Session:
         # An attempt that is lost during this request needs another session.
-        own, self._session, self._is_abandoned = self._identity, None, False
+        info, self._session, self._is_abandoned = self._info, None, False
         registration = Registration(
-            instance=own.instance,
-            labels=own.labels,
-            capacity=own.capacity,
-            runtime=own.runtime,
+            instance=info.instance,
+            labels=info.labels,
+            capacity=info.capacity,
+            runtime=info.runtime,
             version=product_version(),
-            resumed=tuple(self.holder.held()),
-            results=tuple(self.holder.results()),
-            jobs=self.holder.jobs(),
+            resumed=tuple(self.attempts.held()),
+            results=tuple(self.attempts.results()),
+            jobs=self.attempts.jobs(),
         )
-        session, began_s = await self._server.register(registration)
-        _log.info("connected to the server", session=session.session, runs=len(self.holder.held()))
+        session, began_s = await self._client.register(registration)
+        _log.info(
+            "connected to the server", session=session.session, runs=len(self.attempts.held())
+        )
         self._session = session
         self.renew(began_s)
         for attempt in session.stop:
-            self.holder.drop(attempt)
+            self.attempts.drop(attempt)
         return session
 
     def renew(self, began_s: float) -> None:
-        """Count the lease from the beginning of a successful request."""
+        """Extend the jobs' lease after a heartbeat, counting from when its request began."""
         if self._session is None:
             return
         lease_s = self._session.lease_seconds
-        if began_s >= self._renewed_s + lease_s * _RENEWAL_SHARE:
+        if began_s >= self._renewed_s + lease_s * _RENEWAL_LEASE_FRACTION:
             self._renewed_s = began_s
-            self._runtime.renew(began_s + lease_s * _STOP_SHARE, began_s + lease_s * _KILL_SHARE)
+            self._runtime.renew(
+                began_s + lease_s * _STOP_LEASE_FRACTION, began_s + lease_s * _KILL_LEASE_FRACTION
+            )
 
-    def over(self, session: str) -> None:
-        """Forget a session that has ended."""
+    def discard(self, session: str) -> None:
+        """Discard a session that the server has declared expired."""
         if self._session is not None and self._session.session == session:
             self._session = None
 
     def abandon(self) -> None:
-        """Open a new session next, so that the server knows what was lost here."""
+        """Force a new registration, which tells the server that an attempt was lost here."""
         self._is_abandoned = True
 
     async def end(self) -> None:
         """End the session, if there is one. Raises `DecubeError`."""
         session, self._session = self._session, None
         if session is not None:
-            await self._server.end(session.session)
+            await self._client.end(session.session)

@@ -1,9 +1,9 @@
-"""Uploads logs while they grow: many logs with one request, the first bytes of each at once.
+"""Uploads logs as they grow: many logs per request, and the first bytes of each without delay.
 
-The answer to the end of a log can take a second, until the server has saved it. So ends have
-requests of their own, of which several can wait. The more wait, the more ends the next one
-collects, so that one is always left. A slow server delays only the upload, because the logs are on
-the disk.
+The response to a log's last chunk can take a second, until the server has flushed it. So last
+chunks have their own requests, several of which can be in flight. The more are in flight, the
+longer the next one collects, so that one is always available. A slow server delays only the upload,
+because the logs are spooled on disk.
 """
 
 from __future__ import annotations
@@ -32,41 +32,44 @@ from decube.parts.jobs.protocol import LogAppend
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.jobs.executor.attempts import Attempt
-    from decube.parts.jobs.executor.client import Server
+    from decube.parts.jobs.executor.attempts import LocalAttempt
+    from decube.parts.jobs.executor.client import ExecutorClient
     from decube.parts.jobs.protocol import LogOutcome
 
-_PIECE_BYTES: Final = 1 << 18
-_PIECE_BYTES_MIN: Final = 1 << 10
+_CHUNK_BYTES: Final = 1 << 18
+_REQUEST_BYTES_MIN: Final = 1 << 10
 _REQUEST_BYTES: Final = 1 << 19
 _LOGS_MAX: Final = 500
 _REQUESTS_MAX: Final = (1, 8)
-"""The number of concurrent requests without and with ends."""
+"""The maximum concurrent requests for growing logs, and for last chunks."""
 _END_PAUSE_S: Final = 1 / 32
-"""The time between two requests with ends, for each one that waits: a second for all of them."""
+"""The pause between requests with last chunks, per such request in flight: a second in total."""
 _PAUSE_FACTOR: Final = 10
-"""A log that always grows is in requests for at most a tenth of the time."""
+"""A log that grows constantly is being uploaded at most a tenth of the time."""
 _PAUSE_S_MAX: Final = 1.0
-_LATER: Final = frozenset(kind.code for kind in (Unavailable, Exhausted, NotLeader))
+_RETRYABLE_CODES: Final = frozenset(kind.code for kind in (Unavailable, Exhausted, NotLeader))
 _log = structlog.get_logger("decube.executor")
 
 
-class Uploads:
-    """Uploads the logs of an executor.
+class LogUploader:
+    """Uploads the spooled logs of an executor's attempts.
 
-    `ending` gets an attempt before its last bytes are sent, and `done` when the server has saved
-    them.
+    `ending` is called just before an attempt's last chunk is sent, and `done` once the server has
+    stored it.
     """
 
     def __init__(
-        self, server: Server, ending: Callable[[Attempt], None], done: Callable[[Attempt], None]
+        self,
+        client: ExecutorClient,
+        ending: Callable[[LocalAttempt], None],
+        done: Callable[[LocalAttempt], None],
     ) -> None:
-        self._server = server
+        self._client = client
         self._ending = ending
         self._done = done
-        self._waiting: dict[Attempt, None] = {}
-        self._sending: set[Attempt] = set()
-        # The number of requests without and with ends.
+        self._waiting: dict[LocalAttempt, None] = {}
+        self._sending: set[LocalAttempt] = set()
+        # The requests in flight for growing logs, and for last chunks.
         self._requests = [0, 0]
         self._request_bytes = _REQUEST_BYTES
         self._changed = asyncio.Event()
@@ -74,8 +77,8 @@ class Uploads:
         self._retry_at_s = 0.0
         self._next_end_s = 0.0
 
-    def changed(self, attempt: Attempt) -> None:
-        """Take notice that a log has grown or is complete."""
+    def changed(self, attempt: LocalAttempt) -> None:
+        """Schedule an upload for a log that has grown or ended."""
         if attempt.needs_upload and attempt not in self._sending:
             self._waiting[attempt] = None
             self._changed.set()
@@ -87,52 +90,52 @@ class Uploads:
                 self._changed.clear()
                 next_s = self._retry_at_s
                 if boot_s() >= next_s:
-                    chosen, next_s = self._choose()
-                    for is_end, attempts in enumerate(chosen):
+                    due, next_s = self._due_logs()
+                    for is_end, attempts in enumerate(due):
                         if attempts and self._requests[is_end] < _REQUESTS_MAX[is_end]:
-                            appends = self._appends(attempts)
+                            appends = self._read_chunks(attempts)
                             self._sending |= appends.keys()
                             self._requests[is_end] += 1
                             tasks.create_task(self._send(appends, is_end), name="upload-logs")
-                    if chosen[1]:
+                    if due[1]:
                         self._next_end_s = boot_s() + self._requests[1] * _END_PAUSE_S
                 await self._wait_until(next_s)
 
-    async def _wait_until(self, moment_s: float) -> None:
-        """Wait for a change, or for a time since the boot."""
+    async def _wait_until(self, deadline_s: float) -> None:
+        """Wait until a log changes, or until a deadline in seconds since boot."""
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(None if math.isinf(moment_s) else moment_s - boot_s()):
+            async with asyncio.timeout(None if math.isinf(deadline_s) else deadline_s - boot_s()):
                 await self._changed.wait()
 
-    def _choose(self) -> tuple[tuple[list[Attempt], list[Attempt]], float]:
-        """Return the growing and the ended logs that are due, and when the next one is."""
+    def _due_logs(self) -> tuple[tuple[list[LocalAttempt], list[LocalAttempt]], float]:
+        """Return the growing and the ended logs that are due, and when the next log is due."""
         growing, ended, next_s, now_s = [], [], math.inf, boot_s()
         for attempt in self._waiting:
-            if attempt.end is not None and attempt.unsent_bytes <= _PIECE_BYTES:
+            if attempt.result is not None and attempt.unsent_bytes <= _CHUNK_BYTES:
                 if now_s >= self._next_end_s:
                     ended.append(attempt)
                 else:
                     next_s = min(next_s, self._next_end_s)
-            elif now_s >= attempt.upload_at_s or attempt.unsent_bytes >= _PIECE_BYTES:
+            elif now_s >= attempt.upload_at_s or attempt.unsent_bytes >= _CHUNK_BYTES:
                 growing.append(attempt)
             else:
                 next_s = min(next_s, attempt.upload_at_s)
         return (growing, ended), next_s
 
-    def _appends(self, attempts: list[Attempt]) -> dict[Attempt, LogAppend]:
-        """Read what fits into a request. Logs that cannot be read are given up."""
-        appends: dict[Attempt, LogAppend] = {}
+    def _read_chunks(self, attempts: list[LocalAttempt]) -> dict[LocalAttempt, LogAppend]:
+        """Read as many chunks as fit in one request. Unreadable logs are given up."""
+        appends: dict[LocalAttempt, LogAppend] = {}
         room = self._request_bytes
         for attempt in attempts[:_LOGS_MAX]:
             if room <= 0:
                 break
             del self._waiting[attempt]
-            size = min(attempt.unsent_bytes, _PIECE_BYTES, room)
-            is_end = attempt.end is not None and size == attempt.unsent_bytes
+            size = min(attempt.unsent_bytes, _CHUNK_BYTES, room)
+            is_end = attempt.result is not None and size == attempt.unsent_bytes
             if is_end:
                 self._ending(attempt)
             try:
-                content = _read(attempt.log, attempt.sent_bytes, size)
+                content = _read_range(attempt.log, attempt.sent_bytes, size)
             except OSError as error:
                 self._give_up(attempt, system_reason(error))
                 continue
@@ -146,19 +149,19 @@ class Uploads:
             room -= size
         return appends
 
-    async def _send(self, appends: dict[Attempt, LogAppend], kind: int) -> None:
+    async def _send(self, appends: dict[LocalAttempt, LogAppend], kind: int) -> None:
         began_s = boot_s()
         try:
-            outcomes = await self._server.append_logs(list(appends.values()))
+            outcomes = await self._client.append_logs(list(appends.values()))
         except TooLarge:
-            self._request_bytes = max(_PIECE_BYTES_MIN, self._request_bytes // 2)
+            self._request_bytes = max(_REQUEST_BYTES_MIN, self._request_bytes // 2)
         except DecubeError as error:
             self._retry_later(error.message)
         else:
             self._retry_at_s = 0.0
             self._backoff.reset()
             for (attempt, append), outcome in zip(appends.items(), outcomes, strict=True):
-                self._take(attempt, append, outcome)
+                self._handle_outcome(attempt, append, outcome)
         finally:
             self._requests[kind] -= 1
             self._sending -= appends.keys()
@@ -168,9 +171,11 @@ class Uploads:
             attempt.upload_at_s = boot_s() + pause_s
             self.changed(attempt)
 
-    def _take(self, attempt: Attempt, append: LogAppend, outcome: LogOutcome) -> None:
-        """Take the server's answer about one log."""
-        if outcome.code in _LATER:
+    def _handle_outcome(
+        self, attempt: LocalAttempt, append: LogAppend, outcome: LogOutcome
+    ) -> None:
+        """Handle the server's outcome for one uploaded chunk."""
+        if outcome.code in _RETRYABLE_CODES:
             self._retry_later(outcome.message)
         elif outcome.code not in ("", Conflict.code):
             self._give_up(attempt, outcome.message)
@@ -187,14 +192,14 @@ class Uploads:
             _log.warning("cannot upload logs yet", error=reason)
             self._retry_at_s = boot_s() + self._backoff.next_delay_s()
 
-    def _give_up(self, attempt: Attempt, reason: str) -> None:
+    def _give_up(self, attempt: LocalAttempt, reason: str) -> None:
         _log.warning("a log is incomplete", run=attempt.id.run, error=reason)
         attempt.is_log_done = True
         self._done(attempt)
 
 
-def _read(path: str, offset: int, size: int) -> bytes:
-    """Return a part of a file. Raises `OSError`."""
+def _read_range(path: str, offset: int, size: int) -> bytes:
+    """Read a byte range of a file. Raises `OSError`."""
     if not size:
         return b""
     file = os.open(path, os.O_RDONLY | os.O_CLOEXEC)

@@ -1,1 +1,1 @@
-"""Logs of runs: appended by executors, kept in files or a bucket, and followed by users."""
+"""The logs of runs: appended by executors, stored in files or a bucket, and followed by users."""

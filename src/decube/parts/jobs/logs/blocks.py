@@ -1,12 +1,12 @@
-"""The format of a block: what one server saved of many logs at once.
+"""The file format of a log block, which holds chunks of many logs that were flushed together.
 
     0       8 bytes   DCLOGS1 and a newline
-    8       8 bytes   number of entries, big-endian like all numbers
+    8       8 bytes   number of index entries, big-endian like all integers
     16      32 bytes for each entry, sorted by run, attempt and offset
-    ...     the content of all entries
+    ...     the content of all chunks
 
-An entry has the run, the attempt, its marks, the offset in the log, the position in the block and
-the length. So one log is found by a binary search, and is contiguous within a block.
+An entry holds the run, the attempt, flags, the offset in the log, the position in the block and the
+length. So a log is found by binary search, and is contiguous within a block.
 """
 
 from __future__ import annotations
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
 MAGIC: Final = b"DCLOGS1\n"
-HEAD_BYTES: Final = 16
+HEADER_BYTES: Final = 16
 ENTRY_BYTES: Final = 32
 
 ENDED: Final = 1
-"""The mark of an entry with the end of its log."""
-CUT: Final = 2
-"""The mark of an entry after which the log reached its size limit."""
+"""The flag of the chunk that ends its log."""
+TRUNCATED: Final = 2
+"""The flag of the chunk at which a log reached its size limit."""
 
 _COUNT: Final = Struct(">Q")
 _ENTRY: Final = Struct(">QIIQII")
@@ -35,56 +35,56 @@ _LOG: Final = Struct(">QI")
 
 
 class LogId(NamedTuple):
-    """The log of one attempt of a run."""
+    """Identifies the log of one attempt of a run."""
 
     run: int
     attempt: int
 
 
-class Piece(NamedTuple):
-    """Consecutive bytes of a log, from `offset`."""
+class LogChunk(NamedTuple):
+    """Consecutive bytes of a log, starting at `offset`."""
 
     log: LogId
     offset: int
     content: bytes
-    marks: int = 0
+    flags: int = 0
 
 
-class Place(NamedTuple):
-    """Where a block has a piece."""
+class ChunkLocation(NamedTuple):
+    """The index entry of a chunk: its `offset` in the log, and its `position` in the block."""
 
     offset: int
     position: int
     length: int
-    marks: int
+    flags: int
 
     @property
     def end(self) -> int:
-        """The offset in the log after this piece."""
+        """The log offset just after this chunk."""
         return self.offset + self.length
 
 
-def encode_block(pieces: Sequence[Piece]) -> list[bytes]:
-    """Return the parts of a block. The pieces are sorted and do not overlap."""
-    position = HEAD_BYTES + ENTRY_BYTES * len(pieces)
+def encode_block(chunks: Sequence[LogChunk]) -> list[bytes]:
+    """Encode sorted, non-overlapping chunks as a block, returned as a list of buffers."""
+    position = HEADER_BYTES + ENTRY_BYTES * len(chunks)
     entries = []
-    for (run, attempt), offset, content, marks in pieces:
-        entries.append(_ENTRY.pack(run, attempt, marks, offset, position, len(content)))
+    for (run, attempt), offset, content, flags in chunks:
+        entries.append(_ENTRY.pack(run, attempt, flags, offset, position, len(content)))
         position += len(content)
-    head = MAGIC + _COUNT.pack(len(pieces))
-    return [head + b"".join(entries), *(piece.content for piece in pieces)]
+    header = MAGIC + _COUNT.pack(len(chunks))
+    return [header + b"".join(entries), *(chunk.content for chunk in chunks)]
 
 
-def index_bytes(head: bytes, name: str) -> int:
-    """Return the length of the index of a block that begins with `head`. Raises `Corrupt`."""
-    if len(head) < HEAD_BYTES or not head.startswith(MAGIC):
+def index_bytes(header: bytes, name: str) -> int:
+    """Return the size of a block's index, given the block's header. Raises `Corrupt`."""
+    if len(header) < HEADER_BYTES or not header.startswith(MAGIC):
         raise Corrupt(f"{name} is not a block of logs")
-    (count,) = _COUNT.unpack_from(head, len(MAGIC))
+    (count,) = _COUNT.unpack_from(header, len(MAGIC))
     return int(count) * ENTRY_BYTES
 
 
 class BlockIndex:
-    """The entries of a block."""
+    """The sorted index of a log block, kept in its encoded form."""
 
     __slots__ = ("_entries",)
 
@@ -93,49 +93,47 @@ class BlockIndex:
 
     @property
     def size_bytes(self) -> int:
-        """The memory that it takes."""
+        """The memory that the index occupies."""
         return len(self._entries)
 
-    def places(self, log: LogId) -> Iterator[Place]:
-        """Yield the pieces of a log by offset."""
-        wanted, entries = _LOG.pack(*log), self._entries
-        numbers = range(len(entries) // ENTRY_BYTES)
-        first = bisect_left(numbers, wanted, key=self._log_at)
-        for number in numbers[first:]:
-            if self._log_at(number) != wanted:
+    def locations(self, log: LogId) -> Iterator[ChunkLocation]:
+        """Yield the locations of a log's chunks in this block, by offset."""
+        prefix, entries = _LOG.pack(*log), self._entries
+        indexes = range(len(entries) // ENTRY_BYTES)
+        first = bisect_left(indexes, prefix, key=self._log_at)
+        for index in indexes[first:]:
+            if self._log_at(index) != prefix:
                 return
-            _, _, marks, offset, position, length = _ENTRY.unpack_from(
-                entries, number * ENTRY_BYTES
-            )
-            yield Place(offset, position, length, marks)
+            _, _, flags, offset, position, length = _ENTRY.unpack_from(entries, index * ENTRY_BYTES)
+            yield ChunkLocation(offset, position, length, flags)
 
-    def _log_at(self, number: int) -> bytes:
-        start = number * ENTRY_BYTES
+    def _log_at(self, index: int) -> bytes:
+        start = index * ENTRY_BYTES
         return self._entries[start : start + _LOG.size]
 
-    def pieces(self, block: bytes) -> Iterator[Piece]:
-        """Yield all pieces of a block, of which this is the index."""
-        for run, attempt, marks, offset, position, length in _ENTRY.iter_unpack(self._entries):
+    def chunks(self, block: bytes) -> Iterator[LogChunk]:
+        """Yield all chunks of the block, given its content."""
+        for run, attempt, flags, offset, position, length in _ENTRY.iter_unpack(self._entries):
             content = block[position : position + length]
-            yield Piece(LogId(run, attempt), offset, content, marks)
+            yield LogChunk(LogId(run, attempt), offset, content, flags)
 
 
-def merged(pieces: Iterable[Piece]) -> list[Piece]:
-    """Sort pieces, join those that follow each other, and leave out repeated bytes."""
-    result: list[Piece] = []
+def coalesce(chunks: Iterable[LogChunk]) -> list[LogChunk]:
+    """Sort chunks, join adjacent ones, and drop duplicate bytes."""
+    result: list[LogChunk] = []
     parts: list[bytes] = []
-    log, start, end, marks = LogId(0, 0), 0, 0, 0
-    for piece in sorted(pieces, key=lambda piece: piece[:2]):
-        if piece.log == log and piece.offset <= end and parts:
-            fresh = piece.content[end - piece.offset :]
+    log, start, end, flags = LogId(0, 0), 0, 0, 0
+    for chunk in sorted(chunks, key=lambda chunk: chunk[:2]):
+        if chunk.log == log and chunk.offset <= end and parts:
+            new_bytes = chunk.content[end - chunk.offset :]
         else:
             if parts:
-                result.append(Piece(log, start, b"".join(parts), marks))
-            log, start, end, marks, parts = piece.log, piece.offset, piece.offset, 0, []
-            fresh = piece.content
-        parts.append(fresh)
-        end += len(fresh)
-        marks |= piece.marks
+                result.append(LogChunk(log, start, b"".join(parts), flags))
+            log, start, end, flags, parts = chunk.log, chunk.offset, chunk.offset, 0, []
+            new_bytes = chunk.content
+        parts.append(new_bytes)
+        end += len(new_bytes)
+        flags |= chunk.flags
     if parts:
-        result.append(Piece(log, start, b"".join(parts), marks))
+        result.append(LogChunk(log, start, b"".join(parts), flags))
     return result

@@ -1,4 +1,9 @@
-"""The task that merges small blocks and removes old logs."""
+"""Merges small log blocks, and deletes logs after the retention period.
+
+Merging makes the number of files depend on the volume of logs, not on time. It is size-tiered:
+blocks of similar size are merged once there are `BLOCKS_MAX` of them, so each byte is rewritten
+only a few times. When a folder gets no more writes, its remaining small blocks are merged.
+"""
 
 from __future__ import annotations
 
@@ -8,14 +13,14 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import Corrupt, DecubeError, NotFound
-from decube.parts.jobs.logs.blocks import merged
+from decube.parts.jobs.logs.blocks import coalesce
 from decube.parts.jobs.logs.storage import folder_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from decube.kit.clock import Clock
-    from decube.parts.jobs.logs.storage import Block, SavedLogs
+    from decube.parts.jobs.logs.storage import LogBlock, LogStorage
 
 INTERVAL_S: Final = 5.0
 REMOVAL_INTERVAL_S: Final = 600.0
@@ -26,21 +31,23 @@ QUIET_S: Final = 60.0
 _log = structlog.get_logger("decube.jobs.logs")
 
 
-class Upkeep:
-    """Every server does this: removing twice does no harm, and no log waits for a leader."""
+class LogMaintenance:
+    """The background task that merges and expires logs. Idempotent, so every server runs it."""
 
-    def __init__(self, saved: SavedLogs, merging: Merging, history_s: float, clock: Clock) -> None:
-        self._saved = saved
-        self._merging = merging
+    def __init__(
+        self, storage: LogStorage, compactor: BlockCompactor, history_s: float, clock: Clock
+    ) -> None:
+        self._storage = storage
+        self._compactor = compactor
         self._history_s = history_s
         self._clock = clock
 
     async def run(self) -> None:
-        """Work until cancelled. Errors of the location are logged, and the work is repeated."""
+        """Merge and expire logs periodically, until cancelled. Storage errors are only logged."""
         remove_at_s = self._clock.monotonic_s()
         while True:
             try:
-                await self._merging.merge()
+                await self._compactor.merge()
                 if self._clock.monotonic_s() >= remove_at_s:
                     remove_at_s = self._clock.monotonic_s() + REMOVAL_INTERVAL_S
                     await self.remove_old()
@@ -49,39 +56,33 @@ class Upkeep:
             await self._clock.sleep(INTERVAL_S)
 
     async def remove_old(self) -> None:
-        """Remove the logs that are older than the history."""
-        await self._saved.remove_old(self._history_s)
+        """Delete the logs that are older than `jobs.history`."""
+        await self._storage.remove_old(self._history_s)
 
 
-# MERGED Merges small blocks, so that the number of files depends on the bytes and not on the time.
-# MERGED
-# MERGED Blocks of similar size are merged when there are `BLOCKS_MAX` of them. So each byte is written again
-# MERGED only a few times. When a folder gets no more logs, the rest of its small blocks is merged.
+class BlockCompactor:
+    """Merges the small log blocks that this server has written since it started."""
 
-
-class Merging:
-    """Remembers the small blocks that this server wrote since its start."""
-
-    def __init__(self, saved: SavedLogs, clock: Clock) -> None:
-        self._saved = saved
+    def __init__(self, storage: LogStorage, clock: Clock) -> None:
+        self._storage = storage
         self._clock = clock
-        self._small: dict[str, list[Block]] = {}
+        self._small: dict[str, list[LogBlock]] = {}
         self._written_s: dict[str, float] = {}
 
-    def add(self, blocks: Iterable[Block]) -> None:
-        """Remember new blocks."""
+    def add(self, blocks: Iterable[LogBlock]) -> None:
+        """Register newly written blocks as candidates for merging."""
         for block in blocks:
             folder = folder_of(block.first)
             self._written_s[folder] = self._clock.monotonic_s()
             self._small.setdefault(folder, []).append(block)
 
     async def merge(self) -> None:
-        """Merge what is due. Raises the errors of a location; then all blocks stay."""
+        """Merge the blocks that are due. Raises the errors of the location, without losing data."""
         now_s = self._clock.monotonic_s()
         for folder, blocks in list(self._small.items()):
             is_quiet = now_s - self._written_s[folder] > QUIET_S
             try:
-                for group in _groups(blocks, is_quiet=is_quiet):
+                for group in _plan_merges(blocks, is_quiet=is_quiet):
                     result = await self._merge(group)
                     blocks[:] = [result, *(block for block in blocks if block not in group)]
             except (Corrupt, NotFound) as error:
@@ -90,21 +91,21 @@ class Merging:
             if is_quiet:
                 del self._small[folder], self._written_s[folder]
 
-    async def _merge(self, group: Sequence[Block]) -> Block:
-        pieces = [piece for block in group for piece in await self._saved.pieces_of(block)]
-        joined = await asyncio.to_thread(merged, pieces)
-        del pieces
-        return await self._saved.replace(group, joined)
+    async def _merge(self, group: Sequence[LogBlock]) -> LogBlock:
+        chunks = [chunk for block in group for chunk in await self._storage.read_block(block)]
+        joined = await asyncio.to_thread(coalesce, chunks)
+        del chunks
+        return await self._storage.replace(group, joined)
 
 
-def _groups(blocks: Sequence[Block], *, is_quiet: bool) -> list[list[Block]]:
-    """Return which blocks become one. A quiet folder has one group for each 8 MiB."""
-    tiers: dict[int, list[Block]] = {}
+def _plan_merges(blocks: Sequence[LogBlock], *, is_quiet: bool) -> list[list[LogBlock]]:
+    """Return the groups of blocks to merge. An idle folder gets one group per 8 MiB."""
+    tiers: dict[int, list[LogBlock]] = {}
     for block in blocks:
         if block.size_bytes < SMALL_BYTES:
             tier = 0 if is_quiet else block.size_bytes.bit_length() // 4
             tiers.setdefault(tier, []).append(block)
-    groups: list[list[Block]] = []
+    groups: list[list[LogBlock]] = []
     for similar in tiers.values():
         if len(similar) < (2 if is_quiet else BLOCKS_MAX):
             continue

@@ -1,12 +1,11 @@
-"""Users read logs, also while they grow.
+"""Reads and follows the logs of runs, from this server's buffer or from storage.
 
-Servers without a common location have only the logs of executors that use them. The others name the
-right server.
+Servers that share no log location have only the logs of their own executors; for any other log they
+name the right server.
 
-A log is read from the memory of this server, or from the location. A follower waits for appends
-here, and looks into a shared location every second, as the executor may use another server. It ends
-at the end of the log. If that never comes, because the executor was lost, it ends some seconds
-after the run continued with another attempt or was over.
+A reader that follows a log wakes on local appends, and polls a shared location every second, since
+the executor may use another server. It stops at the end of the log. If that never comes because the
+executor was lost, it stops a few seconds after the run has finished or begun another attempt.
 """
 
 from __future__ import annotations
@@ -23,12 +22,12 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.jobs.logs.run_lookup import RunLookup
-    from decube.parts.jobs.logs.storage import SavedLogs
-    from decube.parts.jobs.logs.writer import Appending
+    from decube.parts.jobs.logs.storage import LogStorage
+    from decube.parts.jobs.logs.writer import LogWriter
 
-PIECE_BYTES: Final = 256 << 10
-RUN_CHECK_S: Final = 3.0
-"""The time without new bytes after which a follower asks whether the run is over."""
+CHUNK_BYTES: Final = 256 << 10
+RUN_POLL_INTERVAL_S: Final = 3.0
+"""After this time without new bytes, a following reader checks whether the run has finished."""
 
 
 class LogState(NamedTuple):
@@ -38,28 +37,28 @@ class LogState(NamedTuple):
     is_complete: bool
 
 
-class Chosen(NamedTuple):
-    """A log to read, and whether its run needs that attempt, or any other, no more."""
+class SelectedLog(NamedTuple):
+    """The log of one attempt, and whether that attempt and its whole run have ended."""
 
     id: LogId
-    is_left: bool
+    is_attempt_over: bool
     is_run_over: bool
 
 
-class Reading:
-    """Reads the logs of all servers that share the location."""
+class LogReader:
+    """Reads the logs of this server, and of all servers that share its log location."""
 
     def __init__(
-        self, appending: Appending, saved: SavedLogs, runs: RunLookup, clock: Clock, server: str
+        self, writer: LogWriter, storage: LogStorage, runs: RunLookup, clock: Clock, server: str
     ) -> None:
         self._server = server
-        self._appending = appending
-        self._saved = saved
+        self._writer = writer
+        self._storage = storage
         self._runs = runs
         self._clock = clock
 
-    async def choose(self, run_id: str, attempt: int = 0) -> Chosen:
-        """Return the log of an attempt, or of the latest one.
+    async def select(self, run_id: str, attempt: int = 0) -> SelectedLog:
+        """Select the log of a run's attempt, by default of the latest one.
 
         Raises `NotFound`, also for a log that only another server has, and `Invalid`.
         """
@@ -70,14 +69,14 @@ class Reading:
         log = LogId(int(run_id), attempt or latest)
         if run.server not in ("", self._server) and run.attempt == log.attempt:
             # The run names its executor's new server only with the next report.
-            is_growing_here = not run.is_over and self._appending.find(log) is not None
+            is_growing_here = not run.is_over and self._writer.find(log) is not None
             if not is_growing_here:
-                await self._check_is_here(log, run.server)
-        is_left = run.is_over or run.attempt > log.attempt
-        return Chosen(log, is_left, run.is_over)
+                await self._require_local(log, run.server)
+        is_attempt_over = run.is_over or run.attempt > log.attempt
+        return SelectedLog(log, is_attempt_over, run.is_over)
 
-    async def _check_is_here(self, log: LogId, server: str) -> None:
-        if self._saved.is_shared or (await self.state(log)).is_complete:
+    async def _require_local(self, log: LogId, server: str) -> None:
+        if self._storage.is_shared or (await self.state(log)).is_complete:
             return
         raise NotFound(
             f"the log of run {log.run} is on server {server}",
@@ -86,81 +85,83 @@ class Reading:
         )
 
     async def state(self, log_id: LogId) -> LogState:
-        """Return how long a log is; 0 if there is none yet."""
-        log = self._appending.find(log_id)
-        end, marks = (log.end, log.marks) if log is not None else (0, 0)
-        if log is None or (self._saved.is_shared and not marks & ENDED):
-            end, marks = max((end, marks), await self._saved.extent(log_id))
-        return LogState(end, bool(marks & ENDED))
+        """Return a log's length and whether it is complete. A missing log has length 0."""
+        log = self._writer.find(log_id)
+        end, flags = (log.end, log.flags) if log is not None else (0, 0)
+        if log is None or (self._storage.is_shared and not flags & ENDED):
+            end, flags = max((end, flags), await self._storage.extent(log_id))
+        return LogState(end, bool(flags & ENDED))
 
-    async def read(self, log_id: LogId, offset: int, limit: int = PIECE_BYTES) -> bytes:
-        """Read a part of a log: less than `limit` at any time, nothing only at its end."""
-        log = self._appending.find(log_id)
+    async def read(self, log_id: LogId, offset: int, limit: int = CHUNK_BYTES) -> bytes:
+        """Read up to `limit` bytes of a log. Only its end yields an empty result."""
+        log = self._writer.find(log_id)
         if log is not None and log.saved <= offset < log.end:
             return log.read(offset, limit)
-        if log is not None and offset >= log.end and not self._saved.is_shared:
+        if log is not None and offset >= log.end and not self._storage.is_shared:
             return b""
-        return await self._saved.read(log_id, offset, limit)
+        return await self._storage.read(log_id, offset, limit)
 
-    async def pieces(self, log_id: LogId, offset: int, end: int) -> AsyncIterator[bytes]:
-        """Yield the bytes up to `end`. Raises `NotFound` if the log is removed during this."""
+    async def chunks(self, log_id: LogId, offset: int, end: int) -> AsyncIterator[bytes]:
+        """Yield the bytes from `offset` to `end`. Raises `NotFound` if the log is deleted."""
         while offset < end:
-            piece = await self.read(log_id, offset, min(PIECE_BYTES, end - offset))
-            if not piece:
+            chunk = await self.read(log_id, offset, min(CHUNK_BYTES, end - offset))
+            if not chunk:
                 raise NotFound(f"the log of run {log_id.run} was removed")
-            offset += len(piece)
-            yield piece
+            offset += len(chunk)
+            yield chunk
 
     async def follow(self, log_id: LogId, offset: int) -> AsyncIterator[bytes]:
         """Yield all bytes from `offset`, and new ones as they arrive, until the end of the log."""
         idle_since_s = self._clock.monotonic_s()
-        is_left = False
+        is_attempt_over = False
         while True:
-            change = self._appending.change_of(log_id)
-            if piece := await self.read(log_id, offset):
-                offset += len(piece)
-                yield piece
+            change = self._writer.next_append(log_id)
+            if chunk := await self.read(log_id, offset):
+                offset += len(chunk)
+                yield chunk
                 idle_since_s = self._clock.monotonic_s()
                 continue
             state = await self.state(log_id)
             if state.is_complete and offset >= state.size:
                 return
-            if self._clock.monotonic_s() - idle_since_s >= RUN_CHECK_S:
-                if is_left:
+            if self._clock.monotonic_s() - idle_since_s >= RUN_POLL_INTERVAL_S:
+                if is_attempt_over:
                     return
-                is_left = (await self.choose(str(log_id.run), log_id.attempt)).is_left
+                is_attempt_over = (
+                    await self.select(str(log_id.run), log_id.attempt)
+                ).is_attempt_over
                 idle_since_s = self._clock.monotonic_s()
             await self._wait(change)
 
     async def _wait(self, change: asyncio.Event) -> None:
-        """Wait for an append here, or for the time to look elsewhere."""
-        ends = [
+        """Wait for a local append, or until it is time to poll storage and the run."""
+        waits = [
             asyncio.ensure_future(change.wait()),
             asyncio.ensure_future(
-                self._clock.sleep(LISTING_S_MAX if self._saved.is_shared else RUN_CHECK_S)
+                self._clock.sleep(LISTING_S_MAX if self._storage.is_shared else RUN_POLL_INTERVAL_S)
             ),
         ]
         try:
-            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for end in ends:
-                end.cancel()
+            for wait in waits:
+                wait.cancel()
 
     async def offset_of_tail(self, log_id: LogId, lines: int) -> int:
         """Return the offset at which the last lines of a log begin."""
         start = (await self.state(log_id)).size
         is_last = True
         while start and lines > 0:
-            first = max(0, start - PIECE_BYTES)
-            pieces = [piece async for piece in self.pieces(log_id, first, start)]
-            content = b"".join(pieces)
-            place = len(content)
+            first = max(0, start - CHUNK_BYTES)
+            chunks = [chunk async for chunk in self.chunks(log_id, first, start)]
+            content = b"".join(chunks)
+            index = len(content)
             if is_last and content.endswith(b"\n"):
-                place -= 1  # it ends the last line
+                index -= 1  # it ends the last line
             is_last = False
-            while (place := content.rfind(b"\n", 0, place)) >= 0:
+            while (index := content.rfind(b"\n", 0, index)) >= 0:
                 lines -= 1
                 if lines == 0:
-                    return first + place + 1
+                    return first + index + 1
             start = first
         return start

@@ -1,4 +1,4 @@
-"""What logs need to know about runs."""
+"""Looks up the state of a run, as far as its logs depend on it."""
 
 from __future__ import annotations
 
@@ -10,17 +10,16 @@ from decube.parts.jobs.runs.states import is_finished
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.jobs.runs.storage import RunRows
+    from decube.parts.jobs.runs.storage import RunStorage
 
 _NO_EXECUTORS: Final[Mapping[int, str]] = MappingProxyType({})
 
 
 class RunState(NamedTuple):
-    """The latest attempt of a run, 0 before the first one, and whether there will be no other.
+    """A run's latest attempt (0 before the first), and whether the run has finished.
 
-    `server` is the `node.id` of the server that the executor used last, "" if it is not known.
-    `log_bytes_max` is the limit that the job sets, 0 without one. `executors` has the executor
-    of each known attempt.
+    `server` is the `node.id` of the server that its executor used last, or "". `log_bytes_max` is
+    the job's log limit, or 0. `executors` maps attempt numbers to executor names.
     """
 
     attempt: int
@@ -31,21 +30,21 @@ class RunState(NamedTuple):
 
 
 class RunLookup(Protocol):
-    """The runs of all servers."""
+    """Looks up the state of any run in the cluster."""
 
     async def state(self, run_id: str) -> RunState:
         """Return the state of a run. Raises `NotFound` and `Invalid`."""
         ...
 
 
-class StoredRuns:
-    """Reads the state of each run from the store."""
+class StoredRunLookup:
+    """The `RunLookup` that reads runs from the store."""
 
-    def __init__(self, rows: RunRows) -> None:
+    def __init__(self, rows: RunStorage) -> None:
         self._rows = rows
 
     async def state(self, run_id: str) -> RunState:
-        """Read a run; see `RunLookup.state`."""
+        """Read the state of a run. Raises `NotFound` and `Invalid`."""
         run = await self._rows.get(run_id)
         status = run.status
         # After an attempt, `status` can have its number without its executor.

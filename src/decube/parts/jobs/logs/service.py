@@ -1,4 +1,4 @@
-"""The logs of runs, as one server has them: writing, reading and upkeep over one location."""
+"""Assembles the writer, reader and maintenance of run logs over one storage location."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from decube.archives.location.opening import open_location
 from decube.archives.settings import naming
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.jobs.logs.compaction import Merging, Upkeep
-from decube.parts.jobs.logs.reader import Reading
-from decube.parts.jobs.logs.storage import SavedLogs
-from decube.parts.jobs.logs.writer import Appending
+from decube.parts.jobs.logs.compaction import BlockCompactor, LogMaintenance
+from decube.parts.jobs.logs.reader import LogReader
+from decube.parts.jobs.logs.storage import LogStorage
+from decube.parts.jobs.logs.writer import LogWriter
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -28,7 +28,7 @@ _CLOCK: Final = SystemClock()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LogOptions:
-    """The limit of one log, the time until removal, and whether other servers use the location.
+    """The size limit per log, the retention period, and whether servers share the location.
 
     `server` is the `node.id` of this server.
     """
@@ -39,35 +39,34 @@ class LogOptions:
     server: str
 
 
-class Logs:
-    """Composes what works on logs. `appending.run` and `upkeep.run` are background tasks."""
+class LogService:
+    """The log components of one server. `writer.run` and `maintenance.run` are background tasks."""
 
     def __init__(
         self, location: Location, runs: RunLookup, options: LogOptions, clock: Clock = _CLOCK
     ) -> None:
-        self.saved = SavedLogs(location, clock, RandomIds(), is_shared=options.is_shared)
-        self.merging = Merging(self.saved, clock)
-        self.appending = Appending(self.saved, runs, clock, options.log_bytes_max, self.merging.add)
-        self.reading = Reading(self.appending, self.saved, runs, clock, options.server)
-        self.upkeep = Upkeep(self.saved, self.merging, options.history_s, clock)
+        self.storage = LogStorage(location, clock, RandomIds(), is_shared=options.is_shared)
+        self.compactor = BlockCompactor(self.storage, clock)
+        self.writer = LogWriter(
+            self.storage, runs, clock, options.log_bytes_max, self.compactor.add
+        )
+        self.reader = LogReader(self.writer, self.storage, runs, clock, options.server)
+        self.maintenance = LogMaintenance(self.storage, self.compactor, options.history_s, clock)
 
 
-# MERGED Opens the logs of runs where the settings want them.
-
-
-def open_logs(settings: Settings, data_directory: Path, runs: RunLookup) -> Logs:
-    """Return the logs, without a request to the location. Raises `Invalid` for a wrong one."""
-    wanted = settings.jobs
+def open_logs(settings: Settings, data_directory: Path, runs: RunLookup) -> LogService:
+    """Create the log service from the settings, without I/O. Raises `Invalid` for a bad URL."""
+    jobs = settings.jobs
     with naming("jobs.log_location"):
         location = open_location(
-            wanted.log_location or str(data_directory),
+            jobs.log_location or str(data_directory),
             os.environ,
             metadata_allowed=settings.snapshot.metadata_credentials,
         )
     options = LogOptions(
-        log_bytes_max=wanted.log_max_bytes,
-        history_s=wanted.history.seconds,
-        is_shared=bool(wanted.log_location),
+        log_bytes_max=jobs.log_max_bytes,
+        history_s=jobs.history.seconds,
+        is_shared=bool(jobs.log_location),
         server=settings.node.id,
     )
-    return Logs(location, runs, options)
+    return LogService(location, runs, options)

@@ -1,7 +1,13 @@
-"""Logs in the location: written as blocks, read by offset, removed after a time.
+"""Stores logs as immutable blocks in a directory or bucket, and reads them by offset.
 
-Several servers can have pieces of one log, if its executor changed the server. The pieces can
-overlap, and a reader gets each byte once.
+    job-logs/1767225/1767225600123456789-1767225611987654321-0a1b2c...
+
+The folder is the first digits of the run ids, which span 16 minutes. The file name holds the first
+and the last run in the block. So a log is found among a few blocks, however many runs there are.
+Blocks are only ever merged into larger ones, and deleted.
+
+If an executor switched servers, several servers have written chunks of one log. These can overlap;
+a reader gets each byte once.
 """
 
 from __future__ import annotations
@@ -16,10 +22,10 @@ import structlog
 
 from decube.kit.errors import Corrupt, NotFound
 from decube.parts.jobs.logs.blocks import (
-    HEAD_BYTES,
+    HEADER_BYTES,
     BlockIndex,
+    ChunkLocation,
     LogId,
-    Place,
     encode_block,
     index_bytes,
 )
@@ -31,151 +37,145 @@ if TYPE_CHECKING:
     from decube.archives.location.protocol import Location
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.parts.jobs.logs.blocks import Piece
+    from decube.parts.jobs.logs.blocks import LogChunk
 
 LISTING_S_MAX: Final = 1.0
-"""The delay until a server sees what another one has saved."""
-_JOINED_BYTES: Final = 256 << 10
-_READS_MAX: Final = 5
+"""The longest delay until a server sees the blocks that another server wrote."""
+_WRITE_BUFFER_BYTES: Final = 256 << 10
+_READ_ATTEMPTS_MAX: Final = 5
 _MILLISECOND_BITS: Final = 20
-"""Where the time begins in the id of a run."""
-ROOT: Final = "job-logs"
-_PERIOD: Final = 10**12
-_NAME: Final = re.compile(r"(\d{19})-(\d{19})-[0-9a-f]+")
+"""The bit position of the timestamp in a run id."""
+LOGS_FOLDER: Final = "job-logs"
+_IDS_PER_FOLDER: Final = 10**12
+_BLOCK_NAME: Final = re.compile(r"(\d{19})-(\d{19})-[0-9a-f]+")
 _FIRST_READ_BYTES: Final = 64 << 10
 _INDEX_CACHE_BYTES: Final = 16 << 20
 _FOLDERS_MAX: Final = 64
-_LOOKUPS_MAX: Final = 5
+_LOOKUP_ATTEMPTS_MAX: Final = 5
 _log = structlog.get_logger("decube.jobs.logs")
 
 
-class Extent(NamedTuple):
-    """How far a log is saved without gaps, and the marks up to there."""
+class LogExtent(NamedTuple):
+    """The length of a log's stored, gapless prefix, and the flags of its chunks."""
 
     end: int
-    marks: int
+    flags: int
 
 
-class SavedLogs:
-    """The logs in a location. Only this server writes there, unless it `is_shared`."""
+class LogStorage:
+    """Reads and writes log blocks in a location, which other servers use too if it `is_shared`."""
 
     def __init__(self, location: Location, clock: Clock, ids: Ids, *, is_shared: bool) -> None:
         self.location = location
         self.is_shared = is_shared
         self._clock = clock
         self._ids = ids
-        self._catalog = Catalog(location, clock, LISTING_S_MAX if is_shared else float("inf"))
+        self._catalog = BlockCatalog(location, clock, LISTING_S_MAX if is_shared else float("inf"))
 
-    async def save(self, pieces: Sequence[Piece]) -> list[Block]:
-        """Write pieces, sorted and without overlaps, as one block for each folder.
+    async def save(self, chunks: Sequence[LogChunk]) -> list[LogBlock]:
+        """Write sorted, non-overlapping chunks, as one block per folder.
 
-        Raises the errors of a location. Some pieces can be saved then; they may be saved again.
+        Raises the errors of the location. Some chunks may be stored even then; saving them again is
+        safe.
         """
         by_folder = [
             (folder, list(group))
-            for folder, group in groupby(pieces, lambda piece: folder_of(piece.log.run))
+            for folder, group in groupby(chunks, lambda chunk: folder_of(chunk.log.run))
         ]
-        return await asyncio.gather(*(self._write(*each) for each in by_folder))
+        return await asyncio.gather(*(self._write(*group) for group in by_folder))
 
-    async def _write(self, folder: str, pieces: Sequence[Piece]) -> Block:
-        parts = await asyncio.to_thread(encode_block, pieces)
-        first, last = pieces[0].log.run, pieces[-1].log.run
+    async def _write(self, folder: str, chunks: Sequence[LogChunk]) -> LogBlock:
+        parts = await asyncio.to_thread(encode_block, chunks)
+        first, last = chunks[0].log.run, chunks[-1].log.run
         key = f"{folder}/{first:019}-{last:019}-{self._ids.request_id()}"
-        await self.location.write(key, _stream(parts))
+        await self.location.write(key, _buffered(parts))
         self._catalog.forget(folder)
-        return Block(key, sum(map(len, parts)), first, last)
+        return LogBlock(key, sum(map(len, parts)), first, last)
 
-    async def extent(self, log: LogId) -> Extent:
-        """Return the end of a log, 0 if it is not here. Raises the errors of a location."""
-        end = marks = 0
-        for _, place in await self._catalog.find(log):
-            if place.offset > end:
+    async def extent(self, log: LogId) -> LogExtent:
+        """Return how much of a log is stored. Raises the errors of the location."""
+        end = flags = 0
+        for _, location in await self._catalog.find(log):
+            if location.offset > end:
                 break
-            end = max(end, place.end)
-            marks |= place.marks
-        return Extent(end, marks)
+            end = max(end, location.end)
+            flags |= location.flags
+        return LogExtent(end, flags)
 
-    async def latest_extent(self, log: LogId) -> Extent:
-        """Return the end of a log that another server may have saved just now."""
+    async def latest_extent(self, log: LogId) -> LogExtent:
+        """Like `extent`, but bypass the cached listing, to see what another server just wrote."""
         if self.is_shared:
             self._catalog.forget(folder_of(log.run))
         return await self.extent(log)
 
     async def read(self, log: LogId, offset: int, limit: int) -> bytes:
-        """Read up to `limit` bytes, less at the end of a piece, none at the end of the log."""
-        for _ in range(_READS_MAX):
+        """Read up to `limit` bytes of a log: fewer at the end of a chunk, none at the log's end."""
+        for _ in range(_READ_ATTEMPTS_MAX):
             covering = [
-                found
-                for found in await self._catalog.find(log)
-                if found.place.offset <= offset < found.place.end
+                chunk
+                for chunk in await self._catalog.find(log)
+                if chunk.location.offset <= offset < chunk.location.end
             ]
             if not covering:
                 return b""
-            block, place = max(covering, key=lambda found: found.place.end)
-            position = place.position + offset - place.offset
+            block, location = max(covering, key=lambda chunk: chunk.location.end)
+            position = location.position + offset - location.offset
             try:
-                return await self.location.read(block.key, position, min(limit, place.end - offset))
+                return await self.location.read(
+                    block.key, position, min(limit, location.end - offset)
+                )
             except NotFound:
                 self._catalog.forget(folder_of(log.run))  # it was merged into another block
         raise NotFound(f"the log of run {log.run} was removed")
 
-    async def replace(self, blocks: Sequence[Block], pieces: Sequence[Piece]) -> Block:
-        """Write the pieces of several blocks of one folder as one, and remove the old ones."""
+    async def replace(self, blocks: Sequence[LogBlock], chunks: Sequence[LogChunk]) -> LogBlock:
+        """Write the chunks of several blocks as one new block, and delete the old blocks."""
         folder = folder_of(blocks[0].first)
-        block = await self._write(folder, pieces)
+        block = await self._write(folder, chunks)
         await self.location.delete([old.key for old in blocks])
         self._catalog.forget(folder)
         return block
 
-    async def pieces_of(self, block: Block) -> list[Piece]:
-        """Read a whole block."""
+    async def read_block(self, block: LogBlock) -> list[LogChunk]:
+        """Read all chunks of a block."""
         index = await self._catalog.index(block)
         content = await self.location.read(block.key, 0, block.size_bytes)
-        return list(index.pieces(content))
+        return list(index.chunks(content))
 
     async def remove_old(self, history_s: float) -> int:
-        """Remove the folders in which nothing changed for this time. Return their number."""
+        """Delete the folders that are unmodified for `history_s`, and return their count."""
         now = self._clock.now()
         first_kept = int((now.timestamp() - history_s) * 1000) << _MILLISECOND_BITS
         removed = 0
-        for name in await self.location.list_folders(ROOT):
-            folder = f"{ROOT}/{name}"
+        for name in await self.location.list_folders(LOGS_FOLDER):
+            folder = f"{LOGS_FOLDER}/{name}"
             if not name.isdigit() or last_run_of(folder) >= first_kept:
                 continue
             # Runs can be queued, and can run, for longer than the history.
             objects = await self.location.list_objects(folder)
-            if all((now - each.modified_at).total_seconds() > history_s for each in objects):
-                await self.location.delete([each.key for each in objects])
+            if all((now - file.modified_at).total_seconds() > history_s for file in objects):
+                await self.location.delete([file.key for file in objects])
                 self._catalog.forget(folder)
                 removed += 1
         return removed
 
 
-async def _stream(parts: Sequence[bytes]) -> AsyncIterator[bytes]:
-    """Yield the parts, small ones joined, as each piece costs a call of the location."""
+async def _buffered(parts: Sequence[bytes]) -> AsyncIterator[bytes]:
+    """Join small buffers into larger ones, because each write to the location has a cost."""
     small: list[bytes] = []
     size = 0
     for part in parts:
         small.append(part)
         size += len(part)
-        if size >= _JOINED_BYTES:
+        if size >= _WRITE_BUFFER_BYTES:
             yield b"".join(small)
             small, size = [], 0
     if small:
         yield b"".join(small)
 
 
-# MERGED Which blocks there are, and the pieces of logs in them.
-# MERGED
-# MERGED     job-logs/1767225/1767225600123456789-1767225611987654321-0a1b2c...
-# MERGED
-# MERGED The folder has the first digits of the runs' ids, which are 16 minutes of time. The name has the
-# MERGED first and the last run in the block. So a log is found among a few blocks, however many runs there
-# MERGED are. Blocks never change: they are only merged into larger ones, and removed.
-
-
-class Block(NamedTuple):
-    """A block in the location, with its first and last run."""
+class LogBlock(NamedTuple):
+    """A stored block of log chunks, with the ids of its first and last run."""
 
     key: str
     size_bytes: int
@@ -184,27 +184,27 @@ class Block(NamedTuple):
     modified_at: datetime | None = None
 
 
-class Found(NamedTuple):
-    """A piece of a log in a block."""
+class StoredChunk(NamedTuple):
+    """A chunk of a log: the block that holds it, and its location there."""
 
-    block: Block
-    place: Place
+    block: LogBlock
+    location: ChunkLocation
 
 
 def folder_of(run: int) -> str:
-    """Return the folder of a run's logs."""
-    return f"{ROOT}/{run // _PERIOD:07}"
+    """Return the folder that holds a run's log blocks."""
+    return f"{LOGS_FOLDER}/{run // _IDS_PER_FOLDER:07}"
 
 
 def last_run_of(folder: str) -> int:
-    """Return the highest id of a run whose logs are in a folder."""
-    return (int(folder.rpartition("/")[2]) + 1) * _PERIOD - 1
+    """Return the highest run id whose logs belong in a folder."""
+    return (int(folder.rpartition("/")[2]) + 1) * _IDS_PER_FOLDER - 1
 
 
-class Catalog:
-    """Lists blocks and reads their indexes, both with a cache.
+class BlockCatalog:
+    """Caches the listings of folders and the indexes of log blocks.
 
-    A listing is used for `listing_s_max`: other servers can write blocks, too.
+    A listing expires after `listing_s_max`, because other servers can write blocks too.
     """
 
     def __init__(self, location: Location, clock: Clock, listing_s_max: float) -> None:
@@ -216,17 +216,17 @@ class Catalog:
         self._index_bytes = 0
         self._damaged: set[str] = set()
 
-    async def find(self, log: LogId) -> list[Found]:
-        """Return the pieces of a log by offset. They can overlap."""
-        for _ in range(_LOOKUPS_MAX):
+    async def find(self, log: LogId) -> list[StoredChunk]:
+        """Return the stored chunks of a log by offset. They can overlap."""
+        for _ in range(_LOOKUP_ATTEMPTS_MAX):
             try:
                 return await self._find(log)
             except NotFound:
                 self.forget(folder_of(log.run))  # a block was merged into another one
         return await self._find(log)
 
-    async def _find(self, log: LogId) -> list[Found]:
-        found = []
+    async def _find(self, log: LogId) -> list[StoredChunk]:
+        chunks = []
         for block in await self.blocks(folder_of(log.run)):
             if block.first <= log.run <= block.last and block.key not in self._damaged:
                 try:
@@ -236,46 +236,46 @@ class Catalog:
                     _log.error("a block of logs is damaged", error=error.message)
                     self._damaged.add(block.key)
                     continue
-                found += [Found(block, place) for place in index.places(log)]
-        return sorted(found, key=lambda each: each.place.offset)
+                chunks += [StoredChunk(block, location) for location in index.locations(log)]
+        return sorted(chunks, key=lambda chunk: chunk.location.offset)
 
-    async def blocks(self, folder: str) -> Sequence[Block]:
+    async def blocks(self, folder: str) -> Sequence[LogBlock]:
         """List the blocks of a folder."""
         now_s = self._clock.monotonic_s()
-        known = self._listings.get(folder)
-        if known is None or now_s - known.since_s > self._listing_s_max:
+        listing = self._listings.get(folder)
+        if listing is None or now_s - listing.since_s > self._listing_s_max:
             reading = asyncio.ensure_future(self._list(folder))
-            known = self._listings[folder] = _Listing(now_s, reading)
+            listing = self._listings[folder] = _Listing(now_s, reading)
             if len(self._listings) > _FOLDERS_MAX:
                 self._listings.popitem(last=False)
         try:
-            return await asyncio.shield(known.blocks)
+            return await asyncio.shield(listing.blocks)
         except BaseException:
-            if self._listings.get(folder) is known and known.blocks.done():
+            if self._listings.get(folder) is listing and listing.blocks.done():
                 del self._listings[folder]
             raise
 
-    async def _list(self, folder: str) -> list[Block]:
+    async def _list(self, folder: str) -> list[LogBlock]:
         return [
-            Block(found.key, found.size_bytes, int(name[1]), int(name[2]), found.modified_at)
-            for found in await self._location.list_objects(folder)
-            if (name := _NAME.fullmatch(found.key.rpartition("/")[2]))
+            LogBlock(file.key, file.size_bytes, int(name[1]), int(name[2]), file.modified_at)
+            for file in await self._location.list_objects(folder)
+            if (name := _BLOCK_NAME.fullmatch(file.key.rpartition("/")[2]))
         ]
 
     def forget(self, folder: str) -> None:
-        """List a folder again when it is needed: its blocks have changed."""
+        """Invalidate the cached listing of a folder."""
         self._listings.pop(folder, None)
 
-    async def index(self, block: Block) -> BlockIndex:
+    async def index(self, block: LogBlock) -> BlockIndex:
         """Read the index of a block. Raises `NotFound` and `Corrupt`."""
-        if known := self._indexes.get(block.key):
+        if cached := self._indexes.get(block.key):
             self._indexes.move_to_end(block.key)
-            return known
+            return cached
         start = await self._location.read(block.key, 0, _FIRST_READ_BYTES)
-        end = HEAD_BYTES + index_bytes(start, f"{self._location.url}/{block.key}")
+        end = HEADER_BYTES + index_bytes(start, f"{self._location.url}/{block.key}")
         if end > len(start):
             start += await self._location.read(block.key, len(start), end - len(start))
-        index = BlockIndex(start[HEAD_BYTES:end])
+        index = BlockIndex(start[HEADER_BYTES:end])
         if block.key not in self._indexes:
             self._indexes[block.key] = index
             self._index_bytes += index.size_bytes
@@ -285,7 +285,7 @@ class Catalog:
 
 
 class _Listing(NamedTuple):
-    """A listing that began at `since_s`; requests at the same time share it."""
+    """A folder listing that began at `since_s`. Concurrent requests share it."""
 
     since_s: float
-    blocks: asyncio.Future[list[Block]]
+    blocks: asyncio.Future[list[LogBlock]]

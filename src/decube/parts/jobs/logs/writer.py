@@ -1,10 +1,11 @@
-"""Executors append to logs.
+"""Buffers the log chunks that executors append, and flushes them to storage.
 
-Appended bytes are visible at once, and saved within a second together with those of all other runs.
-The answer to the end of a log waits for that. Until then an executor keeps its copy: after a crash
-of the server, or at another server, it gets a `Conflict` with the offset at which to continue.
+Appended bytes are readable at once, and are flushed within a second, together with the bytes of all
+other runs. The append that ends a log waits for the flush. Until then the executor keeps its copy:
+after a server crash, or on another server, it gets a `Conflict` with the offset from which to
+resend.
 
-Memory has only what is not saved yet, about `UNSAVED_BYTES_MAX`. Further appends wait.
+Only unflushed bytes are in memory, up to about `BUFFERED_BYTES_MAX`; further appends wait.
 """
 
 from __future__ import annotations
@@ -17,47 +18,49 @@ import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Conflict, DecubeError, Denied, Unauthenticated, Unavailable
-from decube.parts.jobs.logs.blocks import CUT, ENDED, LogId, Piece
-from decube.parts.jobs.logs.storage import Extent
+from decube.parts.jobs.logs.blocks import ENDED, TRUNCATED, LogChunk, LogId
+from decube.parts.jobs.logs.storage import LogExtent
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from decube.kit.clock import Clock
     from decube.parts.jobs.logs.run_lookup import RunLookup
-    from decube.parts.jobs.logs.storage import Block, SavedLogs
+    from decube.parts.jobs.logs.storage import LogBlock, LogStorage
 
-SAVE_INTERVAL_S: Final = 1.0
-SAVE_BYTES: Final = 4 << 20
-"""With this number of unsaved bytes, the next save does not wait."""
-UNSAVED_BYTES_MAX: Final = 16 << 20
-SAVE_S_MAX: Final = 10.0
+FLUSH_INTERVAL_S: Final = 1.0
+FLUSH_THRESHOLD_BYTES: Final = 4 << 20
+"""With this many buffered bytes, the next flush starts at once."""
+BUFFERED_BYTES_MAX: Final = 16 << 20
+FLUSH_S_MAX: Final = 10.0
 CLOSE_S_MAX: Final = 5.0
-UNCHECKED_BYTES: Final = 64 << 10
-"""The limit of a job is looked up only for a longer log."""
+LIMIT_LOOKUP_BYTES: Final = 64 << 10
+"""The job's own size limit is looked up only once a log is longer than this."""
 IDLE_S_MAX: Final = 600.0
 ENDED_S_MAX: Final = 15.0
-"""The time in which a repeated append does not need the location."""
+"""How long an ended log stays in memory, so that a repeated append needs no storage read."""
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=10.0)
-NOTE: Final = "\n[DeCube: the log is longer than {limit} bytes, the rest was not kept]\n"
+TRUNCATION_NOTICE: Final = (
+    "\n[DeCube: the log is longer than {limit} bytes, the rest was not kept]\n"
+)
 _log = structlog.get_logger("decube.jobs.logs")
 
 
-class Appending:
-    """The logs that this server accepts. `run` is the background task that saves them.
+class LogWriter:
+    """Accepts log appends on this server. `run` is the background task that flushes them.
 
-    `on_saved` gets the new blocks.
+    `on_saved` is called with the blocks of each flush.
     """
 
     def __init__(
         self,
-        saved: SavedLogs,
+        storage: LogStorage,
         runs: RunLookup,
         clock: Clock,
         log_bytes_max: int,
-        on_saved: Callable[[Iterable[Block]], None],
+        on_saved: Callable[[Iterable[LogBlock]], None],
     ) -> None:
-        self._saved = saved
+        self._storage = storage
         self._runs = runs
         self._clock = clock
         self._log_bytes_max = log_bytes_max
@@ -66,19 +69,19 @@ class Appending:
         self._changes: WeakValueDictionary[LogId, asyncio.Event] = WeakValueDictionary()
         self._unsaved: dict[LogId, ActiveLog] = {}
         self._unsaved_bytes = 0
-        self._saving = asyncio.Lock()
-        self._next_save = asyncio.Event()
-        self._is_wanted = asyncio.Event()
+        self._flush_lock = asyncio.Lock()
+        self._next_flush = asyncio.Event()
+        self._has_unflushed = asyncio.Event()
         self._is_urgent = asyncio.Event()
         self._is_closed = False
         self._forget_at_s = 0.0
 
     def find(self, log_id: LogId) -> ActiveLog | None:
-        """Return a log that an executor recently appended to here."""
+        """Return the in-memory state of a log that was recently appended to on this server."""
         return self._logs.get(log_id)
 
-    def change_of(self, log_id: LogId) -> asyncio.Event:
-        """Return an event that happens at the next append to a log."""
+    def next_append(self, log_id: LogId) -> asyncio.Event:
+        """Return an event that is set at the next append to a log."""
         event = self._changes.get(log_id)
         if event is None:
             event = self._changes[log_id] = asyncio.Event()
@@ -93,24 +96,23 @@ class Appending:
         is_end: bool = False,
         executor: str = "",
     ) -> int:
-        """Append to a log, and return the offset at which the executor continues.
+        """Append to a log, and return the offset of the executor's next append.
 
-        With `executor`, raises `Denied` unless the attempt is one of this executor.
-
-        Bytes before the end of the log are ignored. Raises `Conflict` for a gap, with the `offset`
-        at which to continue, and `Unavailable` if nothing can be saved at the moment.
+        Bytes that the log already has are ignored. Raises `Conflict` for a gap, with the `offset`
+        to resend from, and `Unavailable` if storage is failing. If `executor` is given, raises
+        `Denied` unless the attempt is assigned to it.
         """
         await self._wait_for_room()
         log = self._logs.get(log_id)
         if executor and (log is None or log.executor != executor):
-            await self._check_executor(log_id, executor)
+            await self._authorize(log_id, executor)
             log = self._logs.get(log_id)
         if log is None or (offset > log.end and log.is_saved):
             log = await self._open(log_id, offset)
         log.executor = executor
-        if not log.limit and offset + len(content) > UNCHECKED_BYTES:
-            wanted = (await self._runs.state(str(log_id.run))).log_bytes_max
-            log.limit = min(wanted or self._log_bytes_max, self._log_bytes_max)
+        if not log.limit and offset + len(content) > LIMIT_LOOKUP_BYTES:
+            job_limit = (await self._runs.state(str(log_id.run))).log_bytes_max
+            log.limit = min(job_limit or self._log_bytes_max, self._log_bytes_max)
         end = log.end
         received = log.append(offset, content, log.limit or self._log_bytes_max, is_end=is_end)
         log.touched_s = self._clock.monotonic_s()
@@ -118,8 +120,8 @@ class Appending:
             return received
         self._unsaved_bytes += log.end - end
         self._unsaved[log_id] = log
-        self._is_wanted.set()
-        if self._unsaved_bytes > SAVE_BYTES:
+        self._has_unflushed.set()
+        if self._unsaved_bytes > FLUSH_THRESHOLD_BYTES:
             self._is_urgent.set()
         if change := self._changes.pop(log_id, None):
             change.set()
@@ -127,94 +129,94 @@ class Appending:
             await self._wait_until(lambda: log.is_saved)
         return received
 
-    async def _check_executor(self, log_id: LogId, executor: str) -> None:
-        """Raise `Denied` if another executor has the attempt."""
+    async def _authorize(self, log_id: LogId, executor: str) -> None:
+        """Raise `Denied` unless the attempt is assigned to this executor."""
         run, attempt = log_id
         if (await self._runs.state(str(run))).executors.get(attempt) != executor:
             raise Denied(f"attempt {attempt} of run {run} does not belong to executor {executor}")
 
     async def _open(self, log_id: LogId, offset: int) -> ActiveLog:
-        """Return a log that is new here. Another server, or an earlier process, may have a part."""
-        known = Extent(0, 0)
+        """Load a log into memory. Another server or an earlier process may have stored a prefix."""
+        extent = LogExtent(0, 0)
         if offset:
             try:
-                known = await self._saved.latest_extent(log_id)
+                extent = await self._storage.latest_extent(log_id)
             except (Denied, Unauthenticated) as error:
-                # The executor would take it for a refusal of its own credentials.
+                # The executor would mistake this for a rejection of its own credentials.
                 raise Unavailable(f"cannot continue the log: {error.message}") from error
         log = self._logs.get(log_id)
-        if log is None or (log.is_saved and log.end < known.end):
-            log = self._logs[log_id] = ActiveLog(log_id, known)
+        if log is None or (log.is_saved and log.end < extent.end):
+            log = self._logs[log_id] = ActiveLog(log_id, extent)
         return log
 
     async def _wait_for_room(self) -> None:
-        if self._unsaved_bytes > UNSAVED_BYTES_MAX:
-            await self._wait_until(lambda: self._unsaved_bytes <= UNSAVED_BYTES_MAX)
+        if self._unsaved_bytes > BUFFERED_BYTES_MAX:
+            await self._wait_until(lambda: self._unsaved_bytes <= BUFFERED_BYTES_MAX)
         if self._is_closed:
             raise Unavailable("the server is stopping: append to the log again later")
 
-    async def _wait_until(self, is_true: Callable[[], bool]) -> None:
-        """Wait for a state that a save brings. Raises `Unavailable`."""
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
+        """Wait until a flush makes a condition true. Raises `Unavailable` after a timeout."""
         try:
-            async with asyncio.timeout(SAVE_S_MAX):
-                while not is_true():
-                    await self._next_save.wait()
+            async with asyncio.timeout(FLUSH_S_MAX):
+                while not condition():
+                    await self._next_flush.wait()
         except TimeoutError:
             raise Unavailable(
-                f"logs cannot be saved in {self._saved.location.url} at the moment: try again",
+                f"logs cannot be saved in {self._storage.location.url} at the moment: try again",
                 hint="the server's log has the reason",
             ) from None
 
     async def run(self) -> None:
-        """Save what is appended, until cancelled."""
+        """Flush appended bytes periodically, until cancelled."""
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
-            await self._is_wanted.wait()
-            await self._pause()
+            await self._has_unflushed.wait()
+            await self._wait_for_flush_time()
             try:
-                await self.save()
+                await self.flush()
                 backoff.reset()
             except DecubeError as error:
                 _log.warning("cannot save logs of runs", error=error.message)
                 await backoff.pause()
             self._forget_idle()
 
-    async def _pause(self) -> None:
-        """Wait for more to save, but not with many bytes in memory."""
-        ends = [
-            asyncio.ensure_future(self._clock.sleep(SAVE_INTERVAL_S)),
+    async def _wait_for_flush_time(self) -> None:
+        """Wait for the flush interval, or until the buffer is large."""
+        waits = [
+            asyncio.ensure_future(self._clock.sleep(FLUSH_INTERVAL_S)),
             asyncio.ensure_future(self._is_urgent.wait()),
         ]
         try:
-            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for end in ends:
-                end.cancel()
+            for wait in waits:
+                wait.cancel()
 
-    async def save(self) -> None:
-        """Save all that was appended. Raises the errors of a location, and keeps it then."""
-        async with self._saving:
-            self._is_wanted.clear()
+    async def flush(self) -> None:
+        """Write all buffered bytes to storage. On an error, keep them and raise it."""
+        async with self._flush_lock:
+            self._has_unflushed.clear()
             self._is_urgent.clear()
             logs, self._unsaved = self._unsaved, {}
-            pieces = [logs[log_id].unsaved() for log_id in sorted(logs)]
-            if not pieces:
+            chunks = [logs[log_id].unsaved() for log_id in sorted(logs)]
+            if not chunks:
                 return
             try:
-                blocks = await self._saved.save(pieces)
+                blocks = await self._storage.save(chunks)
             except BaseException:
                 self._unsaved = {**logs, **self._unsaved}
-                self._is_wanted.set()
+                self._has_unflushed.set()
                 raise
-            for piece in pieces:
-                logs[piece.log].confirm(piece)
-                self._unsaved_bytes -= len(piece.content)
+            for chunk in chunks:
+                logs[chunk.log].confirm(chunk)
+                self._unsaved_bytes -= len(chunk.content)
         self._on_saved(blocks)
-        self._next_save.set()
-        self._next_save = asyncio.Event()
+        self._next_flush.set()
+        self._next_flush = asyncio.Event()
 
     def _forget_idle(self) -> None:
-        """Drop saved logs without recent appends. Another append finds them in the location."""
+        """Evict flushed logs without recent appends. A later append loads them again."""
         now_s = self._clock.monotonic_s()
         if now_s < self._forget_at_s:
             return
@@ -223,102 +225,102 @@ class Appending:
             log_id
             for log_id, log in self._logs.items()
             if log.is_saved
-            and now_s - log.touched_s > (ENDED_S_MAX if log.marks & ENDED else IDLE_S_MAX)
+            and now_s - log.touched_s > (ENDED_S_MAX if log.flags & ENDED else IDLE_S_MAX)
         ]
         for log_id in idle:
             del self._logs[log_id]
 
     async def close(self) -> None:
-        """Save everything, and refuse further appends."""
+        """Flush the buffers, and reject further appends."""
         self._is_closed = True
         try:
             async with asyncio.timeout(CLOSE_S_MAX):
-                await self.save()
+                await self.flush()
         except (DecubeError, TimeoutError) as error:
-            reason = error.message if isinstance(error, DecubeError) else "no answer in time"
+            reason = error.message if isinstance(error, DecubeError) else "timed out"
             _log.warning("the last lines of logs are not saved", error=reason)
 
 
-# MERGED The log of an attempt that an executor appends to, with the bytes that are not saved yet.
-
-
 class ActiveLog:
-    """One log; `end` is its length. The bytes before `saved` are in the location.
+    """A log that is being appended to: the bytes before `saved` are stored, the rest is buffered.
 
-    `limit` is 0 until it is known. `executor` is the one that appends, if it was checked.
+    `limit` is its size limit, 0 until that is looked up. `executor` is the verified writer, or "".
     """
 
     __slots__ = (
-        "_is_marked",
+        "_are_flags_saved",
         "_unsaved",
         "executor",
+        "flags",
         "id",
         "limit",
-        "marks",
         "saved",
         "touched_s",
     )
 
-    def __init__(self, log: LogId, known: Extent) -> None:
+    def __init__(self, log: LogId, extent: LogExtent) -> None:
         self.id = log
-        self.saved, self.marks = known
+        self.saved, self.flags = extent
         self.limit = 0
         self.executor = ""
         self.touched_s = 0.0
-        self._is_marked = True
+        self._are_flags_saved = True
         self._unsaved = bytearray()
 
     @property
     def end(self) -> int:
-        """The number of bytes that readers can get."""
+        """The length of the log, including buffered bytes."""
         return self.saved + len(self._unsaved)
 
     @property
     def is_saved(self) -> bool:
-        """Whether the location has all bytes and marks."""
-        return self._is_marked and not self._unsaved
+        """Whether all bytes and flags are in storage."""
+        return self._are_flags_saved and not self._unsaved
 
     def append(self, offset: int, content: bytes, limit: int, *, is_end: bool) -> int:
-        """Add what is new, and return the offset at which the executor continues.
+        """Buffer the new bytes of a chunk, and return the offset of the next append.
 
-        Raises `Conflict` for a gap, or for new bytes after the end. Its `offset` is where to
-        continue. After the size limit, bytes are accepted but not kept.
+        Raises `Conflict`, with the `offset` to resend from, for a gap or for new bytes after the
+        log's end. Bytes beyond the size limit are acknowledged but dropped.
         """
         end = self.end
-        if not self.marks & CUT:
+        if not self.flags & TRUNCATED:
             if offset > end:
                 raise self._conflict(f"has only {end} bytes")
-            fresh = content[end - offset :]
-            if fresh and self.marks & ENDED:
+            new_bytes = content[end - offset :]
+            if new_bytes and self.flags & ENDED:
                 raise self._conflict("has ended")
-            if end + len(fresh) > limit:
-                fresh = fresh[: max(0, limit - end)] + NOTE.format(limit=limit).encode()
-                self._mark(CUT)
-            self._unsaved += fresh
+            if end + len(new_bytes) > limit:
+                new_bytes = (
+                    new_bytes[: max(0, limit - end)]
+                    + TRUNCATION_NOTICE.format(limit=limit).encode()
+                )
+                self._set_flag(TRUNCATED)
+            self._unsaved += new_bytes
         if is_end:
-            self._mark(ENDED)
-        return offset + len(content) if self.marks & CUT else self.end
+            self._set_flag(ENDED)
+        return offset + len(content) if self.flags & TRUNCATED else self.end
 
-    def _mark(self, mark: int) -> None:
-        if not self.marks & mark:
-            self.marks |= mark
-            self._is_marked = False
+    def _set_flag(self, flag: int) -> None:
+        if not self.flags & flag:
+            self.flags |= flag
+            self._are_flags_saved = False
 
     def _conflict(self, reason: str) -> Conflict:
         run, attempt = self.id
         return Conflict(f"the log of attempt {attempt} of run {run} {reason}", offset=self.end)
 
     def read(self, offset: int, limit: int) -> bytes:
-        """Return bytes that are not saved yet."""
+        """Read buffered bytes at a log offset."""
         start = offset - self.saved
         return bytes(self._unsaved[start : start + limit])
 
-    def unsaved(self) -> Piece:
-        """Return what to save."""
-        return Piece(self.id, self.saved, bytes(self._unsaved), self.marks)
+    def unsaved(self) -> LogChunk:
+        """Return the buffered bytes as a chunk to flush."""
+        return LogChunk(self.id, self.saved, bytes(self._unsaved), self.flags)
 
-    def confirm(self, piece: Piece) -> None:
-        """Drop what was saved."""
-        del self._unsaved[: len(piece.content)]
-        self.saved += len(piece.content)
-        self._is_marked = self.marks == piece.marks
+    def confirm(self, chunk: LogChunk) -> None:
+        """Drop a chunk from the buffer after it was flushed."""
+        del self._unsaved[: len(chunk.content)]
+        self.saved += len(chunk.content)
+        self._are_flags_saved = self.flags == chunk.flags

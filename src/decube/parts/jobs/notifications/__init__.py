@@ -1,1 +1,1 @@
-"""Notifications: what others learn when a run ends."""
+"""Notifies webhooks, Slack and mail receivers when a run finishes."""

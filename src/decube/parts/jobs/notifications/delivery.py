@@ -1,4 +1,4 @@
-"""Sends one notification to its receiver."""
+"""Delivers one notification by webhook, Slack or mail."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from ipaddress import ip_network
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Invalid
-from decube.parts.jobs.definitions.webhook_urls import read_url
+from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.notifications.mail import MailServer
 from decube.parts.jobs.notifications.messages import (
     mail_message,
@@ -15,7 +15,7 @@ from decube.parts.jobs.notifications.messages import (
     slack_body,
     webhook_body,
 )
-from decube.parts.jobs.notifications.webhooks import Poster
+from decube.parts.jobs.notifications.webhooks import WebhookClient
 
 if TYPE_CHECKING:
     from decube.config.sections.notifications import NotificationSettings
@@ -32,21 +32,22 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Delivery:
-    """Sends notifications. `secret_of` returns the value of a job's secret, "" without one.
+    """Renders a notification and sends it over the receiver's channel.
 
-    `signing_secret` signs webhooks. Without a `mail_server` no mail is sent.
+    `secret_of` returns the value of a job's secret, or "". `signing_secret` signs webhooks. Without
+    a `mail_server`, mail is rejected.
     """
 
-    poster: Poster
+    poster: WebhookClient
     secret_of: SecretOf
     signing_secret: str = ""
     mail_server: MailServer | None = None
     mail_sender: str = ""
 
     async def send(self, run: Run, receiver: Notification, message_id: str, now: datetime) -> None:
-        """Return when the receiver has accepted the notification.
+        """Send a notification, and return once the receiver has accepted it.
 
-        Raises `Unavailable` if a later try can succeed, and `Invalid` and `Denied` if none can.
+        Raises `Unavailable` for a temporary failure, and `Invalid` or `Denied` for a permanent one.
         """
         if receiver.type == "mail":
             if self.mail_server is None:
@@ -56,7 +57,9 @@ class Delivery:
         url = receiver.to
         if receiver.secret:
             url = await self.secret_of(run.spec.job, receiver.secret)
-        target = read_url(url, f"the secret {receiver.secret}" if receiver.secret else "the URL")
+        target = parse_webhook_url(
+            url, f"the secret {receiver.secret}" if receiver.secret else "the URL"
+        )
         if receiver.type == "slack":
             await self.poster.post(target, {}, slack_body(run))
             return
@@ -65,11 +68,8 @@ class Delivery:
         await self.poster.post(target, headers, body)
 
 
-# MERGED Makes what sends notifications, from the settings of the server.
-
-
 def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> Delivery:
-    """Return what sends notifications by the settings."""
+    """Create the delivery from the settings in `jobs.notifications`."""
     mail_server = None
     if settings.mail_server:
         mail_server = MailServer(
@@ -78,7 +78,7 @@ def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> Delivery
             password=settings.mail_password,
         )
     return Delivery(
-        poster=Poster([ip_network(network) for network in settings.allowed_networks]),
+        poster=WebhookClient([ip_network(network) for network in settings.allowed_networks]),
         secret_of=secret_of,
         signing_secret=settings.signing_secret,
         mail_server=mail_server,

@@ -1,4 +1,4 @@
-"""The failure of one receiver at a host that works for others."""
+"""The error for a single failing receiver on a host that works for other receivers."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ from typing import Final
 from decube.kit.errors import Unavailable
 
 RETRY_S: Final = 300.0
-"""Mail servers that refuse unknown senders at first accept them after this time."""
+"""Greylisting mail servers accept an unknown sender after this time."""
 
 
-class ReceiverRefuses(Unavailable):
-    """This receiver accepts nothing now. Others at the same host need not wait."""
+class ReceiverUnavailable(Unavailable):
+    """One receiver rejects notifications for now. Other receivers on its host need not back off."""
 
     def __init__(self, message: str, **details: object) -> None:
         super().__init__(message, retry_after_s=RETRY_S, **details)

@@ -1,7 +1,7 @@
-"""Sends mail through the server of the settings, encrypted.
+"""Sends mail through the configured SMTP server, over TLS.
 
-`smtps://HOST` uses TLS from the start, on port 465. `smtp://HOST` begins without, on port 587, and
-must offer STARTTLS, unless it is on this machine.
+`smtps://HOST` uses implicit TLS on port 465. `smtp://HOST` uses port 587 and requires STARTTLS,
+unless the host is loopback.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ from urllib.parse import urlsplit
 
 from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, Unavailable, system_reason
-from decube.parts.jobs.notifications.errors import ReceiverRefuses
+from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 
 if TYPE_CHECKING:
     from email.message import EmailMessage
 
 _TIMEOUT_S: Final = 15.0
 _PERMANENT: Final = 500
-"""Codes from here on are final; those below ask for another try."""
+"""SMTP reply codes from here on are permanent failures; lower ones are temporary."""
 _PORTS: Final = {"smtps": 465, "smtp": 587}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MailServer:
-    """A mail server, and the account there. Without a user name there is no login."""
+    """An SMTP server and the account on it. Without a `username`, there is no login."""
 
     url: str
     username: str = ""
@@ -38,19 +38,19 @@ class MailServer:
     async def send(self, mail: EmailMessage) -> None:
         """Send a mail.
 
-        Raises `Invalid` if it is refused for good, `ReceiverRefuses` if only its receiver cannot
-        get it now, and `Unavailable`.
+        Raises `Invalid` for a permanent rejection, `ReceiverUnavailable` for a temporary rejection
+        of the recipient, and `Unavailable` for other failures.
         """
         try:
             async with self._one_at_a_time:  # the server has few threads
                 await asyncio.to_thread(self._send, mail)
         except smtplib.SMTPRecipientsRefused as error:
-            text = f"the mail server refuses the receiver {mail['To']}"
+            message = f"the mail server rejects the receiver {mail['To']}"
             if all(code < _PERMANENT for code, _ in error.recipients.values()):
-                raise ReceiverRefuses(f"{text} at the moment") from error
-            raise Invalid(text) from error
+                raise ReceiverUnavailable(f"{message} at the moment") from error
+            raise Invalid(message) from error
         except smtplib.SMTPException as error:
-            raise Unavailable(f"the mail server refuses the mail: {error}") from error
+            raise Unavailable(f"the mail server rejects the mail: {error}") from error
         except OSError as error:
             raise Unavailable(f"cannot reach the mail server: {system_reason(error)}") from error
 

@@ -1,7 +1,7 @@
-"""What a notification says. Pure.
+"""Renders the webhook, Slack and mail messages for a finished run. No I/O.
 
-Names, reasons and all other texts of users stay text: they cannot add a header to a mail, mention a
-channel, or become a link.
+User-controlled strings are escaped: they cannot inject a mail header, mention a channel, or become
+a link.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ _SLACK_ESCAPES: Final = str.maketrans(
 
 
 class RunEnded(msgspec.Struct, frozen=True, kw_only=True):
-    """The body of a webhook.
+    """The body of the webhook for a finished run.
 
-    `name` and `status` are Proctor's: the id of the run, and SUCCEEDED or FAILED.
+    `name` and `status` exist for Proctor's clients: the run's id, and SUCCEEDED or FAILED.
     """
 
     name: str
@@ -51,7 +51,7 @@ class RunEnded(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def webhook_body(run: Run) -> bytes:
-    """Return the JSON of a webhook."""
+    """Return the JSON body of the webhook for a finished run."""
     metadata, spec, status = run.metadata, run.spec, run.status
     return msgspec.json.encode(
         RunEnded(
@@ -76,9 +76,9 @@ def webhook_body(run: Run) -> bytes:
 def signature_headers(
     secret: str, message_id: str, now: datetime, body: bytes
 ) -> Mapping[str, str]:
-    """Return the headers of a signed webhook, by https://www.standardwebhooks.com.
+    """Return the headers of a webhook, signed as https://www.standardwebhooks.com specifies.
 
-    Repeated sends have the same id. Without a secret there is no signature.
+    Retries have the same id. Without a secret there is no signature.
     """
     timestamp = str(int(now.timestamp()))
     headers = {"webhook-id": message_id, "webhook-timestamp": timestamp}
@@ -90,7 +90,7 @@ def signature_headers(
 
 
 def signing_key(secret: str) -> bytes:
-    """Return the key in a secret: `whsec_` and base64, or any other text as it is."""
+    """Return the HMAC key of a signing secret: decoded if it is `whsec_` plus base64."""
     if secret.startswith(_SECRET_PREFIX):
         try:
             return base64.b64decode(secret.removeprefix(_SECRET_PREFIX), validate=True)
@@ -100,13 +100,13 @@ def signing_key(secret: str) -> bytes:
 
 
 def slack_body(run: Run) -> bytes:
-    """Return the JSON of an incoming webhook of Slack, Mattermost and others."""
+    """Return the JSON body for an incoming webhook of Slack, Mattermost and compatibles."""
     text = f"{_title(run)}\n{_details(run)}".translate(_SLACK_ESCAPES)
     return msgspec.json.encode({"text": text, "mrkdwn": False})
 
 
 def mail_message(run: Run, sender: str, receiver: str) -> EmailMessage:
-    """Return a mail."""
+    """Return the mail that announces a finished run."""
     mail = EmailMessage()
     mail["Subject"] = _in_one_line(_title(run))
     mail["From"] = sender

@@ -1,8 +1,8 @@
-"""Sends the notifications of the outbox, on the leader.
+"""The leader's controller that sends the notifications in the outbox.
 
-After a failure, a receiver gets nothing until its pause is over, and then one notification as a
-test. So it does not keep the workers from others. A notification is given up after a day, and after
-its first failure if very many wait: so the outbox has a limit.
+After a failure, a destination gets nothing until its backoff has passed, and then a single probe,
+so it cannot occupy all workers. A notification is dropped after a day, or after its first failure
+if the outbox is very large, which bounds the outbox.
 """
 
 from __future__ import annotations
@@ -18,8 +18,8 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.objects.cache import Cache
-from decube.parts.jobs.notifications.errors import ReceiverRefuses
-from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, read_key, receivers_of
+from decube.parts.jobs.notifications.errors import ReceiverUnavailable
+from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key, receivers_of
 from decube.reconcile.leader import LeaderController
 from decube.store.types import Delete, KeyRange, Txn
 
@@ -35,28 +35,28 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
-GIVEN_UP_AFTER: Final = timedelta(days=1)
-WAITING_MAX: Final = 10_000
-PAUSES: Final = BackoffPolicy(initial_s=5.0, max_s=600.0)
+GIVE_UP_AFTER: Final = timedelta(days=1)
+OUTBOX_SIZE_MAX: Final = 10_000
+DESTINATION_BACKOFF: Final = BackoffPolicy(initial_s=5.0, max_s=600.0)
 _WORKERS: Final = 16
-_PAUSES_MAX: Final = 1_000
-_TRY_S: Final = 60.0
-"""Longer than one try takes, also by mail."""
+_BACKOFFS_MAX: Final = 1_000
+_PROBE_S: Final = 60.0
+"""Longer than any delivery attempt takes, including mail."""
 
 _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.notifications")
 
 
-class Sends(Protocol):
-    """Sends one notification; see `Delivery`."""
+class Deliverer(Protocol):
+    """Sends one notification; implemented by `Delivery`."""
 
     async def send(self, run: Run, receiver: Notification, message_id: str, now: datetime) -> None:
-        """Return when the receiver has accepted the notification."""
+        """Send a notification, and return once the receiver has accepted it."""
         ...
 
 
 class LazyDelivery:
-    """Imports the libraries for mail and names only when there is something to send."""
+    """Creates the `Delivery` on first use, because its mail and DNS libraries import slowly."""
 
     def __init__(self, settings: NotificationSettings, secret_of: SecretOf) -> None:
         self._settings = settings
@@ -70,34 +70,34 @@ class LazyDelivery:
         await self._delivery.send(run, receiver, message_id, now)
 
     def _open(self) -> Delivery:
-        from decube.parts.jobs.notifications.delivery import delivery_of  # noqa: PLC0415 - see above
+        from decube.parts.jobs.notifications.delivery import delivery_of  # noqa: PLC0415
 
         return delivery_of(self._settings, self._secret_of)
 
 
-class _Pause:
-    """A receiver that failed lately. Nothing is sent to it before `until_s`."""
+class _DestinationBackoff:
+    """The backoff of a failing destination: nothing is sent to it before `until_s`."""
 
     def __init__(self, clock: Clock) -> None:
-        self._backoff = Backoff(PAUSES, clock=clock)
+        self._backoff = Backoff(DESTINATION_BACKOFF, clock=clock)
         self._clock = clock
         self.until_s = 0.0
 
     def extend(self) -> float:
-        """Count a failure and return the seconds until the next try."""
+        """Record a failure, and return the seconds until the next attempt."""
         delay_s = self._backoff.next_delay_s()
         self.until_s = self._clock.monotonic_s() + delay_s
         return delay_s
 
 
 class NotificationSender:
-    """Sends what is in the outbox. `read_run` returns a finished run."""
+    """Sends and deletes the entries of the notification outbox. `read_run` reads a finished run."""
 
     def __init__(
         self,
         store: Store,
         read_run: Callable[[str], Awaitable[Run]],
-        delivery: Sends,
+        delivery: Deliverer,
         *,
         is_leader: Callable[[], bool],
         clock: Clock = _SYSTEM_CLOCK,
@@ -106,8 +106,8 @@ class NotificationSender:
         self._read_run = read_run
         self._delivery = delivery
         self._clock = clock
-        self._pauses: dict[str, _Pause] = {}
-        self._waiting = Cache(store, OUTBOX_KEYS, view=_view)
+        self._backoffs: dict[str, _DestinationBackoff] = {}
+        self._outbox = Cache(store, OUTBOX_KEYS, view=_decode_key)
         self._controller = LeaderController(
             name="notifications",
             open_cache=self._open_cache,
@@ -118,84 +118,86 @@ class NotificationSender:
         )
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Send notifications while this server is the leader, until cancelled."""
         await self._controller.run()
 
     def _open_cache(self) -> Cache[tuple[str, int]]:
-        self._waiting = Cache(self._store, OUTBOX_KEYS, view=_view, clock=self._clock)
-        return self._waiting
+        self._outbox = Cache(self._store, OUTBOX_KEYS, view=_decode_key, clock=self._clock)
+        return self._outbox
 
     async def _reconcile(self, entry: Entry[tuple[str, int]]) -> float | None:
-        """Send one notification; return the seconds until the next try."""
-        run_id, number = entry.view
+        """Send one notification, and return the seconds until its retry, or None if it is done."""
+        run_id, index = entry.view
         try:
             run = await self._read_run(run_id)
-            receiver = receivers_of(run)[number]
+            receiver = receivers_of(run)[index]
         except (NotFound, IndexError):
-            await self._remove(entry.row)  # the history is shorter than the outage
+            await self._remove(entry.row)  # the run has expired from the history
             return None
-        facts = {"job": run.spec.job, "run": run_id, "type": receiver.type}
-        place = _place(run, receiver)
-        wait_s, reason = self._begin_try(place), "its receiver fails"
+        log_fields = {"job": run.spec.job, "run": run_id, "type": receiver.type}
+        destination = _destination_of(run, receiver)
+        wait_s, reason = self._remaining_backoff_s(destination), "its receiver fails"
         if not wait_s:
             try:
-                await self._delivery.send(run, receiver, f"{run_id}.{number}", self._clock.now())
+                await self._delivery.send(run, receiver, f"{run_id}.{index}", self._clock.now())
             except (Invalid, Denied) as error:
                 reason = error.message
-            except ReceiverRefuses as error:
-                self._pauses.pop(place, None)  # the host itself works
+            except ReceiverUnavailable as error:
+                self._backoffs.pop(destination, None)  # the host itself works
                 wait_s, reason = error.retry_after_s, error.message
             except DecubeError as error:
                 reason = error.message
-                if place not in self._pauses:
-                    _log.info("notifications wait for a receiver", reason=reason, **facts)
-                wait_s = self._pause_of(place).extend()
+                if destination not in self._backoffs:
+                    _log.info("notifications wait for a receiver", reason=reason, **log_fields)
+                wait_s = self._backoff_of(destination).extend()
             else:
-                self._pauses.pop(place, None)
+                self._backoffs.pop(destination, None)
                 reason = ""
-        if wait_s and not self._is_given_up(run):
+        if wait_s and not self._should_give_up(run):
             return wait_s
         if reason:
-            _log.warning("a notification is given up", reason=reason, **facts)
+            _log.warning("a notification is given up", reason=reason, **log_fields)
         await self._remove(entry.row)
         return None
 
-    def _begin_try(self, place: str) -> float:
-        """Return the seconds until something may be sent to a place, 0 if it may be now."""
-        pause = self._pauses.get(place)
-        if pause is None:
+    def _remaining_backoff_s(self, destination: str) -> float:
+        """Return the remaining backoff of a destination, or 0 if the caller may send now."""
+        backoff = self._backoffs.get(destination)
+        if backoff is None:
             return 0.0
         now_s = self._clock.monotonic_s()
-        if pause.until_s > now_s:
-            return pause.until_s - now_s
-        pause.until_s = now_s + _TRY_S  # the others wait for the result of this one
+        if backoff.until_s > now_s:
+            return backoff.until_s - now_s
+        backoff.until_s = now_s + _PROBE_S  # the others wait for this probe
         return 0.0
 
-    def _pause_of(self, place: str) -> _Pause:
-        if len(self._pauses) >= _PAUSES_MAX:
+    def _backoff_of(self, destination: str) -> _DestinationBackoff:
+        if len(self._backoffs) >= _BACKOFFS_MAX:
             now_s = self._clock.monotonic_s()
-            self._pauses = {
-                name: pause for name, pause in self._pauses.items() if pause.until_s > now_s
+            self._backoffs = {
+                name: backoff for name, backoff in self._backoffs.items() if backoff.until_s > now_s
             }
-        return self._pauses.setdefault(place, _Pause(self._clock))
+        return self._backoffs.setdefault(destination, _DestinationBackoff(self._clock))
 
-    def _is_given_up(self, run: Run) -> bool:
-        ended = datetime.fromisoformat(run.status.finished_at)
-        return self._clock.now() - ended > GIVEN_UP_AFTER or len(self._waiting) > WAITING_MAX
+    def _should_give_up(self, run: Run) -> bool:
+        finished_at = datetime.fromisoformat(run.status.finished_at)
+        return (
+            self._clock.now() - finished_at > GIVE_UP_AFTER or len(self._outbox) > OUTBOX_SIZE_MAX
+        )
 
     async def _remove(self, row: KeyValue) -> None:
         await self._store.txn(Txn(success=(Delete(KeyRange(row.key)),)))
 
 
-def _place(run: Run, receiver: Notification) -> str:
-    """Return what fails together: a host, or the mail server."""
+def _destination_of(run: Run, receiver: Notification) -> str:
+    """Return the key that backoff applies to: a webhook's host or secret, or the mail server."""
     if receiver.secret:
         return f"{run.spec.job}/{receiver.secret}"
     return "mail" if receiver.type == "mail" else urlsplit(receiver.to).netloc
 
 
-def _view(row: KeyValue) -> tuple[str, int]:
+def _decode_key(row: KeyValue) -> tuple[str, int]:
     try:
-        return read_key(row.key)
+        return parse_outbox_key(row.key)
     except ValueError as error:
         raise Corrupt(f"{row.key!r} is not the key of a notification") from error

@@ -1,9 +1,9 @@
-"""Posts to a URL of a user, at an address that was checked.
+"""Posts to user-supplied URLs, with protection against server-side request forgery.
 
-The name is resolved once, and the connection goes to the address that passed the check. TLS and the
+The host is resolved once, and the connection goes to the address that passed the check; TLS and the
 `Host` header still use the name. Redirects are not followed: they would need the same check, and
-would carry the content to a server that the user did not name. Everything has a common time limit,
-so that a slow receiver occupies nothing for long.
+would send the content to a server that the user did not name. One timeout covers the whole request,
+so a slow receiver cannot hold a worker for long.
 """
 
 from __future__ import annotations
@@ -22,13 +22,13 @@ from decube.kit.http.messages import MalformedMessage, encode_request_head, read
 from decube.kit.refused_addresses import read_address, refusal_of
 from decube.kit.version import product_version
 from decube.model.names import shown
-from decube.parts.jobs.notifications.errors import ReceiverRefuses
+from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
     from decube.kit.refused_addresses import AnyNetwork
-    from decube.parts.jobs.definitions.webhook_urls import Target
+    from decube.parts.jobs.definitions.webhook_urls import WebhookUrl
 
     Resolve = Callable[[str, int], Awaitable[Sequence[str]]]
     Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
@@ -38,28 +38,28 @@ TIMEOUT_S: Final = 15.0
 _INTERIM: Final = (100, 102, 103)
 _SUCCESS: Final = range(200, 300)
 _REDIRECTS: Final = range(300, 400)
-_REFUSALS: Final = range(400, 500)
-_BUSY: Final = frozenset({408, 429})
+_CLIENT_ERRORS: Final = range(400, 500)
+_TRANSIENT_CLIENT_ERRORS: Final = frozenset({408, 429})
 # ARES_AI_NOSORT. To sort, c-ares opens a socket for each address that it found.
 _NO_SORT: Final = 1 << 7
 
 
 async def resolve(host: str, port: int) -> Sequence[str]:
-    """Return the addresses of a host. Raises `OSError`.
+    """Resolve a host name to its IP addresses. Raises `OSError`.
 
-    This uses no thread, unlike `getaddrinfo`, so that slow names delay nothing else.
+    Unlike `getaddrinfo`, this uses no thread, so slow lookups delay nothing else.
     """
     try:
         async with DNSResolver() as resolver:
-            found = await resolver.getaddrinfo(host, port=port, flags=_NO_SORT)
+            result = await resolver.getaddrinfo(host, port=port, flags=_NO_SORT)
     except DNSError as error:
         raise OSError(str(error.args[-1])) from error
-    addresses = [node.addr[0] for node in found.nodes]
-    return [one.decode() if isinstance(one, bytes) else one for one in addresses]
+    addresses = [node.addr[0] for node in result.nodes]
+    return [address.decode() if isinstance(address, bytes) else address for address in addresses]
 
 
-class Poster:
-    """Posts to URLs. `allowed` are networks that are not refused."""
+class WebhookClient:
+    """Posts JSON to webhooks. Internal addresses are blocked, except in the `allowed` networks."""
 
     def __init__(
         self,
@@ -73,62 +73,62 @@ class Poster:
         self._connect = connect
         self._timeout_s = timeout_s
 
-    async def post(self, target: Target, headers: Mapping[str, str], body: bytes) -> None:
-        """Post and return when the receiver has accepted it.
+    async def post(self, url: WebhookUrl, headers: Mapping[str, str], body: bytes) -> None:
+        """Post a body, and return once the receiver has accepted it.
 
-        Raises `Denied` for an address that is refused, `ReceiverRefuses` if the host works but not
+        Raises `Denied` for a blocked address, `ReceiverUnavailable` if the host works but rejects
         this URL, and `Unavailable` for all other failures.
         """
         try:
             async with asyncio.timeout(self._timeout_s):
-                reader, writer = await self._open(target)
+                reader, writer = await self._open(url)
                 try:
-                    writer.write(_request(target, headers, body))
+                    writer.write(_encode_request(url, headers, body))
                     response = await _read_response(reader)
                 except BaseException:
                     writer.transport.abort()  # closing would wait for the receiver
                     raise
                 writer.close()
-            _check(target, response)
+            _raise_for_status(url, response)
         except TimeoutError as error:
-            raise Unavailable(f"{target.host} did not answer in time") from error
+            raise Unavailable(f"{url.host} did not answer in time") from error
         except ssl.SSLError as error:
-            raise Unavailable(f"{target.host} has no valid TLS: {error.reason or error}") from error
+            raise Unavailable(f"{url.host} has no valid TLS: {error.reason or error}") from error
         except OSError as error:
-            raise Unavailable(f"cannot reach {target.host}: {system_reason(error)}") from error
+            raise Unavailable(f"cannot reach {url.host}: {system_reason(error)}") from error
 
-    async def _open(self, target: Target) -> Streams:
-        """Connect to the first address that is not refused and answers."""
-        refusals, failure = [], OSError("it has no address")
-        for address in await self._resolve(target.host, target.port):
+    async def _open(self, url: WebhookUrl) -> Streams:
+        """Connect to the host's first address that is allowed and reachable."""
+        blocked, failure = [], OSError("it has no address")
+        for address in await self._resolve(url.host, url.port):
             if reason := refusal_of(read_address(address), self._allowed):
-                refusals.append(f"{address} is {reason}")
+                blocked.append(f"{address} is {reason}")
                 continue
-            secure: dict[str, Any] = {}
-            if target.is_secure:
-                secure = {"ssl": _tls(), "server_hostname": target.host}
+            tls_options: dict[str, Any] = {}
+            if url.is_secure:
+                tls_options = {"ssl": _tls_context(), "server_hostname": url.host}
             try:
-                return await self._connect(address, target.port, **secure)
+                return await self._connect(address, url.port, **tls_options)
             except OSError as error:
                 failure = error
-        if refusals:
+        if blocked:
             raise Denied(
-                f"nothing is sent to {target.host}: {', '.join(refusals)}; "
+                f"nothing is sent to {url.host}: {', '.join(blocked)}; "
                 "jobs.notifications.allowed_networks permits it"
             )
         raise failure
 
 
-def _request(target: Target, headers: Mapping[str, str], body: bytes) -> bytes:
-    lines = {
-        "Host": target.authority,
+def _encode_request(url: WebhookUrl, headers: Mapping[str, str], body: bytes) -> bytes:
+    fields = {
+        "Host": url.authority,
         "User-Agent": f"decube/{product_version()}",
         "Content-Type": "application/json",
         "Content-Length": str(len(body)),
         "Connection": "close",
         **headers,
     }
-    return encode_request_head("POST", target.path, lines.items()) + body
+    return encode_request_head("POST", url.path, fields.items()) + body
 
 
 async def _read_response(reader: asyncio.StreamReader) -> tuple[int, str]:
@@ -144,15 +144,15 @@ async def _read_response(reader: asyncio.StreamReader) -> tuple[int, str]:
     return status, {name.lower(): value for name, value in headers}.get("location", "")
 
 
-def _check(target: Target, response: tuple[int, str]) -> None:
+def _raise_for_status(url: WebhookUrl, response: tuple[int, str]) -> None:
     status, location = response
     if status in _REDIRECTS:
-        text = f"{target.host} redirects to {_origin_of(location)}: use the URL there"
-        raise ReceiverRefuses(text, status=status)
+        message = f"{url.host} redirects to {_origin_of(location)}: use the URL there"
+        raise ReceiverUnavailable(message, status=status)
     if status not in _SUCCESS:
-        text = f"{target.host} responded with status {status}"
-        is_of_url = status in _REFUSALS and status not in _BUSY
-        raise (ReceiverRefuses if is_of_url else Unavailable)(text, status=status)
+        message = f"{url.host} responded with status {status}"
+        is_specific_to_url = status in _CLIENT_ERRORS and status not in _TRANSIENT_CLIENT_ERRORS
+        raise (ReceiverUnavailable if is_specific_to_url else Unavailable)(message, status=status)
 
 
 def _origin_of(location: str) -> str:
@@ -165,5 +165,5 @@ def _origin_of(location: str) -> str:
 
 
 @cache
-def _tls() -> ssl.SSLContext:
+def _tls_context() -> ssl.SSLContext:
     return ssl.create_default_context()

@@ -1,1 +1,1 @@
-"""Runs of jobs: their states, and what users do with them."""
+"""Runs of jobs: their state machine, storage, history, and dispatch to executors."""

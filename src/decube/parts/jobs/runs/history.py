@@ -1,4 +1,4 @@
-"""Lists of runs, the newest first, and the removal of old ones."""
+"""Lists runs newest first, with filters and pagination, and deletes old finished runs."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ from decube.kit.errors import Invalid
 from decube.model.names import shown
 from decube.model.timestamps import rfc3339_micro
 from decube.objects.codec import Codec
-from decube.parts.jobs.runs.ids import check_run_id, first_id
+from decube.parts.jobs.runs.ids import lowest_id_at, validate_run_id
 from decube.parts.jobs.runs.states import awaits_decision
-from decube.parts.jobs.runs.storage import FINISHED, RUNS, idempotency_key
+from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, idempotency_key
 from decube.parts.jobs.runs.types import Run, State
 from decube.store.backwards import last_page
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn
@@ -30,27 +30,27 @@ if TYPE_CHECKING:
 PAGE_DEFAULT: Final = 100
 PAGE_MAX: Final = 1000
 IN_DOUBT: Final = "IN_DOUBT"
-"""Selects the runs that wait for a decision, like a state."""
+"""A pseudo-state for filters: the runs that await an operator's decision after a rollback."""
 _STATES: Final = (*get_args(State), IN_DOUBT)
-_READ_MAX: Final = 10_000
-"""Runs that one request reads, if few of them are wanted."""
-_KEYS_AT_ONCE: Final = 2000
-_ROWS_AT_ONCE: Final = 500
-_REMOVED_AT_ONCE: Final = 50
+_SCANNED_RUNS_MAX: Final = 10_000
+"""Bounds the work of one list request whose filter matches few runs."""
+_KEY_PAGE_SIZE: Final = 2000
+_ROW_PAGE_SIZE: Final = 500
+_REMOVAL_PAGE_SIZE: Final = 50
 
 
-class Read(Protocol):
-    """Reads the first rows of a range, at one revision."""
+class RangeReader(Protocol):
+    """Reads the first rows of a key range, always at the same revision."""
 
     async def __call__(
         self, keys: KeyRange, limit: int, /, *, keys_only: bool = False
     ) -> RangeResult:
-        """Return up to `limit` rows, and the number of all."""
+        """Return up to `limit` rows, and the total count of the range."""
         ...
 
 
 class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """Which runs to list. Empty fields want all; `before` is the id after which a page begins."""
+    """Filters for a list of runs; empty fields match all. The page has only ids below `before`."""
 
     job: str = ""
     user: str = ""
@@ -61,11 +61,11 @@ class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def has_filter(self) -> bool:
-        """Whether some runs may not belong to the list."""
+        """Whether any filter is set."""
         return bool(self.job or self.user or self.state or self.schedule)
 
-    def wants(self, run: Run) -> bool:
-        """Return whether a run belongs to the list."""
+    def matches(self, run: Run) -> bool:
+        """Return whether a run passes all filters."""
         spec = run.spec
         return (
             self.job in ("", spec.job)
@@ -79,21 +79,21 @@ class RunQuery(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunPage(msgspec.Struct, frozen=True):
-    """Runs, the newest first. `before` begins the next page; "" at the end."""
+    """A page of runs, newest first. `before` is the cursor of the next page, or ""."""
 
     runs: list[Run]
     before: str = ""
 
 
-class History:
-    """The stored runs by age."""
+class RunHistory:
+    """Lists unfinished and finished runs together, and removes old ones."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows) -> None:
         self._store = store
-        self._codecs = {kind.root: Codec(kind, unreadable) for kind in (RUNS, FINISHED)}
+        self._codecs = {kind.root: Codec(kind, unreadable) for kind in (RUNS, FINISHED_RUNS)}
 
     async def list(self, query: RunQuery) -> RunPage:
-        """Read a page. It can have fewer runs than the limit and still have a successor.
+        """Read a page of runs. A page with fewer runs than the limit can still have a successor.
 
         Raises `Invalid`.
         """
@@ -102,29 +102,29 @@ class History:
                 f"state {shown(query.state)} does not exist: use {', '.join(_STATES)}",
                 field="state",
             )
-        before = check_run_id(query.before) if query.before else ""
+        before = validate_run_id(query.before) if query.before else ""
         limit = min(query.limit or PAGE_DEFAULT, PAGE_MAX)
         revision = (await self._store.range(RangeRequest(range=RUNS.scope(), limit=1))).revision
-        found: list[Run] = []
-        read = 0
-        # Without a filter, the first runs are the wanted ones.
+        runs: list[Run] = []
+        scanned = 0
+        # Without a filter, the first `limit` runs make the page.
         size = 0 if query.has_filter else limit
-        unfinished = self._newest(RUNS, before, size, revision)
-        finished = self._newest(FINISHED, before, size, revision)
-        async for run in _merged(unfinished, finished):
-            read += 1
-            if query.wants(run):
-                found.append(run)
-            if len(found) >= limit or read >= _READ_MAX:
-                return RunPage(found, run.metadata.name)
-        return RunPage(found)
+        unfinished = self._newest_first(RUNS, before, size, revision)
+        finished = self._newest_first(FINISHED_RUNS, before, size, revision)
+        async for run in _merge_newest_first(unfinished, finished):
+            scanned += 1
+            if query.matches(run):
+                runs.append(run)
+            if len(runs) >= limit or scanned >= _SCANNED_RUNS_MAX:
+                return RunPage(runs, run.metadata.name)
+        return RunPage(runs)
 
-    async def _newest(
+    async def _newest_first(
         self, kind: Kind[Run], before: str, size: int, revision: Revision
     ) -> AsyncIterator[Run]:
-        """Yield the runs of one kind, the newest first.
+        """Yield the unfinished or the finished runs, newest first.
 
-        `size` is the expected number, or 0 if the caller looks for a few among many.
+        `size` is the expected number of runs, or 0 if the caller scans many to find a few.
         """
 
         async def read(keys: KeyRange, limit: int, *, keys_only: bool = False) -> RangeResult:
@@ -143,19 +143,22 @@ class History:
                     yield run
 
     async def remove(self, older_than: datetime) -> tuple[str, ...]:
-        """Remove some of the runs that finished before a moment. Returns their ids."""
-        limit = rfc3339_micro(older_than)
-        start, end = FINISHED.scope().key, f"{FINISHED.root}{first_id(older_than)}".encode()
+        """Delete one batch of the runs that finished before a time, and return their ids."""
+        cutoff = rfc3339_micro(older_than)
+        start, end = (
+            FINISHED_RUNS.scope().key,
+            f"{FINISHED_RUNS.root}{lowest_id_at(older_than)}".encode(),
+        )
         while start < end:
             page = await self._store.range(
-                RangeRequest(range=KeyRange(start, end), limit=_REMOVED_AT_ONCE)
+                RangeRequest(range=KeyRange(start, end), limit=_REMOVAL_PAGE_SIZE)
             )
             if not page.kvs:
                 break
-            runs = [self._codecs[FINISHED.root].decode_or_report(row) for row in page.kvs]
-            old = [run for run in runs if run and run.status.finished_at < limit]
+            runs = [self._codecs[FINISHED_RUNS.root].decode_or_report(row) for row in page.kvs]
+            old = [run for run in runs if run and run.status.finished_at < cutoff]
             if old:
-                keys = [FINISHED.key(run.metadata.namespace, run.metadata.name) for run in old]
+                keys = [FINISHED_RUNS.key(run.metadata.namespace, run.metadata.name) for run in old]
                 keys += {idempotency_key(run.spec) for run in old if run.spec.idempotency_key}
                 await self._store.txn(Txn(success=tuple(Delete(KeyRange(key)) for key in keys)))
                 return tuple(run.metadata.name for run in old)
@@ -163,8 +166,8 @@ class History:
         return ()
 
 
-async def _pages(read: Read, keys: KeyRange, size: int) -> AsyncIterator[Sequence[KeyValue]]:
-    """Yield pages of at least `size` rows, the last ones first."""
+async def _pages(read: RangeReader, keys: KeyRange, size: int) -> AsyncIterator[Sequence[KeyValue]]:
+    """Yield a key range backwards, in pages of at least `size` rows."""
     while keys.key < keys.end:
         rows, keys = await last_page(read, keys, size)
         if not rows:
@@ -172,16 +175,16 @@ async def _pages(read: Read, keys: KeyRange, size: int) -> AsyncIterator[Sequenc
         yield rows
 
 
-async def _pages_by_keys(read: Read, keys: KeyRange) -> AsyncIterator[Sequence[KeyValue]]:
-    """Yield pages like `_pages`, but find the beginnings of many pages at once, by their keys."""
-    async for names in _pages(partial(read, keys_only=True), keys, _KEYS_AT_ONCE):
-        for end in range(len(names), 0, -_ROWS_AT_ONCE):
-            first, last = names[max(0, end - _ROWS_AT_ONCE)].key, names[end - 1].key
-            yield (await read(KeyRange(first, last + b"\0"), _ROWS_AT_ONCE)).kvs
+async def _pages_by_keys(read: RangeReader, keys: KeyRange) -> AsyncIterator[Sequence[KeyValue]]:
+    """Like `_pages`, but find the boundaries of many pages with one keys-only read."""
+    async for names in _pages(partial(read, keys_only=True), keys, _KEY_PAGE_SIZE):
+        for end in range(len(names), 0, -_ROW_PAGE_SIZE):
+            first, last = names[max(0, end - _ROW_PAGE_SIZE)].key, names[end - 1].key
+            yield (await read(KeyRange(first, last + b"\0"), _ROW_PAGE_SIZE)).kvs
 
 
-async def _merged(*streams: AsyncIterator[Run]) -> AsyncIterator[Run]:
-    """Merge runs from streams that each begin with the newest one."""
+async def _merge_newest_first(*streams: AsyncIterator[Run]) -> AsyncIterator[Run]:
+    """Merge streams of runs that are each sorted newest first."""
     heads = {stream: await anext(stream, None) for stream in streams}
     while True:
         best = max(

@@ -1,8 +1,8 @@
-"""Ids of runs: decimal numbers of 19 digits that sort by time.
+"""Run ids: 19-digit decimal numbers that sort by creation time.
 
-An id has the milliseconds since 1970 and 20 more bits, which begin at random and then count, so
-that runs of one server keep their order. Octavius' protocol has such ids as unsigned 64-bit
-numbers; they have 19 digits until the year 2248.
+An id is the milliseconds since 1970, followed by a 20-bit sequence number that starts at a random
+value, so the runs of one server keep their order. Octavius' protocol carries ids as unsigned 64-bit
+integers. They have 19 digits until the year 2248.
 """
 
 from __future__ import annotations
@@ -18,47 +18,47 @@ from decube.model.names import Name, shown
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
 
-_COUNT_BITS: Final = 20
-_START_MAX: Final = 1 << (_COUNT_BITS - 1)
-_AHEAD_MAX: Final = 60_000 << _COUNT_BITS
-"""Ids keep their order although the clock is corrected by up to a minute."""
-_FORM: Final = re.compile(r"[1-9][0-9]{18}")
+_SEQUENCE_BITS: Final = 20
+_SEQUENCE_START_MAX: Final = 1 << (_SEQUENCE_BITS - 1)
+_AHEAD_MAX: Final = 60_000 << _SEQUENCE_BITS
+"""Ids stay ordered if the clock is set back by up to a minute."""
+_RUN_ID: Final = re.compile(r"[1-9][0-9]{18}")
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
-class RunIds:
-    """Creates the ids of one server."""
+class RunIdGenerator:
+    """Generates increasing run ids on one server."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
         self._last = 0
 
     def new(self) -> Name:
-        """Return an id above all earlier ones, unless the clock was set back by more."""
-        first = _first(self._clock.now())
+        """Return an id above all earlier ones, unless the clock went back over a minute."""
+        lowest = _lowest_id(self._clock.now())
         self._last += 1
-        if self._last < first or self._last > first + _AHEAD_MAX:
-            # Other servers begin elsewhere in the same millisecond.
-            self._last = first + secrets.randbelow(_START_MAX)
+        if self._last < lowest or self._last > lowest + _AHEAD_MAX:
+            # A random start makes collisions with other servers unlikely.
+            self._last = lowest + secrets.randbelow(_SEQUENCE_START_MAX)
         return Name(str(self._last))
 
 
-def check_run_id(text: str) -> Name:
-    """Return `text` as the id of a run, or raise `Invalid`."""
-    if not _FORM.fullmatch(text):
-        raise Invalid(f"{shown(text)} is not the id of a run: it has 19 digits", field="run")
-    return Name(text)
+def validate_run_id(run_id: str) -> Name:
+    """Return `run_id` if it is a well-formed run id, or raise `Invalid`."""
+    if not _RUN_ID.fullmatch(run_id):
+        raise Invalid(f"{shown(run_id)} is not the id of a run: it has 19 digits", field="run")
+    return Name(run_id)
 
 
 def created_at(run_id: str) -> datetime:
-    """Return when an id was made."""
-    return _EPOCH + timedelta(milliseconds=int(run_id) >> _COUNT_BITS)
+    """Return the creation time that is encoded in a run id."""
+    return _EPOCH + timedelta(milliseconds=int(run_id) >> _SEQUENCE_BITS)
 
 
-def first_id(moment: datetime) -> str:
-    """Return the lowest id of a moment."""
-    return str(_first(moment))
+def lowest_id_at(time: datetime) -> str:
+    """Return the lowest run id that can be generated at a given time."""
+    return str(_lowest_id(time))
 
 
-def _first(moment: datetime) -> int:
-    return (moment - _EPOCH) // timedelta(milliseconds=1) << _COUNT_BITS
+def _lowest_id(time: datetime) -> int:
+    return (time - _EPOCH) // timedelta(milliseconds=1) << _SEQUENCE_BITS

@@ -1,8 +1,8 @@
-"""Notifications that are still to be sent: one key for each, `/decube/notifications/RUN.NUMBER`.
+"""The transactional outbox of notifications: one key each, `/decube/notifications/RUN.INDEX`.
 
-The transaction that ends a run writes them, so none is lost, and runs without receivers cost
-nothing. The key is deleted after the receiver has accepted the notification. If a server stops in
-between, it is sent again: at least once. What it says is in the finished run.
+The transaction that finishes a run writes the keys, so none is lost, and runs without receivers
+cost nothing. A key is deleted once its receiver has accepted the notification, so delivery is at
+least once. The content is rendered from the finished run.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from decube.store.types import KeyRange, Put
 if TYPE_CHECKING:
     from decube.parts.jobs.runs.types import Run
 
-OUTBOX: Final = f"{ROOT}notifications/"
-OUTBOX_KEYS: Final = KeyRange.prefix(OUTBOX.encode())
+OUTBOX_PREFIX: Final = f"{ROOT}notifications/"
+OUTBOX_KEYS: Final = KeyRange.prefix(OUTBOX_PREFIX.encode())
 _VALUE: Final = b"{}"
 
 
 def receivers_of(run: Run) -> tuple[Notification, ...]:
-    """Return all receivers of a run; their place in this list is their number."""
+    """Return all notification receivers of a run, in the order that outbox keys index."""
     spec = run.spec
     if not spec.callback_url:
         return spec.notify
@@ -30,21 +30,21 @@ def receivers_of(run: Run) -> tuple[Notification, ...]:
 
 
 def outbox_writes(run: Run) -> tuple[Put, ...]:
-    """Return what to write with the end of a run."""
+    """Return the outbox keys to write in the transaction that finishes a run."""
     return tuple(
-        Put(f"{OUTBOX}{run.metadata.name}.{number}".encode(), _VALUE)
-        for number, receiver in enumerate(receivers_of(run))
-        if _is_wanted(receiver, run) and not run.status.is_notified
+        Put(f"{OUTBOX_PREFIX}{run.metadata.name}.{index}".encode(), _VALUE)
+        for index, receiver in enumerate(receivers_of(run))
+        if _should_notify(receiver, run) and not run.status.is_notified
     )
 
 
-def read_key(key: bytes) -> tuple[str, int]:
-    """Return the run's id and the number of the receiver. Raises `ValueError`."""
-    run_id, _, number = key.decode().removeprefix(OUTBOX).partition(".")
-    return run_id, int(number)
+def parse_outbox_key(key: bytes) -> tuple[str, int]:
+    """Return the run id and the receiver index in an outbox key. Raises `ValueError`."""
+    run_id, _, index = key.decode().removeprefix(OUTBOX_PREFIX).partition(".")
+    return run_id, int(index)
 
 
-def _is_wanted(receiver: Notification, run: Run) -> bool:
+def _should_notify(receiver: Notification, run: Run) -> bool:
     state = run.status.state
     if receiver.when == "success":
         return state == "SUCCEEDED"

@@ -1,4 +1,4 @@
-"""What users do with runs: queue, find, cancel, and start again."""
+"""The user-facing operations on runs: queue, read, cancel and retry."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ from decube.model.timestamps import rfc3339
 from decube.objects.codec import stamped
 from decube.objects.companions import NO_COMPANIONS
 from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
-from decube.parts.jobs.definitions.webhook_urls import read_url
-from decube.parts.jobs.runs.ids import RunIds
-from decube.parts.jobs.runs.states import awaits_decision, cancelled, is_finished, superseded
+from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
+from decube.parts.jobs.runs.ids import RunIdGenerator
+from decube.parts.jobs.runs.states import awaits_decision, cancel, is_finished, supersede
 from decube.parts.jobs.runs.storage import (
     BATCH_MAX,
     RUNS,
-    Change,
+    RunUpdate,
     idempotency_key,
     in_batches,
     is_absent,
@@ -43,27 +43,27 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.model.names import Name
     from decube.objects.companions import Companions
-    from decube.parts.jobs.definitions.catalog import Catalogue
-    from decube.parts.jobs.runs.storage import RunRows
+    from decube.parts.jobs.definitions.catalog import JobCatalog
+    from decube.parts.jobs.runs.storage import RunStorage
     from decube.parts.jobs.types import Job
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 
-KEY_LENGTH_MAX: Final = 256
-REQUESTS_MAX: Final = 1000
-"""Runs in one request."""
-_DRAFTS_AT_ONCE: Final = 20
+IDEMPOTENCY_KEY_LENGTH_MAX: Final = 256
+BATCH_RUNS_MAX: Final = 1000
+"""The maximum number of runs in one batch request."""
+_RUNS_PER_YIELD: Final = 20
 
 
-class Runs:
-    """The runs of all jobs."""
+class RunService:
+    """Queues, reads, cancels and retries runs."""
 
-    def __init__(self, store: Store, rows: RunRows, catalogue: Catalogue, clock: Clock) -> None:
+    def __init__(self, store: Store, rows: RunStorage, catalog: JobCatalog, clock: Clock) -> None:
         self._store = store
         self._rows = rows
-        self._catalogue = catalogue
+        self._catalog = catalog
         self._clock = clock
-        self.new_id = RunIds(clock).new
+        self.new_id = RunIdGenerator(clock).new
 
     async def queue(
         self,
@@ -73,31 +73,39 @@ class Runs:
         run_id: Name | None = None,
         companions: Companions = NO_COMPANIONS,
     ) -> Run:
-        """Queue a run, with this id if one is given. It is durable when this returns.
+        """Durably queue a run, with `run_id` if that is given.
 
-        Raises `Invalid`, `Denied`, `NotFound`, and `Conflict` if a compare of `companions` fails.
+        `companions` are committed in the same transaction. Raises `Invalid`, `Denied`, `NotFound`,
+        and `Conflict` if a comparison of `companions` fails.
         """
-        run = await self._draft(user, request)
+        run = await self._build_run(user, request)
         if run_id is not None:
             run = _with_id(run, run_id)
         (result,) = await self._store_runs([run], companions)
         return result
 
     async def queue_all(self, user: User, requests: Sequence[RunRequest]) -> list[Run]:
-        """Queue many runs. Nothing is queued if one request is invalid.
+        """Queue a batch of runs. Nothing is queued if any request is invalid.
 
-        Nor if an earlier run has one of the keys and other arguments, which raises `Conflict`.
+        Raises `Conflict`, also without queueing, if an idempotency key was used with other
+        arguments.
         """
-        if len(requests) > REQUESTS_MAX:
-            raise Invalid(f"{len(requests)} runs, at most {REQUESTS_MAX} are allowed", field="runs")
-        keys = [(one.job, one.idempotency_key) for one in requests if one.idempotency_key]
+        if len(requests) > BATCH_RUNS_MAX:
+            raise Invalid(
+                f"{len(requests)} runs, at most {BATCH_RUNS_MAX} are allowed", field="runs"
+            )
+        keys = [
+            (request.job, request.idempotency_key)
+            for request in requests
+            if request.idempotency_key
+        ]
         if len(set(keys)) < len(keys):
             raise Invalid("two runs have the same idempotency_key", field="idempotency_key")
         jobs: dict[str, Job] = {}
         drafts: list[Run] = []
-        async for portion in in_portions(requests, _DRAFTS_AT_ONCE):
-            drafts += [await self._draft(user, request, jobs) for request in portion]
-        await self._check_keys([run for run in drafts if run.spec.idempotency_key])
+        async for chunk in in_portions(requests, _RUNS_PER_YIELD):
+            drafts += [await self._build_run(user, request, jobs) for request in chunk]
+        await self._validate_idempotency_keys([run for run in drafts if run.spec.idempotency_key])
         return await self._store_runs(drafts)
 
     async def get(self, run_id: str) -> Run:
@@ -105,14 +113,14 @@ class Runs:
         return await self._rows.get(run_id)
 
     async def cancel(self, run_id: str, user: User) -> Run:
-        """Cancel a run. If an executor has it, that stops it first. Raises `NotFound`."""
-        change = partial(cancelled, user=user.name, now=self._clock.now())
-        return await self._rows.change(Change(run_id, change))
+        """Cancel a run. An active run ends once its executor has stopped it. Raises `NotFound`."""
+        transition = partial(cancel, user=user.name, now=self._clock.now())
+        return await self._rows.update(RunUpdate(run_id, transition))
 
     async def retry(self, run_id: str, user: User) -> Run:
-        """Queue a finished run again, as the job is published now. Raises like `queue`.
+        """Queue a new run with the arguments of a finished one, and the job's current definition.
 
-        A run that waits for a decision ends as LOST. The new one has its own id and log.
+        A run that awaits a decision after a rollback ends as LOST first. Raises like `queue`.
         """
         run = await self.get(run_id)
         if not is_finished(run) and not awaits_decision(run):
@@ -130,50 +138,50 @@ class Runs:
             callback_url=spec.callback_url,
             retry_of=run_id,
         )
-        draft = await self._draft(user, request)
+        draft = await self._build_run(user, request)
         if not is_finished(run):
-            end = partial(superseded, user=user.name, now=self._clock.now())
-            await self._rows.change(Change(run_id, end))
+            transition = partial(supersede, user=user.name, now=self._clock.now())
+            await self._rows.update(RunUpdate(run_id, transition))
         (queued,) = await self._store_runs([draft])
         return queued
 
     async def limits_of(self, job: str) -> dict[str, int]:
-        """Return the limits that a run of a job counts for; none if it is not published."""
+        """Return the concurrency limits of a job; none if the job does not exist."""
         try:
-            return _limits(await self._catalogue.get(job), RunRequest(job=job))
+            return _concurrency_limits(await self._catalog.get(job), RunRequest(job=job))
         except (NotFound, Invalid, Corrupt):
             return {}
 
-    async def _draft(
+    async def _build_run(
         self, user: User, request: RunRequest, jobs: dict[str, Job] | None = None
     ) -> Run:
-        """Check a request and return its run."""
+        """Validate a request and build its run, without storing it."""
         jobs = {} if jobs is None else jobs
-        job = jobs.get(request.job) or await self._catalogue.get(request.job)
+        job = jobs.get(request.job) or await self._catalog.get(request.job)
         jobs[request.job] = job
-        arguments = await self._catalogue.check(job, user, request.arguments)
+        arguments = await self._catalog.admit(job, user, request.arguments)
         priority = job.spec.priority if request.priority is None else request.priority
         if not 0 <= priority <= PRIORITY_MAX:
             raise Invalid(
                 f"priority {priority} is not between 0 and {PRIORITY_MAX}", field="priority"
             )
-        if len(request.idempotency_key) > KEY_LENGTH_MAX:
+        if len(request.idempotency_key) > IDEMPOTENCY_KEY_LENGTH_MAX:
             raise Invalid(
-                f"idempotency_key has more than {KEY_LENGTH_MAX} characters",
+                f"idempotency_key has more than {IDEMPOTENCY_KEY_LENGTH_MAX} characters",
                 field="idempotency_key",
             )
         if request.callback_url:
-            read_url(request.callback_url, "callback_url")
+            parse_webhook_url(request.callback_url, "callback_url")
         secret = arguments.secret
         spec = RunSpec(
             job=request.job,
-            task=_task(job),
+            task=_task_of(job),
             arguments=dict(arguments.plain),
-            secret_arguments=await self._catalogue.seal(secret),
-            secret_names=(*(one.name for one in job.spec.env_vars.secrets), *secret),
+            secret_arguments=await self._catalog.seal(secret),
+            secret_names=(*(declared.name for declared in job.spec.env_vars.secrets), *secret),
             user=user.name,
             priority=priority,
-            limits=_limits(job, request),
+            limits=_concurrency_limits(job, request),
             notify=(*job.spec.notify, *request.notify)[:RECEIVERS_MAX],
             idempotency_key=request.idempotency_key,
             callback_url=request.callback_url,
@@ -191,35 +199,35 @@ class Runs:
     async def _store_runs(
         self, drafts: Sequence[Run], companions: Companions = NO_COMPANIONS
     ) -> list[Run]:
-        """Store runs. Returns an earlier run with the same idempotency key."""
+        """Store new runs. For a repeated idempotency key, return the existing run instead."""
         stored = []
-        creations = ((run, self._creation(run)) for run in drafts)
+        creations = ((run, self._create_txn(run)) for run in drafts)
         for batch in in_batches(creations, lambda creation: creation[1]):
             nested = tuple(txn for _, txn in batch)
-            answer = await self._store.txn(
+            response = await self._store.txn(
                 Txn(compares=companions.compares, success=(*nested, *companions.writes))
             )
-            if not answer.succeeded:
+            if not response.succeeded:
                 raise Conflict("the run was not queued: what it depends on has changed")
-            for (run, _), result in zip(batch, answer.results, strict=False):
+            for (run, _), result in zip(batch, response.results, strict=False):
                 require(isinstance(result, TxnResult), "a nested transaction has its own result")
                 if isinstance(result, TxnResult) and result.succeeded:
                     stored.append(stamped(run, ResourceVersion(result.revision)))
                 else:
-                    stored.append(await self._earlier(run, result))
+                    stored.append(await self._resolve_create_conflict(run, result))
         return stored
 
-    async def _check_keys(self, drafts: Sequence[Run]) -> None:
-        """Raise `Conflict` if an earlier run has the same idempotency key and other arguments."""
+    async def _validate_idempotency_keys(self, drafts: Sequence[Run]) -> None:
+        """Raise `Conflict` if an idempotency key was used before with other arguments."""
         for start in range(0, len(drafts), BATCH_MAX):
-            some = drafts[start : start + BATCH_MAX]
-            reads = tuple(_read_key(run) for run in some)
-            answer = await self._store.txn(Txn(success=reads))
-            for run, found in zip(some, answer.results, strict=True):
-                if isinstance(found, RangeResult) and found.kvs:
-                    await self._same(run, found.kvs[0])
+            batch = drafts[start : start + BATCH_MAX]
+            reads = tuple(_read_idempotency_key(run) for run in batch)
+            response = await self._store.txn(Txn(success=reads))
+            for run, result in zip(batch, response.results, strict=True):
+                if isinstance(result, RangeResult) and result.kvs:
+                    await self._existing_run(run, result.kvs[0])
 
-    def _creation(self, run: Run) -> Txn:
+    def _create_txn(self, run: Run) -> Txn:
         key = RUNS.key(run.metadata.namespace, run.metadata.name)
         writes: list[Operation] = [Put(key, self._rows.codec.encode(run))]
         compares = [is_absent(key)]
@@ -228,34 +236,34 @@ class Runs:
             name = idempotency_key(run.spec)
             compares.append(is_absent(name))
             writes.append(Put(name, run.metadata.name.encode()))
-            reads = (_read_key(run),)
+            reads = (_read_idempotency_key(run),)
         return Txn(compares=tuple(compares), success=tuple(writes), failure=reads)
 
-    async def _earlier(self, run: Run, result: object) -> Run:
-        """Return the run that an earlier request with the same key queued."""
+    async def _resolve_create_conflict(self, run: Run, result: object) -> Run:
+        """Handle a failed create: return the run with this idempotency key, or retry the id."""
         reads = result.results if isinstance(result, TxnResult) else ()
         rows = reads[0].kvs if reads and isinstance(reads[0], RangeResult) else ()
         if not rows:
             # Another server made the same id in this millisecond.
             (stored,) = await self._store_runs([_with_id(run, self.new_id())])
             return stored
-        return await self._same(run, rows[0])
+        return await self._existing_run(run, rows[0])
 
-    async def _same(self, run: Run, key: KeyValue) -> Run:
-        """Return the run that an idempotency key names. Raises `Conflict` if it is another one."""
-        earlier = await self.get(key.value.decode())
-        if self._arguments_of(earlier) != self._arguments_of(run):
+    async def _existing_run(self, run: Run, key: KeyValue) -> Run:
+        """Return the run of an idempotency key. Raises `Conflict` if its arguments differ."""
+        existing = await self.get(key.value.decode())
+        if self._arguments_of(existing) != self._arguments_of(run):
             raise Conflict(
-                f"run {earlier.metadata.name} has the same idempotency key and other arguments"
+                f"run {existing.metadata.name} has the same idempotency key and other arguments"
             )
-        return earlier
+        return existing
 
     def _arguments_of(self, run: Run) -> dict[str, str]:
-        """Return all arguments, also the secret ones. Raises `KeyMissing`."""
-        return {**run.spec.arguments, **self._catalogue.open(run.spec.secret_arguments)}
+        """Return all arguments of a run, with the secret ones decrypted. Raises `KeyMissing`."""
+        return {**run.spec.arguments, **self._catalog.open(run.spec.secret_arguments)}
 
 
-def _read_key(run: Run) -> RangeRequest:
+def _read_idempotency_key(run: Run) -> RangeRequest:
     return RangeRequest(range=KeyRange(idempotency_key(run.spec)))
 
 
@@ -264,19 +272,19 @@ def _with_id(run: Run, run_id: Name) -> Run:
     return msgspec.structs.replace(run, metadata=metadata)
 
 
-def _task(job: Job) -> Task:
+def _task_of(job: Job) -> Task:
     spec = job.spec
     return Task(**{name: getattr(spec, name) for name in Task.__struct_fields__})
 
 
-def _limits(job: Job, request: RunRequest) -> dict[str, int]:
-    """Return the limits that a run of the job counts for, by name."""
+def _concurrency_limits(job: Job, request: RunRequest) -> dict[str, int]:
+    """Return the concurrency limits that apply to a run of a job, by name."""
     spec, limits = job.spec, {}
     if request.is_alone:
         limits[f"schedule/{request.schedule}"] = 1
     if spec.max_running:
         limits[f"job/{job.metadata.name}"] = spec.max_running
-    for label, number in spec.max_running_by_label.items():
+    for label, limit in spec.max_running_by_label.items():
         if label in job.metadata.labels:
-            limits[f"label/{label}={job.metadata.labels[label]}"] = number
+            limits[f"label/{label}={job.metadata.labels[label]}"] = limit
     return limits

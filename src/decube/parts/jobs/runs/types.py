@@ -1,4 +1,4 @@
-"""Runs as they are stored, at `/decube/runs/ID` and, once finished, `/decube/finished-runs/ID`."""
+"""Runs as stored at `/decube/runs/ID` and, once finished, at `/decube/finished-runs/ID`."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from decube.parts.jobs.types import PRIORITY_DEFAULT, Notification, Task
 State = Literal[
     "PENDING", "ASSIGNED", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED", "TIMED_OUT", "LOST"
 ]
-"""ASSIGNED: an executor was given the run, but has not started it. LOST: its executor was lost; the
-run is finished, or its job may still run there (`on_lost: keep`)."""
+"""ASSIGNED: dispatched to an executor that has not started it yet. LOST: its executor was lost; the
+run is finished, or with `on_lost: keep` its job may still be running there."""
 
 ATTEMPTS_KEPT_MAX: Final = 20
 
 
 class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
-    """One start of a run, after its end. Times are RFC 3339 with microseconds."""
+    """A finished attempt of a run. Timestamps are RFC 3339 with microseconds."""
 
     number: int
     state: State
@@ -31,10 +31,11 @@ class Attempt(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What was requested. `secret_arguments` is encrypted, see `parts.jobs.secrets`.
+    """The immutable request of a run: the job's task, its arguments, and who queued it.
 
-    `limits` are names of limits with the number of runs that may exist below each. A run that
-    `is_recreated` was lost with a rollback of the store, and only its executor knew it.
+    `secret_arguments` is encrypted; see `definitions.secrets`. `limits` maps each concurrency limit
+    that applies to its maximum number of active runs. `is_recreated` marks a run that a rollback of
+    the store had lost, and that was rebuilt from what its executor knew.
     """
 
     job: str = ""
@@ -55,17 +56,17 @@ class RunSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What happened so far.
+    """The observed state of a run and of its current attempt.
 
-    `attempt` is the number of the current start, from 1; reports about another one are refused.
+    `attempt` is the number of the current attempt, from 1; reports on any other are stale.
     `session` identifies the executor's process, and `server` is the `node.id` of the server that it
-    used last. `losses` counts the executors that were lost with it. `not_before` delays the next
-    attempt; while `is_blocked`, that is because something is missing, such as a secret. `attempts`
-    has the latest earlier ones. `slots` are the places that the run takes below limits.
+    used last. `losses` counts lost executors. `not_before` delays the next attempt; `is_blocked`
+    says that the cause is a missing prerequisite, such as a secret. `attempts` holds recent earlier
+    attempts. `slots` are the concurrency slots that the run holds, one per limit.
 
-    After a rollback of the store, a run `is_restored` until its executor has registered again. One
-    that `is_in_doubt` may have gone further than this status says, and never starts by itself. If
-    it `is_notified`, its end was announced before the rollback.
+    After a rollback of the store, a run `is_restored` until its executor has registered again. A
+    run that `is_in_doubt` may have progressed further than this status says, and is never
+    dispatched. `is_notified` says that its notifications were sent before the rollback.
     """
 
     state: State = "PENDING"
@@ -91,20 +92,18 @@ class RunStatus(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Run(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """A run as it is stored. `metadata.name` is its id, and `metadata.labels` are the job's."""
+    """One execution of a job. `metadata.name` is its id; `metadata.labels` are the job's."""
 
     spec: RunSpec = RunSpec()
     status: RunStatus = RunStatus()
 
 
-# MERGED Requests for runs.
-
-
 class RunRequest(msgspec.Struct, frozen=True, kw_only=True):
-    """A run to queue. A repeated `idempotency_key` of the same user and job gives the same run.
+    """A request to queue a run.
 
-    `priority` None means that of the job. With `is_alone` it waits until no other run of the
-    schedule exists. `notify` are receivers in addition to those of the job.
+    Repeating an `idempotency_key` for the same user and job returns the first run. `priority` None
+    means the job's priority. With `is_alone`, the run waits until no other run of its schedule is
+    active. `notify` adds receivers to the job's.
     """
 
     job: str

@@ -1,1 +1,1 @@
-"""Schedules: when jobs run by themselves."""
+"""Schedules: launch runs of a job by a cron expression, or once at a given date."""

@@ -1,7 +1,12 @@
-"""Starts runs at their times, on the leader.
+"""Launches the runs of schedules on the leader, exactly once for each launch time.
 
-Each schedule waits in one queue until its next time, or until it changes. Nothing is lost between
-two leaders: what is due follows from the stored schedules.
+`ScheduleTimer` is a controller that requeues each schedule for its next time. A leader failover
+loses nothing, because the due times follow from the stored schedules.
+
+`ScheduleLauncher` queues a run in the transaction that records its time in the schedule, on the
+condition that the schedule is unchanged. So of two servers that both believe they lead, or of two
+users, only one succeeds. Manual launches count for the overlap policy too: each updates the
+schedule, and the list of unfinished runs is at least as new as the schedule.
 """
 
 from __future__ import annotations
@@ -18,7 +23,7 @@ from decube.model.timestamps import rfc3339
 from decube.objects.cache import Cache
 from decube.objects.codec import Codec
 from decube.parts.jobs.schedules.runs import ScheduledRun
-from decube.parts.jobs.schedules.types import SCHEDULES, due_time, is_ahead, next_times
+from decube.parts.jobs.schedules.types import SCHEDULES, due_time, is_ahead_of_clock, next_times
 from decube.reconcile.leader import LeaderController
 
 if TYPE_CHECKING:
@@ -35,30 +40,30 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 SLEEP_S_MAX: Final = 600.0
-"""The wall clock can be set while a schedule waits."""
-CONFLICT_S: Final = 1.0
+"""The longest requeue delay, because the wall clock can be set while a schedule waits."""
+CONFLICT_REQUEUE_S: Final = 1.0
 KEPT_AFTER_LAST_RUN: Final = timedelta(days=7)
-"""How long a schedule with one date remains after it."""
+"""How long a one-time schedule is kept after its date."""
 _WORKERS: Final = 8
 
 _SYSTEM_CLOCK: Final = SystemClock()
-_WAITING_MAX: Final = 1
+_QUEUED_RUNS_MAX: Final = 1
 _log = structlog.get_logger("decube.schedules")
 
 
 class ScheduleTimer:
-    """Runs the schedules of a store while this server leads."""
+    """The controller that launches due schedules while this server is the leader."""
 
     def __init__(
         self,
         store: Store,
         unreadable: UnreadableRows,
-        starter: Starter,
+        launcher: ScheduleLauncher,
         *,
         is_leader: Callable[[], bool],
         clock: Clock = _SYSTEM_CLOCK,
     ) -> None:
-        self._starter = starter
+        self._launcher = launcher
         self._clock = clock
         decode = Codec(SCHEDULES, unreadable).decode
         self._controller = LeaderController(
@@ -75,13 +80,13 @@ class ScheduleTimer:
         await self._controller.run()
 
     async def _reconcile(self, entry: Entry[Schedule]) -> float | None:
-        """Start the run that is due; return the seconds until the next time."""
+        """Launch a schedule if it is due, and return the seconds until it must be requeued."""
         schedule, now = entry.view, self._clock.now()
         try:
-            if await self._has_decided(schedule, now):
-                return None  # this changed the schedule, which is reconciled again
+            if await self._handle_due_time(schedule, now):
+                return None  # the update triggers the next reconcile
         except Conflict:
-            return CONFLICT_S  # the schedule has changed, and its new version comes soon
+            return CONFLICT_REQUEUE_S  # the cache is stale, and gets the new version soon
         if upcoming := next_times(schedule, now, 1):
             return _seconds_until(upcoming[0], now)
         if not schedule.spec.at or schedule.spec.paused:
@@ -89,71 +94,63 @@ class ScheduleTimer:
         end = datetime.fromisoformat(schedule.spec.at) + KEPT_AFTER_LAST_RUN
         if now < end:
             return _seconds_until(end, now)
-        await self._starter.remove(schedule)
+        await self._launcher.remove(schedule)
         return None
 
-    async def _has_decided(self, schedule: Schedule, now: datetime) -> bool:
-        """Start the run that is due. Return whether there was something to decide."""
-        if is_ahead(schedule, now):
-            await self._starter.decide_again(schedule, now)
+    async def _handle_due_time(self, schedule: Schedule, now: datetime) -> bool:
+        """Launch or skip the due time, and return whether that updated the schedule."""
+        if is_ahead_of_clock(schedule, now):
+            await self._launcher.reset_to_now(schedule, now)
         elif (time := due_time(schedule, now)) is not None:
-            await self._starter.start_scheduled(schedule, time, now)
+            await self._launcher.launch_due(schedule, time, now)
         else:
             return False
         return True
 
 
-def _seconds_until(moment: datetime, now: datetime) -> float:
-    return min((moment - now).total_seconds(), SLEEP_S_MAX)
+def _seconds_until(time: datetime, now: datetime) -> float:
+    return min((time - now).total_seconds(), SLEEP_S_MAX)
 
 
-# MERGED Starts the runs of a schedule, each time exactly once.
-# MERGED
-# MERGED The run is queued in the transaction that writes its time to the schedule, under the condition that
-# MERGED the schedule has not changed since it was read. Of several servers that all believe to lead, one
-# MERGED succeeds, and so does one of two users. Runs that users start count for the overlap, too: each of
-# MERGED them changes the schedule, and the list of unfinished runs is at least as new as the schedule.
-
-
-class Starter:
-    """Starts runs at scheduled times, or when a user wants one."""
+class ScheduleLauncher:
+    """Queues the runs of schedules, applying their overlap policy and catch-up window."""
 
     def __init__(self, schedules: Objects[Schedule], runs: RunSubmitter) -> None:
         self._schedules = schedules
         self._runs = runs
 
-    async def start_scheduled(self, schedule: Schedule, time: datetime, now: datetime) -> None:
-        """Decide about a time that is due: start its run, or record why there is none.
+    async def launch_due(self, schedule: Schedule, time: datetime, now: datetime) -> None:
+        """Handle a due launch time: queue its run, or record why it is skipped.
 
         Raises `Conflict` if the schedule has changed.
         """
         late_s = (now - time).total_seconds()
         if late_s > schedule.spec.catch_up_seconds:
             reason = f"no server started it until {rfc3339(now)}: see catch_up_seconds"
-            await self._record(schedule, time, reason)
+            await self._record_skipped(schedule, time, reason)
             return
         unfinished = await self._unfinished(schedule)
-        if reason := _obstacle(schedule, unfinished):
-            await self._record(schedule, time, reason)
+        if reason := _overlap_conflict(schedule, unfinished):
+            await self._record_skipped(schedule, time, reason)
             return
         try:
-            await self._start(schedule, time, schedule.spec.owner, unfinished, is_forced=False)
+            await self._launch(schedule, time, schedule.spec.owner, unfinished, is_manual=False)
         except (NotFound, Invalid, Denied) as error:
-            await self._record(schedule, time, error.message)
+            await self._record_skipped(schedule, time, error.message)
 
-    async def start_now(self, schedule: Schedule, now: datetime, user: User) -> Name:
-        """Start a run for a user and return its id.
+    async def launch_now(self, schedule: Schedule, now: datetime, user: User) -> Name:
+        """Launch a run manually and return its id.
 
-        Raises `Conflict` if the overlap policy forbids it or the schedule has changed, and what
-        `RunSubmitter.queue` raises.
+        Raises `Conflict` if the overlap policy forbids it or the schedule has changed, and the
+        errors of `RunSubmitter.queue`.
         """
         unfinished = await self._unfinished(schedule)
-        if reason := _obstacle(schedule, unfinished):
+        if reason := _overlap_conflict(schedule, unfinished):
             raise Conflict(f"schedule {schedule.metadata.name} starts no run now: {reason}")
-        return await self._start(schedule, now, user, unfinished, is_forced=True)
+        return await self._launch(schedule, now, user, unfinished, is_manual=True)
 
-    async def decide_again(self, schedule: Schedule, now: datetime) -> None:
-        """Let all times from now on run. Raises `Conflict` if the schedule has changed."""
+    async def reset_to_now(self, schedule: Schedule, now: datetime) -> None:
+        """Reset `decided_until` to now, after a wrong clock moved it. Raises `Conflict`."""
         status = replace(schedule.status, decided_until=rfc3339(now))
         await self._schedules.update(
             "",
@@ -164,7 +161,7 @@ class Starter:
         _log.warning("a wrong clock had run a schedule", schedule=schedule.metadata.name)
 
     async def remove(self, schedule: Schedule) -> None:
-        """Delete a schedule whose only date has passed. Raises `Conflict` if it has changed."""
+        """Delete a one-time schedule whose date has passed. Raises `Conflict` if it has changed."""
         metadata = schedule.metadata
         await self._schedules.delete("", metadata.name, expected=metadata.resource_version)
         _log.info("a schedule whose date has passed was deleted", schedule=metadata.name)
@@ -175,14 +172,14 @@ class Starter:
         metadata = schedule.metadata
         return await self._runs.unfinished(metadata.name, metadata.resource_version)
 
-    async def _start(
+    async def _launch(
         self,
         schedule: Schedule,
         time: datetime,
         user: User,
         unfinished: Sequence[Name],
         *,
-        is_forced: bool,
+        is_manual: bool,
     ) -> Name:
         metadata, spec = schedule.metadata, schedule.spec
         run = ScheduledRun(
@@ -190,49 +187,49 @@ class Starter:
             job=spec.job,
             arguments=spec.arguments,
             schedule=metadata.name,
-            scheduled_at="" if is_forced else rfc3339(time),
+            scheduled_at="" if is_manual else rfc3339(time),
             is_alone=spec.overlap in ("queue", "replace"),
             notify=spec.notify,
         )
         companions = await self._schedules.prepare_update(
             "",
             metadata.name,
-            lambda current: _decided(current, time, run=run.id, is_forced=is_forced),
+            lambda current: _with_launch(current, time, run=run.id, is_manual=is_manual),
             expected=metadata.resource_version,
         )
         await self._runs.queue(user, run, companions=companions)
         if spec.overlap == "replace":
-            # Only after the new run is certain: another server may be faster with it.
+            # Cancel only after the launch has succeeded: another server may have won it.
             for run_id in unfinished:
                 await self._runs.cancel(run_id, user)
         return run.id
 
-    async def _record(self, schedule: Schedule, time: datetime, reason: str) -> None:
-        """Record a time without a run."""
+    async def _record_skipped(self, schedule: Schedule, time: datetime, reason: str) -> None:
+        """Record in the status that a launch time was skipped, and why."""
         name = schedule.metadata.name
         await self._schedules.update(
             "",
             name,
-            lambda current: _decided(current, time, reason=reason),
+            lambda current: _with_launch(current, time, reason=reason),
             expected=schedule.metadata.resource_version,
         )
         _log.warning("a scheduled time has no run", schedule=name, time=rfc3339(time), why=reason)
 
 
-def _obstacle(schedule: Schedule, unfinished: Sequence[Name]) -> str:
-    """Return why the overlap policy allows no further run, or ""."""
+def _overlap_conflict(schedule: Schedule, unfinished: Sequence[Name]) -> str:
+    """Return why the overlap policy forbids another run, or ""."""
     policy = schedule.spec.overlap
     if policy == "skip" and unfinished:
         return f"run {unfinished[0]} is unfinished"
-    if policy == "queue" and len(unfinished) > _WAITING_MAX:
+    if policy == "queue" and len(unfinished) > _QUEUED_RUNS_MAX:
         return f"run {unfinished[-1]} waits already"
     return ""
 
 
-def _decided(
-    schedule: Schedule, time: datetime, *, run: str = "", reason: str = "", is_forced: bool = False
+def _with_launch(
+    schedule: Schedule, time: datetime, *, run: str = "", reason: str = "", is_manual: bool = False
 ) -> Schedule:
     status = replace(schedule.status, last_time=rfc3339(time), last_run=run, last_reason=reason)
-    if not is_forced:
+    if not is_manual:
         status = replace(status, decided_until=rfc3339(time))
     return replace(schedule, status=status)

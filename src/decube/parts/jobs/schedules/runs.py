@@ -1,4 +1,4 @@
-"""What schedules need from runs."""
+"""The interface through which schedules queue and cancel runs, and its implementation."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from decube.model.names import Name, Namespace
 from decube.parts.jobs.runs.storage import RUNS, is_absent
 from decube.parts.jobs.runs.types import RunRequest
-from decube.parts.jobs.schedules.types import Arguments
+from decube.parts.jobs.schedules.types import StoredArguments
 from decube.parts.jobs.types import Notification
 
 if TYPE_CHECKING:
@@ -19,18 +19,18 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.model.metadata import ResourceVersion
     from decube.objects.companions import Companions
-    from decube.parts.jobs.definitions.catalog import Catalogue
+    from decube.parts.jobs.definitions.catalog import JobCatalog
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
-    from decube.parts.jobs.runs.service import Runs
+    from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.schedules.runs import ScheduledRun
 
 
 class ScheduledRun(msgspec.Struct, frozen=True, kw_only=True):
-    """A run of a schedule. With `is_alone` it waits until no other one of them runs."""
+    """A run to queue for a schedule. With `is_alone`, it waits for the schedule's other runs."""
 
     id: Name
     job: str
-    arguments: Arguments
+    arguments: StoredArguments
     schedule: str
     scheduled_at: str
     is_alone: bool = False
@@ -38,14 +38,14 @@ class ScheduledRun(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunSubmitter(Protocol):
-    """The service of runs."""
+    """The operations on runs that schedules need."""
 
-    async def check(
-        self, user: User, job: str, arguments: Mapping[str, str], kept: Arguments
-    ) -> Arguments:
-        """Check whether a user may run a job with these arguments and those that were `kept`.
+    async def admit(
+        self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
+    ) -> StoredArguments:
+        """Authorize a user to run a job, and validate `arguments` merged over the `kept` ones.
 
-        Returns all of them. Raises `NotFound` without the job, `Invalid` and `Denied`.
+        Returns the merged arguments for storage. Raises `NotFound`, `Invalid` and `Denied`.
         """
         ...
 
@@ -56,12 +56,12 @@ class RunSubmitter(Protocol):
     async def queue(self, user: User, run: ScheduledRun, *, companions: Companions) -> None:
         """Queue a run in one transaction with `companions`.
 
-        Raises like `check`, and `Conflict` if one of the conditions fails.
+        Raises like `admit`, and `Conflict` if a comparison of `companions` fails.
         """
         ...
 
     async def unfinished(self, schedule: str, seen: ResourceVersion) -> Sequence[Name]:
-        """Return the unfinished runs of a schedule, with all that were queued up to a version."""
+        """Return a schedule's unfinished runs, including all queued up to the version `seen`."""
         ...
 
     async def cancel(self, run_id: Name, by: User) -> None:
@@ -69,33 +69,30 @@ class RunSubmitter(Protocol):
         ...
 
 
-# MERGED Runs as schedules see them.
+class QueueSubmitter:
+    """The `RunSubmitter` that uses the real run queue."""
 
-
-class RunsForSchedules:
-    """Implements `schedules.runs.Runs`."""
-
-    def __init__(self, runs: Runs, catalogue: Catalogue, dispatcher: Dispatcher) -> None:
+    def __init__(self, runs: RunService, catalog: JobCatalog, dispatcher: Dispatcher) -> None:
         self._runs = runs
-        self._catalogue = catalogue
+        self._catalog = catalog
         self._dispatcher = dispatcher
         self.new_id = runs.new_id
 
-    async def check(
-        self, user: User, job: str, arguments: Mapping[str, str], kept: Arguments
-    ) -> Arguments:
-        """Check whether a user may run a job with these arguments and those that were kept."""
-        found = await self._catalogue.get(job)
-        given = {**kept.plain, **self._catalogue.open(kept.secret), **arguments}
-        secret = (await self._catalogue.check(found, user, given)).secret
-        # Without defaults: each run gets those that the job has then.
+    async def admit(
+        self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
+    ) -> StoredArguments:
+        """Authorize a user to run a job, and validate `arguments` merged over the `kept` ones."""
+        definition = await self._catalog.get(job)
+        given = {**kept.plain, **self._catalog.open(kept.secret), **arguments}
+        secret = (await self._catalog.admit(definition, user, given)).secret
+        # Defaults are not stored: each run gets the job's defaults at its launch.
         plain = {name: value for name, value in given.items() if name not in secret}
-        hidden = {name: value for name, value in given.items() if name in secret}
-        return Arguments(plain, await self._catalogue.seal(hidden))
+        secret_values = {name: value for name, value in given.items() if name in secret}
+        return StoredArguments(plain, await self._catalog.seal(secret_values))
 
     async def queue(self, user: User, run: ScheduledRun, *, companions: Companions) -> None:
         """Queue a run in one transaction with `companions`."""
-        secret = self._catalogue.open(run.arguments.secret)
+        secret = self._catalog.open(run.arguments.secret)
         request = RunRequest(
             job=run.job,
             arguments={**run.arguments.plain, **secret},
@@ -104,13 +101,13 @@ class RunsForSchedules:
             is_alone=run.is_alone,
             notify=run.notify,
         )
-        # The schedule must not name a run that another server made with the same id.
+        # The schedule must not refer to a run that another server created with the same id.
         is_new = is_absent(RUNS.key(Namespace(""), run.id))
         companions = replace(companions, compares=(*companions.compares, is_new))
         await self._runs.queue(user, request, run_id=run.id, companions=companions)
 
     async def unfinished(self, schedule: str, seen: ResourceVersion) -> Sequence[Name]:
-        """Return the unfinished runs of a schedule, with all that were queued up to a version."""
+        """Return a schedule's unfinished runs, including all queued up to the version `seen`."""
         return await self._dispatcher.unfinished(schedule, seen)
 
     async def cancel(self, run_id: Name, by: User) -> None:

@@ -1,4 +1,4 @@
-"""What users do with schedules."""
+"""The user-facing operations on schedules: create, update, pause, trigger and delete."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ from decube.objects.listing import ListQuery
 from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
-    Arguments,
     Overlap,
     Schedule,
     ScheduleSpec,
+    StoredArguments,
     next_times,
 )
 
@@ -33,13 +33,13 @@ if TYPE_CHECKING:
     from decube.model.names import Name
     from decube.objects.listing import Page
     from decube.objects.objects import Objects
-    from decube.parts.jobs.schedules.launcher import Starter
+    from decube.parts.jobs.schedules.launcher import ScheduleLauncher
     from decube.parts.jobs.schedules.runs import RunSubmitter
     from decube.parts.jobs.types import Notification
 
 
 class ScheduleChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Fields of a schedule to set; the others stay.
+    """A partial update of a schedule. Absent fields keep their values.
 
     `at` is a date and time, local in `time_zone` unless it has an offset.
     """
@@ -54,7 +54,7 @@ class ScheduleChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
     paused: bool | UnsetType = UNSET
 
     def applied_to(self, spec: ScheduleSpec) -> ScheduleSpec:
-        """Return the changed spec, with `at` in UTC and the old arguments. Raises `Invalid`."""
+        """Return `spec` with this update applied, except for `arguments`. Raises `Invalid`."""
         names = set(ScheduleChange.__struct_fields__) - {"arguments"}
         given = {name: value for name in names if (value := getattr(self, name)) is not UNSET}
         if self.cron and self.at is UNSET:
@@ -67,15 +67,19 @@ class ScheduleChange(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_f
         return changed
 
 
-class Schedules:
-    """The schedules of a store. `user` is the one who sends a request."""
+class ScheduleService:
+    """Creates, updates, pauses, triggers and deletes schedules on behalf of users."""
 
     def __init__(
-        self, schedules: Objects[Schedule], runs: RunSubmitter, starter: Starter, clock: Clock
+        self,
+        schedules: Objects[Schedule],
+        runs: RunSubmitter,
+        launcher: ScheduleLauncher,
+        clock: Clock,
     ) -> None:
         self._objects = schedules
         self._runs = runs
-        self._starter = starter
+        self._launcher = launcher
         self._clock = clock
 
     async def create(
@@ -87,17 +91,17 @@ class Schedules:
         annotations: Mapping[str, str] | None = None,
         notify: tuple[Notification, ...] = (),
     ) -> Schedule:
-        """Create a schedule. Raises `Invalid`, `AlreadyExists`, and what `RunSubmitter.check` raises."""
+        """Create a schedule. Raises `Invalid`, `AlreadyExists`, `NotFound` and `Denied`."""
         metadata = ObjectMeta(name=check_name(name), annotations=dict(annotations or {}))
         draft = Schedule(metadata, ScheduleSpec(notify=notify))
-        return await self._objects.create((await self._prepared(draft, change, user))(draft))
+        return await self._objects.create((await self._prepare_update(draft, change, user))(draft))
 
     async def get(self, name: str) -> Schedule:
         """Read a schedule. Raises `NotFound`."""
         return await self._objects.get("", name)
 
     async def list(self, limit: int = 0, continue_token: str = "") -> Page[Schedule]:
-        """Read a page."""
+        """Read a page of schedules."""
         query = ListQuery(namespace=None, limit=limit, continue_token=continue_token)
         return await self._objects.list(query)
 
@@ -109,21 +113,20 @@ class Schedules:
         *,
         expected: ResourceVersion | None = None,
     ) -> Schedule:
-        """Change a schedule, whose runs then belong to this user.
+        """Update a schedule. Its runs belong to `user` from now on.
 
-        Times before the change are not caught up. Raises like `create`, and `NotFound` and
-        `Conflict`.
+        Launch times before the update are not caught up. Raises like `create`, and `Conflict`.
         """
-        apply = await self._prepared(await self.get(name), change, user)
+        apply = await self._prepare_update(await self.get(name), change, user)
         return await self._objects.update("", name, apply, expected=expected)
 
     async def set_paused(self, name: str, *, paused: bool) -> Schedule:
-        """Pause a schedule, or resume it without the times in between."""
+        """Pause or resume a schedule. Launch times during the pause are not caught up."""
 
         def change(current: Schedule) -> Schedule:
             if current.spec.paused == paused:
                 return current
-            return self._from_now(current, replace(current.spec, paused=paused))
+            return self._with_spec_from_now(current, replace(current.spec, paused=paused))
 
         return await self._objects.update("", name, change)
 
@@ -132,40 +135,40 @@ class Schedules:
         return await self._objects.delete("", name)
 
     async def trigger(self, name: str, user: User) -> Name:
-        """Start a run now, also of a paused schedule, and return its id.
+        """Launch a run of a schedule now, even if it is paused, and return the run's id.
 
         Raises `NotFound`, and `Conflict` if the overlap policy forbids it.
         """
-        return await self._starter.start_now(await self.get(name), self._clock.now(), user)
+        return await self._launcher.launch_now(await self.get(name), self._clock.now(), user)
 
     def next_times(self, schedule: Schedule, count: int) -> Sequence[datetime]:
-        """Return the next times, in the schedule's time zone."""
+        """Return a schedule's next launch times, in its time zone."""
         zone = parse_zone(schedule.spec.time_zone)
         times = next_times(schedule, self._clock.now(), count)
-        return [moment.astimezone(zone) for moment in times]
+        return [time.astimezone(zone) for time in times]
 
-    async def _prepared(
+    async def _prepare_update(
         self, schedule: Schedule, change: ScheduleChange, user: User
     ) -> Callable[[Schedule], Schedule]:
-        """Check a change, and return the function that applies it to the latest version."""
+        """Validate an update, and return the function that applies it to the latest version."""
         spec = change.applied_to(schedule.spec)
         given, kept = change.arguments, spec.arguments
         SCHEDULES.check(Schedule(schedule.metadata, spec))
         if spec.at and datetime.fromisoformat(spec.at) <= self._clock.now():
             raise Invalid(f"at {spec.at} is in the past", field="at")
         if given is not UNSET:
-            kept = Arguments()
-        checked = await self._runs.check(user, spec.job, given or {}, kept)
+            kept = StoredArguments()
+        admitted = await self._runs.admit(user, spec.job, given or {}, kept)
 
         def apply(current: Schedule) -> Schedule:
             changed = replace(change.applied_to(current.spec), user=user.name, groups=user.groups)
             if given is not UNSET:
-                changed = replace(changed, arguments=checked)
-            return self._from_now(current, changed)
+                changed = replace(changed, arguments=admitted)
+            return self._with_spec_from_now(current, changed)
 
         return apply
 
-    def _from_now(self, schedule: Schedule, spec: ScheduleSpec) -> Schedule:
+    def _with_spec_from_now(self, schedule: Schedule, spec: ScheduleSpec) -> Schedule:
         # The clock of the server that started the last run can be a little ahead of this one.
         decided = max(schedule.status.decided_until, rfc3339(self._clock.now()))
         status = replace(schedule.status, decided_until=decided)

@@ -1,4 +1,4 @@
-"""Schedules as they are stored, at `/decube/schedules/NAME`, and as the API shows them."""
+"""Schedules as stored at `/decube/schedules/NAME`, their validation, and their launch times."""
 
 from __future__ import annotations
 
@@ -20,40 +20,41 @@ if TYPE_CHECKING:
     from decube.parts.jobs.schedules.types import Schedule
 
 Overlap = Literal["skip", "queue", "replace", "allow"]
-"""What happens at a scheduled time while an earlier run of the schedule is unfinished.
+"""The concurrency policy at a launch time while an earlier run of the schedule is unfinished.
 
 skip: nothing runs. queue: the new run waits for the earlier ones; at most one waits. replace: the
-earlier runs are cancelled, and then the new one starts. allow: both run."""
+earlier runs are cancelled, and then the new one starts. allow: both run.
+"""
 
 CATCH_UP_S_DEFAULT: Final = 3600
 CATCH_UP_S_MIN: Final = 60
-"""Another server needs up to this time to take over from a lost leader."""
+"""A leader failover takes up to this long."""
 CATCH_UP_S_MAX: Final = 31 * 24 * 3600
-CLOCK_ERROR_MAX: Final = timedelta(minutes=30)
-"""The clocks of servers that work differ by less."""
+CLOCK_SKEW_MAX: Final = timedelta(minutes=30)
+"""The clocks of healthy servers differ by less than this."""
 
 
-class Arguments(msgspec.Struct, frozen=True):
-    """Arguments as they may be stored. `secret` has the encrypted ones, "" without any."""
+class StoredArguments(msgspec.Struct, frozen=True):
+    """The arguments of a schedule. `secret` is the ciphertext of the secret ones, or ""."""
 
     plain: dict[str, str] = {}
     secret: str = ""
 
 
 class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """When a job runs, and how.
+    """Specifies which job a schedule runs, when, and with which arguments.
 
     Either `cron` with its `time_zone` is set, or `at`, the date of a single run. After an outage,
-    only the latest missed time runs, if it is not older than `catch_up_seconds`. Runs belong to
-    `user`, who changed the schedule last, with the groups that the user had then. `notify` are
-    receivers in addition to those of the job.
+    only the latest missed time is launched, and only if it is at most `catch_up_seconds` old. Runs
+    belong to `user`, who last changed the schedule, with the `groups` that the user had then.
+    `notify` adds receivers to the job's.
     """
 
     job: str = ""
     cron: str = ""
     time_zone: str = "UTC"
     at: str = ""
-    arguments: Arguments = Arguments()
+    arguments: StoredArguments = StoredArguments()
     overlap: Overlap = "skip"
     catch_up_seconds: int = CATCH_UP_S_DEFAULT
     paused: bool = False
@@ -63,16 +64,16 @@ class ScheduleSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def owner(self) -> User:
-        """The user to whom the runs belong."""
+        """The user on whose behalf the schedule's runs are queued."""
         return User(name=self.user, groups=self.groups, method="token")
 
 
 class ScheduleStatus(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What happened so far.
+    """The launch progress of a schedule.
 
-    Times up to `decided_until` are done: each had its run, or none for a reason. `last_time` is the
-    latest of them, or of a run that a user started. `last_run` is its run, or "" if it had none
-    because of `last_reason`.
+    Every launch time up to `decided_until` is handled: it got a run, or was skipped. `last_time` is
+    the latest launch, scheduled or manual. `last_run` is its run, or "" if it was skipped for
+    `last_reason`.
     """
 
     decided_until: str = ""
@@ -82,14 +83,14 @@ class ScheduleStatus(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Schedule(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """A schedule as it is stored."""
+    """A schedule that launches runs of a job, comparable to a CronJob."""
 
     spec: ScheduleSpec = ScheduleSpec()
     status: ScheduleStatus = ScheduleStatus()
 
 
-def check_schedule(schedule: Schedule) -> None:
-    """Raise `Invalid` if a schedule breaks a rule."""
+def validate_schedule(schedule: Schedule) -> None:
+    """Validate a schedule's name, timing and catch-up window. Raises `Invalid`."""
     check_name(schedule.metadata.name)
     spec = schedule.spec
     if not spec.job:
@@ -109,35 +110,32 @@ def check_schedule(schedule: Schedule) -> None:
 
 
 SCHEDULES: Final = Kind(
-    "schedules", "schedule", Schedule, check_schedule, is_namespaced=False, check_name=check_name
+    "schedules", "schedule", Schedule, validate_schedule, is_namespaced=False, check_name=check_name
 )
 
 
-# MERGED Which time of a schedule is due, and which come next. Pure functions.
-
-
-def is_ahead(schedule: Schedule, now: datetime) -> bool:
-    """Return whether a server with a wrong clock has decided about times that are still to come."""
-    return datetime.fromisoformat(schedule.status.decided_until) > now + CLOCK_ERROR_MAX
+def is_ahead_of_clock(schedule: Schedule, now: datetime) -> bool:
+    """Return whether `decided_until` lies in the future, written by a server with a wrong clock."""
+    return datetime.fromisoformat(schedule.status.decided_until) > now + CLOCK_SKEW_MAX
 
 
 def due_time(schedule: Schedule, now: datetime) -> datetime | None:
-    """Return the latest time that has come and is not decided, None without one."""
+    """Return the latest launch time that is due and not handled yet, or None."""
     spec, decided = schedule.spec, datetime.fromisoformat(schedule.status.decided_until)
     if spec.paused:
         return None
     if spec.cron:
         return parse_cron(spec.cron, spec.time_zone).latest(decided, now)
-    moment = datetime.fromisoformat(spec.at)
-    return moment if decided < moment <= now else None
+    date = datetime.fromisoformat(spec.at)
+    return date if decided < date <= now else None
 
 
 def next_times(schedule: Schedule, now: datetime, count: int) -> list[datetime]:
-    """Return the next times after a moment, fewer if there are no more."""
+    """Return up to `count` launch times after `now`."""
     spec = schedule.spec
     if spec.paused:
         return []
     if spec.cron:
         return list(islice(parse_cron(spec.cron, spec.time_zone).after(now), count))
-    moment = datetime.fromisoformat(spec.at)
-    return [moment] if moment > now else []
+    date = datetime.fromisoformat(spec.at)
+    return [date] if date > now else []

@@ -9,7 +9,7 @@ import pytest
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
-from decube.parts.jobs.definitions.arguments import VALUE_BYTES_MAX, read_arguments
+from decube.parts.jobs.definitions.arguments import VALUE_BYTES_MAX, resolve_arguments
 from decube.parts.jobs.types import EnvVars, Job, JobSpec, Parameter, SecretName
 
 
@@ -20,7 +20,7 @@ def job(*parameters: Parameter, secrets: tuple[str, ...] = ()) -> Job:
 
 def refusal(parameter: Parameter, value: str) -> Invalid:
     with pytest.raises(Invalid) as refused:
-        read_arguments(job(parameter), {parameter.name: value})
+        resolve_arguments(job(parameter), {parameter.name: value})
     assert refused.value.field == parameter.name
     assert parameter.name in refused.value.message
     return refused.value
@@ -33,7 +33,7 @@ def test_defaults_are_filled_in_and_secret_values_are_separate() -> None:
         Parameter("password", secret=True),
         Parameter("surname"),
     )
-    arguments = read_arguments(hello, {"name": "a=b,c", "password": "horse"})
+    arguments = resolve_arguments(hello, {"name": "a=b,c", "password": "horse"})
     assert arguments.plain == {"name": "a=b,c", "greeting": "Hello"}
     assert arguments.secret == {"password": "horse"}
     assert "horse" not in repr(arguments)
@@ -42,11 +42,11 @@ def test_defaults_are_filled_in_and_secret_values_are_separate() -> None:
 def test_missing_and_unknown_parameters_are_named() -> None:
     hello = job(Parameter("name", "whom to greet", required=True), secrets=("KEY",))
     with pytest.raises(Invalid, match="parameter name is required: whom to greet"):
-        read_arguments(hello, {})
+        resolve_arguments(hello, {})
     with pytest.raises(Invalid, match=r"'nam'.*has the parameters name"):
-        read_arguments(hello, {"nam": "Ann"})
+        resolve_arguments(hello, {"nam": "Ann"})
     with pytest.raises(Invalid, match="decube jobs secrets set hello KEY"):
-        read_arguments(hello, {"name": "Ann", "KEY": "x"})
+        resolve_arguments(hello, {"name": "Ann", "KEY": "x"})
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def test_values_have_their_type(
     parameter: Parameter, valid: tuple[str, ...], invalid: tuple[str, ...]
 ) -> None:
     for value in valid:
-        assert read_arguments(job(parameter), {"p": value}).plain == {"p": value}
+        assert resolve_arguments(job(parameter), {"p": value}).plain == {"p": value}
     for value in invalid:
         refusal(parameter, value)
 

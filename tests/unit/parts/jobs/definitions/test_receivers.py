@@ -3,14 +3,14 @@ from __future__ import annotations
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.parts.jobs.definitions.validation import RECEIVERS_MAX, check_receivers
+from decube.parts.jobs.definitions.validation import RECEIVERS_MAX, validate_receivers
 from decube.parts.jobs.types import Notification
 
 URL = "https://hooks.example/x"
 
 
 def test_receivers_that_can_be_reached_are_accepted() -> None:
-    check_receivers(
+    validate_receivers(
         [
             Notification("webhook", to=URL),
             Notification("slack", secret="SLACK_URL"),  # noqa: S106 - the name of a secret
@@ -34,10 +34,10 @@ def test_receivers_that_can_be_reached_are_accepted() -> None:
 )
 def test_a_receiver_that_cannot_be_reached_is_refused(receiver: Notification, reason: str) -> None:
     with pytest.raises(Invalid, match=reason) as caught:
-        check_receivers([receiver], [])
+        validate_receivers([receiver], [])
     assert caught.value.field == "notify"
 
 
 def test_the_number_of_receivers_has_a_limit() -> None:
     with pytest.raises(Invalid, match="more than 10"):
-        check_receivers([Notification("webhook", to=URL)] * (RECEIVERS_MAX + 1), [])
+        validate_receivers([Notification("webhook", to=URL)] * (RECEIVERS_MAX + 1), [])

@@ -23,12 +23,12 @@ from decube.parts.jobs.compat.octavius.registrations import (
     OctaviusExecutor,
     RegistrationSpec,
 )
-from decube.parts.jobs.definitions.secrets import KeyMissing, SecretKeys, Secrets
-from decube.parts.jobs.definitions.service import Jobs
-from decube.parts.jobs.key_rotation import Rotation
-from decube.parts.jobs.runs.storage import FINISHED, RUNS
+from decube.parts.jobs.definitions.secrets import KeyMissing, SecretCipher, SecretService
+from decube.parts.jobs.definitions.service import DefinitionService
+from decube.parts.jobs.key_rotation import KeyRotation
+from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.parts.jobs.runs.types import Run, RunSpec
-from decube.parts.jobs.schedules.types import SCHEDULES, Arguments, Schedule, ScheduleSpec
+from decube.parts.jobs.schedules.types import SCHEDULES, Schedule, ScheduleSpec, StoredArguments
 from decube.parts.jobs.types import EnvVars, JobSpec, SecretName
 from decube.store.types import Delete, KeyRange, RangeRequest, Txn
 
@@ -55,8 +55,8 @@ def file(tmp_path: Path) -> Path:
     return tmp_path / "jobs.key"
 
 
-def secrets_on(store: Store, file: Path) -> Secrets:
-    return Secrets(store, SecretKeys(keyring_of(store, file.parent)), UnreadableRows())
+def secrets_on(store: Store, file: Path) -> SecretService:
+    return SecretService(store, SecretCipher(keyring_of(store, file.parent)), UnreadableRows())
 
 
 def write(file: Path, text: str) -> None:
@@ -76,7 +76,7 @@ async def put(store: Store, kind: Kind[Any], item: Resource) -> None:
 
 
 async def published(store: Store) -> Job:
-    return await Jobs(store, UnreadableRows()).create("hello", SPEC, {})
+    return await DefinitionService(store, UnreadableRows()).create("hello", SPEC, {})
 
 
 async def stored_in(store: Store) -> bytes:
@@ -100,7 +100,7 @@ async def test_values_are_encrypted_and_only_names_are_listed(store: Store, file
 
 
 async def test_a_new_job_does_not_get_the_secrets_of_an_old_one(store: Store, file: Path) -> None:
-    secrets, jobs = secrets_on(store, file), Jobs(store, UnreadableRows())
+    secrets, jobs = secrets_on(store, file), DefinitionService(store, UnreadableRows())
     await secrets.set(await published(store), "KEY", "horse")
     assert await jobs.delete("hello")
     assert await stored_in(store) == b""
@@ -133,14 +133,14 @@ async def test_a_missing_key_is_named(store: Store, file: Path, tmp_path: Path) 
 async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
     """Schedules and runs, also finished ones, have secret parameters that need the new key, too."""
     secrets = secrets_on(store, file)
-    rotation = Rotation(store, secrets, UnreadableRows())
+    rotation = KeyRotation(store, secrets, UnreadableRows())
     await secrets.set(await published(store), "KEY", "horse")
     sealed = await secrets.seal({"password": "battery"})
-    schedule = ScheduleSpec(job="hello", cron="@daily", arguments=Arguments({}, sealed))
+    schedule = ScheduleSpec(job="hello", cron="@daily", arguments=StoredArguments({}, sealed))
     await put(store, SCHEDULES, Schedule(ObjectMeta(name=Name("s")), schedule))
     run = RunSpec(job="hello", secret_arguments=sealed)
     await put(store, RUNS, Run(ObjectMeta(name=Name("1" * 19)), run))
-    await put(store, FINISHED, Run(ObjectMeta(name=Name("2" * 19)), run))
+    await put(store, FINISHED_RUNS, Run(ObjectMeta(name=Name("2" * 19)), run))
     registered = RegistrationSpec(token=sealed)
     await put(store, OCTAVIUS_EXECUTORS, OctaviusExecutor(ObjectMeta(name=Name("e")), registered))
     assert await rotation.run() == 0
@@ -153,9 +153,9 @@ async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
     remove(file)
     secrets = secrets_on(store, file)
     await secrets.refresh_keys()
-    assert await Rotation(store, secrets, UnreadableRows()).run() == 0, "the new key stays first"
+    assert await KeyRotation(store, secrets, UnreadableRows()).run() == 0, "the new key stays first"
     assert await secrets.of_job("hello") == {"KEY": "horse"}
-    for kind, name in ((RUNS, "1" * 19), (FINISHED, "2" * 19)):
+    for kind, name in ((RUNS, "1" * 19), (FINISHED_RUNS, "2" * 19)):
         kept = await objects(store, kind).get("", name)
         assert secrets.open(kept.spec.secret_arguments) == {"password": "battery"}
     kept = await objects(store, OCTAVIUS_EXECUTORS).get("", "e")

@@ -14,7 +14,7 @@ from decube.kit.errors import Invalid
 from decube.kit.offload import LARGE
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
-from decube.parts.jobs.definitions.validation import check_job, may_run, parameters_weight
+from decube.parts.jobs.definitions.validation import may_run, parameters_weight, validate_job
 from decube.parts.jobs.types import Job, JobSpec
 
 
@@ -29,13 +29,13 @@ def args(**fields: Any) -> dict[str, Any]:  # noqa: ANN401 - as in a file
 
 def test_names_of_octavius_are_valid() -> None:
     for name in ("hello-friend", "Restart_DB.v2", "a", "0"):
-        check_job(job(name))
+        validate_job(job(name))
 
 
 @pytest.mark.parametrize("name", ["", "a/b", "-a", "a b", "..", "a$b", "é", "a" * 64])
 def test_names_need_no_quotes(name: str) -> None:
     with pytest.raises(Invalid) as refused:
-        check_job(job(name))
+        validate_job(job(name))
     assert refused.value.field == "name"
 
 
@@ -65,7 +65,7 @@ def test_names_need_no_quotes(name: str) -> None:
 )
 def test_a_wrong_field_is_named(field: str, fields: dict[str, Any]) -> None:
     with pytest.raises(Invalid) as refused:
-        check_job(job(**fields))
+        validate_job(job(**fields))
     assert refused.value.field == field
 
 
@@ -83,7 +83,7 @@ def test_a_limit_that_could_not_work_is_refused(limits: dict[str, int], reason: 
     labels = dict.fromkeys(("database", *map(str, range(11))), "a")
     metadata = msgspec.structs.replace(limited.metadata, labels=labels)
     with pytest.raises(Invalid, match=reason):
-        check_job(msgspec.structs.replace(limited, metadata=metadata))
+        validate_job(msgspec.structs.replace(limited, metadata=metadata))
 
 
 def test_a_member_of_one_group_may_run_a_job() -> None:
@@ -101,7 +101,7 @@ async def test_choices_are_checked_in_linear_time() -> None:
     """Each choice was searched among all choices."""
 
     async def check(size: int) -> None:
-        check_job(job(env_vars=args(choices=[f"c{number:06}" for number in range(size)])))
+        validate_job(job(env_vars=args(choices=[f"c{number:06}" for number in range(size)])))
 
     assert await cpu_ratio(partial(check, 1000), partial(check, 10_000), wanted_below=25) < 25
 
@@ -110,5 +110,5 @@ def test_compiling_a_pattern_leaves_the_loop_once() -> None:
     """The patterns of one job blocked it for seconds."""
     published = job(env_vars=args(pattern="first-use-[0-9]+", default="first-use-1"))
     assert parameters_weight(published.spec) >= LARGE
-    check_job(published)
+    validate_job(published)
     assert parameters_weight(published.spec) < LARGE

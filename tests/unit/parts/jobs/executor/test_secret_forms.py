@@ -8,14 +8,14 @@ from urllib.parse import urlencode
 
 import pytest
 
-from decube.parts.jobs.executor.secret_forms import forms_of
-from decube.parts.jobs.executor.supervisor.masking import Mask
+from decube.parts.jobs.executor.secret_forms import secret_encodings
+from decube.parts.jobs.executor.supervisor.masking import SecretMasker
 
 SECRET = "pa/ss w+rd\u00e9~?>"  # noqa: S105 - of this test
 
 
 def masked(secret: str, text: bytes) -> bytes:
-    mask = Mask(forms_of([secret]))
+    mask = SecretMasker(secret_encodings([secret]))
     return mask.feed(text) + mask.finish()
 
 
@@ -42,4 +42,4 @@ def test_each_line_of_a_key_is_masked() -> None:
 
 def test_short_secrets_hide_only_themselves() -> None:
     assert masked("7", b"17 of MzQ") == b"1*** of MzQ"
-    assert forms_of(["", "ab"]) == [b"ab"]
+    assert secret_encodings(["", "ab"]) == [b"ab"]

@@ -6,27 +6,27 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from decube.kit.boot_clock import boot_s
-from decube.parts.jobs.executor.runtimes.simulated import Simulated
+from decube.parts.jobs.executor.runtimes.simulated import SimulatedRuntime
 from decube.parts.jobs.protocol import Assignment
 from decube.parts.jobs.types import Task
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.supervisor.protocol import End
+    from decube.parts.jobs.executor.supervisor.protocol import AttemptResult
 
 
 class Events:
     def __init__(self) -> None:
-        self.ends: asyncio.Queue[End] = asyncio.Queue()
+        self.ends: asyncio.Queue[AttemptResult] = asyncio.Queue()
         self.starts: list[str] = []
 
-    def started(self, so_far: End, log: str) -> None:
+    def started(self, so_far: AttemptResult, log: str) -> None:
         assert not log
         self.starts.append(so_far["id"])
 
     def logged(self, attempt: str, size: int) -> None:
         raise AssertionError((attempt, size))
 
-    def ended(self, end: End, log: str) -> None:
+    def ended(self, end: AttemptResult, log: str) -> None:
         assert not log
         self.ends.put_nowait(end)
 
@@ -36,7 +36,7 @@ def assignment(**environment: str) -> Assignment:
 
 
 async def test_jobs_end_as_their_variables_say() -> None:
-    runtime, events = Simulated(), Events()
+    runtime, events = SimulatedRuntime(), Events()
     await runtime.open(events)
     runtime.renew(boot_s() + 1000, boot_s() + 1000)
     runtime.start(assignment(SIMULATED_EXIT_CODE="3"))

@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from decube.parts.jobs.executor.attempts import Attempt
-from decube.parts.jobs.executor.uploads import Uploads
+from decube.parts.jobs.executor.attempts import LocalAttempt
+from decube.parts.jobs.executor.uploads import LogUploader
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,12 +26,12 @@ class SilentServer:
 
 async def test_results_do_not_wait_until_earlier_logs_are_saved() -> None:
     """Results were reported in bursts, once a second."""
-    reported: asyncio.Queue[Attempt] = asyncio.Queue()
-    uploads = Uploads(SilentServer(), reported.put_nowait, reported.put_nowait)  # type: ignore[arg-type]
+    reported: asyncio.Queue[LocalAttempt] = asyncio.Queue()
+    uploads = LogUploader(SilentServer(), reported.put_nowait, reported.put_nowait)  # type: ignore[arg-type]
     running = asyncio.create_task(uploads.run())
     for number in range(LOGS):
-        attempt = Attempt(f"{number}.1")
-        attempt.end = {
+        attempt = LocalAttempt(f"{number}.1")
+        attempt.result = {
             "id": f"{number}.1",
             "cause": "exit",
             "exit_code": 0,

@@ -17,7 +17,7 @@ from decube.parts.jobs.logs.run_lookup import RunState
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.jobs.logs.service import Logs
+    from decube.parts.jobs.logs.service import LogService
 
 
 @pytest.fixture
@@ -25,18 +25,18 @@ def location(tmp_path: Path) -> DirectoryLocation:
     return DirectoryLocation(tmp_path)
 
 
-async def followed(logs: Logs, offset: int = 0) -> bytes:
+async def followed(logs: LogService, offset: int = 0) -> bytes:
     async with asyncio.timeout(WAIT_S_MAX):
-        return b"".join([piece async for piece in logs.reading.follow(LOG, offset)])
+        return b"".join([chunk async for chunk in logs.reader.follow(LOG, offset)])
 
 
 async def test_a_follower_sees_appends_before_they_are_saved(location: DirectoryLocation) -> None:
     logs = logs_in(location)
-    pieces = logs.reading.follow(LOG, 0)
+    chunks = logs.reader.follow(LOG, 0)
     for number in range(3):
-        reading = asyncio.ensure_future(anext(pieces))
+        reading = asyncio.ensure_future(anext(chunks))
         await asyncio.sleep(0)
-        await logs.appending.append(LOG, number, b"x")
+        await logs.writer.append(LOG, number, b"x")
         assert await reading == b"x"
 
 
@@ -45,8 +45,8 @@ async def test_a_follower_continues_from_its_offset_and_ends_with_the_log(
 ) -> None:
     async with running(logs_in(location)) as logs:
         following = asyncio.create_task(followed(logs, 4))
-        await logs.appending.append(LOG, 0, b"one\ntwo\n")
-        await logs.appending.append(LOG, 8, b"three\n", is_end=True)
+        await logs.writer.append(LOG, 0, b"one\ntwo\n")
+        await logs.writer.append(LOG, 8, b"three\n", is_end=True)
         assert await following == b"two\nthree\n"
 
 
@@ -55,16 +55,16 @@ async def test_an_executor_can_change_the_server_during_a_run(
 ) -> None:
     a, b = (logs_in(location, is_shared=True) for _ in range(2))
     following = [asyncio.create_task(followed(logs)) for logs in (a, b)]
-    await a.appending.append(LOG, 0, b"from a, ")
-    await a.appending.save()
-    await a.appending.append(LOG, 8, b"not saved yet, ")
+    await a.writer.append(LOG, 0, b"from a, ")
+    await a.writer.flush()
+    await a.writer.append(LOG, 8, b"not saved yet, ")
     async with running(b):
         with pytest.raises(Conflict) as refused:
-            await b.appending.append(LOG, 23, b"from b")
+            await b.writer.append(LOG, 23, b"from b")
         assert refused.value.details == {"offset": 8}
-        await b.appending.append(LOG, 8, b"not saved yet, from b")
-        await a.appending.save()
-        await b.appending.append(LOG, 29, b", the end", is_end=True)
+        await b.writer.append(LOG, 8, b"not saved yet, from b")
+        await a.writer.flush()
+        await b.writer.append(LOG, 29, b", the end", is_end=True)
     expected = b"from a, not saved yet, from b, the end"
     assert await asyncio.gather(*following) == [expected, expected]
 
@@ -76,18 +76,18 @@ async def test_a_log_is_found_at_the_new_server_of_its_executor(
     runs = KnownRuns({str(RUN): RunState(1, is_over=False, server="node-2")})
     logs = logs_in(location, runs=runs)
     with pytest.raises(NotFound, match="on server node-2"):
-        await logs.reading.choose(str(RUN))
-    await logs.appending.append(LOG, 0, b"from the beginning")
-    assert (await logs.reading.choose(str(RUN))).id == LOG
+        await logs.reader.select(str(RUN))
+    await logs.writer.append(LOG, 0, b"from the beginning")
+    assert (await logs.reader.select(str(RUN))).id == LOG
 
 
 async def test_an_attempt_that_a_run_never_had_is_not_found(location: DirectoryLocation) -> None:
     """Its log was empty, as if it had printed nothing."""
     runs = KnownRuns({str(RUN): RunState(2, is_over=True)})
     logs = logs_in(location, runs=runs)
-    assert (await logs.reading.choose(str(RUN), 1)).id.attempt == 1
+    assert (await logs.reader.select(str(RUN), 1)).id.attempt == 1
     with pytest.raises(NotFound, match="ended with attempt 2: it has no attempt 3"):
-        await logs.reading.choose(str(RUN), 3)
+        await logs.reader.select(str(RUN), 3)
 
 
 async def test_a_follower_ends_when_a_lost_run_has_no_end_in_its_log(
@@ -96,7 +96,7 @@ async def test_a_follower_ends_when_a_lost_run_has_no_end_in_its_log(
     clock = ManualClock()
     runs = KnownRuns({str(RUN): RunState(1, is_over=False)})
     logs = logs_in(location, runs=runs, clock=clock)
-    await logs.appending.append(LOG, 0, b"unfinished")
+    await logs.writer.append(LOG, 0, b"unfinished")
     following = asyncio.create_task(followed(logs))
     for _ in range(4):
         await wait_until_asleep(clock)
@@ -118,15 +118,15 @@ async def test_a_tail_has_the_last_lines(
     location: DirectoryLocation, lines: int, tail: bytes
 ) -> None:
     logs = logs_in(location)
-    await logs.appending.append(LOG, 0, b"a\nb\nlast\n")
-    offset = await logs.reading.offset_of_tail(LOG, lines)
-    assert await logs.reading.read(LOG, offset) == tail
+    await logs.writer.append(LOG, 0, b"a\nb\nlast\n")
+    offset = await logs.reader.offset_of_tail(LOG, lines)
+    assert await logs.reader.read(LOG, offset) == tail
 
 
 async def test_a_tail_counts_lines_across_pieces(location: DirectoryLocation) -> None:
     logs = logs_in(location)
     content = b"".join(b"%d %s\n" % (number, b"x" * 1000) for number in range(1000))
-    await logs.appending.append(LOG, 0, content)
-    await logs.appending.save()
-    offset = await logs.reading.offset_of_tail(LOG, 600)
+    await logs.writer.append(LOG, 0, content)
+    await logs.writer.flush()
+    offset = await logs.reader.offset_of_tail(LOG, 600)
     assert content[offset:].startswith(b"400 ")

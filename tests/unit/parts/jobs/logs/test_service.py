@@ -17,10 +17,10 @@ from decube.parts.jobs.logs.service import open_logs
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.jobs.logs.service import Logs
+    from decube.parts.jobs.logs.service import LogService
 
 
-def opened(directory: Path, jobs: JobsSettings) -> Logs:
+def opened(directory: Path, jobs: JobsSettings) -> LogService:
     return open_logs(Settings(jobs=jobs), directory / "data", KnownRuns())
 
 
@@ -32,9 +32,9 @@ async def test_logs_are_in_the_location_of_the_settings(tmp_path: Path) -> None:
     """`jobs.log_location`."""
     for location, place in (("", "data"), (str(tmp_path / "shared"), "shared")):
         logs = opened(tmp_path, JobsSettings(log_location=location))
-        assert logs.saved.is_shared == bool(location)
-        await logs.appending.append(LOG, 0, b"text")
-        await logs.appending.save()
+        assert logs.storage.is_shared == bool(location)
+        await logs.writer.append(LOG, 0, b"text")
+        await logs.writer.flush()
         assert len(files(tmp_path / place / "job-logs")) == 1
     with pytest.raises(Invalid, match=r"jobs\.log_location: .*has only a scheme"):
         opened(tmp_path, JobsSettings(log_location="s3://bucket?x=1"))
@@ -43,18 +43,18 @@ async def test_logs_are_in_the_location_of_the_settings(tmp_path: Path) -> None:
 async def test_the_settings_limit_each_log(tmp_path: Path) -> None:
     """`jobs.log_max_bytes`."""
     logs = opened(tmp_path, JobsSettings(log_max_bytes=4))
-    await logs.appending.append(LOG, 0, b"0123456789")
+    await logs.writer.append(LOG, 0, b"0123456789")
     assert (await text_of(logs)).startswith(b"0123\n[DeCube: the log is longer than 4 bytes")
 
 
 async def test_logs_are_removed_after_the_history_of_the_settings(tmp_path: Path) -> None:
     """`jobs.history`."""
     logs = opened(tmp_path, JobsSettings(history=parse_duration("2d")))
-    await logs.appending.append(LOG, 0, b"text")
-    await logs.appending.save()
+    await logs.writer.append(LOG, 0, b"text")
+    await logs.writer.flush()
     (file,) = files(tmp_path)
     now = file.stat().st_mtime
     for age_days, is_kept in ((1, True), (3, False)):
         os.utime(file, (now, now - age_days * DAY_S))
-        await logs.upkeep.remove_old()
+        await logs.maintenance.remove_old()
         assert file.exists() == is_kept

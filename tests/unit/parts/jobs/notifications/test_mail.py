@@ -7,7 +7,7 @@ from tests.support.smtp import mail_server
 from tests.unit.parts.jobs.notifications.runs import ended_run
 
 from decube.kit.errors import Invalid, Unavailable
-from decube.parts.jobs.notifications.errors import ReceiverRefuses
+from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.notifications.mail import MailServer
 from decube.parts.jobs.notifications.messages import mail_message
 
@@ -19,7 +19,7 @@ async def test_a_mail_is_sent_and_a_refused_receiver_is_final() -> None:
     assert b"Subject: backup: failed with exit code 3\r\n" in mails[0]
     assert b"To: ops@example.com\r\n" in mails[0]
     async with mail_server(refused="ops@example.com", refusal="550 unknown") as (url, mails):
-        with pytest.raises(Invalid, match="refuses the receiver ops@example"):
+        with pytest.raises(Invalid, match="rejects the receiver ops@example"):
             await MailServer(url=url).send(mail)
     assert mails == []
     with pytest.raises(Unavailable, match="cannot reach the mail"):
@@ -30,5 +30,5 @@ async def test_a_receiver_can_be_refused_for_a_moment() -> None:
     """Many mail servers do that with the first mail of a sender, which was given up then."""
     mail = mail_message(ended_run(), "decube@example.com", "ops@example.com")
     async with mail_server(refused="ops@example.com", refusal="451 try later") as (url, _):
-        with pytest.raises(ReceiverRefuses, match="at the moment"):
+        with pytest.raises(ReceiverUnavailable, match="at the moment"):
             await MailServer(url=url).send(mail)

@@ -15,9 +15,9 @@ from tests.unit.parts.jobs.notifications.runs import ended_run
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Unavailable
 from decube.parts.jobs.notifications.delivery import Delivery
-from decube.parts.jobs.notifications.errors import ReceiverRefuses
-from decube.parts.jobs.notifications.sender import PAUSES, NotificationSender
-from decube.parts.jobs.notifications.webhooks import Poster
+from decube.parts.jobs.notifications.errors import ReceiverUnavailable
+from decube.parts.jobs.notifications.sender import DESTINATION_BACKOFF, NotificationSender
+from decube.parts.jobs.notifications.webhooks import WebhookClient
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, outbox_writes
 from decube.parts.jobs.types import Notification
 from decube.store.types import RangeRequest, Txn
@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
 
     from decube.kit.errors import DecubeError
-    from decube.parts.jobs.definitions.webhook_urls import Target
+    from decube.parts.jobs.definitions.webhook_urls import WebhookUrl
     from decube.parts.jobs.runs.types import Run
     from decube.store.protocol import Store
 
 
-class Receivers(Poster):
+class Receivers(WebhookClient):
     """Accepts posts, except at hosts that fail."""
 
     def __init__(self) -> None:
@@ -40,7 +40,7 @@ class Receivers(Poster):
         self.tries: list[str] = []
         self.failing: dict[str, DecubeError] = {}
 
-    async def post(self, target: Target, headers: Mapping[str, str], body: bytes) -> None:
+    async def post(self, target: WebhookUrl, headers: Mapping[str, str], body: bytes) -> None:
         assert body
         self.tries.append(target.host)
         if target.host in self.failing:
@@ -143,7 +143,7 @@ async def test_a_failing_receiver_is_tested_with_one_notification_at_a_time(scen
         await scene.wait_for_outbox(101)
         assert len(scene.receivers.accepted) == 100
         assert scene.receivers.tries.count("down.test") == 1
-        await scene.clock.advance(PAUSES.initial_s)
+        await scene.clock.advance(DESTINATION_BACKOFF.initial_s)
         await wait_until_asleep(scene.clock)
         assert scene.receivers.tries.count("down.test") == 2
         scene.receivers.failing.clear()
@@ -153,7 +153,9 @@ async def test_a_failing_receiver_is_tested_with_one_notification_at_a_time(scen
 
 async def test_a_url_that_is_refused_does_not_delay_others_at_its_host(scene: Scene) -> None:
     """One deleted channel of a chat delayed the notifications in all others."""
-    scene.receivers.failing["chat.test"] = ReceiverRefuses("chat.test responded with status 404")
+    scene.receivers.failing["chat.test"] = ReceiverUnavailable(
+        "chat.test responded with status 404"
+    )
     await scene.end(ended_run(1, notify=(to("chat.test"),)))
     async with scene.sender():
         await wait_until_asleep(scene.clock)

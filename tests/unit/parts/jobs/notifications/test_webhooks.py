@@ -9,9 +9,9 @@ import pytest
 from tests.unit.parts.jobs.notifications.receiver import ACCEPTED, receiver
 
 from decube.kit.errors import Denied, Invalid, Unavailable
-from decube.parts.jobs.definitions.webhook_urls import read_url
-from decube.parts.jobs.notifications.errors import ReceiverRefuses
-from decube.parts.jobs.notifications.webhooks import Poster, resolve
+from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
+from decube.parts.jobs.notifications.errors import ReceiverUnavailable
+from decube.parts.jobs.notifications.webhooks import WebhookClient, resolve
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -35,14 +35,14 @@ class Network:
         self.connections.append((address, port, secure.get("server_hostname")))
         raise ConnectionRefusedError(111, "Connection refused")
 
-    def poster(self) -> Poster:
-        return Poster(resolve=self.resolve, connect=self.connect)
+    def poster(self) -> WebhookClient:
+        return WebhookClient(resolve=self.resolve, connect=self.connect)
 
 
 async def test_the_connection_goes_to_the_checked_address_and_tls_uses_the_name() -> None:
     network = Network("10.0.0.5", "10.0.0.6")
     with pytest.raises(Unavailable, match=r"cannot reach hooks\.test: connection refused"):
-        await network.poster().post(read_url("https://hooks.test/x", "to"), {}, b"")
+        await network.poster().post(parse_webhook_url("https://hooks.test/x", "to"), {}, b"")
     assert network.connections == [
         ("10.0.0.5", 443, "hooks.test"),
         ("10.0.0.6", 443, "hooks.test"),
@@ -52,11 +52,11 @@ async def test_the_connection_goes_to_the_checked_address_and_tls_uses_the_name(
 async def test_a_name_with_a_refused_address_is_not_connected_to() -> None:
     network = Network("169.254.169.254", "::1")
     with pytest.raises(Denied, match=r"169.254.169.254 is a link-local address, ::1 is this"):
-        await network.poster().post(read_url("http://rebinding.test", "to"), {}, b"")
+        await network.poster().post(parse_webhook_url("http://rebinding.test", "to"), {}, b"")
     assert network.connections == []
     mixed = Network("127.0.0.1", "10.0.0.5")
     with pytest.raises(Denied):
-        await mixed.poster().post(read_url("http://mixed.test:8080", "to"), {}, b"")
+        await mixed.poster().post(parse_webhook_url("http://mixed.test:8080", "to"), {}, b"")
     assert mixed.connections == [("10.0.0.5", 8080, None)]
 
 
@@ -65,9 +65,9 @@ async def test_loopback_needs_the_setting() -> None:
         with pytest.raises(
             Denied, match=r"127.0.0.1 is a loopback address; jobs.notifications.allowed_networks"
         ):
-            await Poster().post(read_url(url, "to"), {}, b"{}")
+            await WebhookClient().post(parse_webhook_url(url, "to"), {}, b"{}")
         assert received == []
-        await Poster(LOOPBACK).post(read_url(url, "to"), {"x-test": "1"}, b"{}")
+        await WebhookClient(LOOPBACK).post(parse_webhook_url(url, "to"), {"x-test": "1"}, b"{}")
     (request,) = received
     assert request.startswith(b"POST /hook?x=1 HTTP/1.1\r\nHost: 127.0.0.1:")
     assert b"\r\nx-test: 1\r\n" in request
@@ -77,7 +77,7 @@ async def test_loopback_needs_the_setting() -> None:
 async def test_the_name_localhost_means_loopback() -> None:
     assert set(await resolve("localhost", 80)) <= {"127.0.0.1", "::1"}
     with pytest.raises(Denied, match="is a loopback address"):
-        await Poster().post(read_url("http://127.0.0.1", "to"), {}, b"")
+        await WebhookClient().post(parse_webhook_url("http://127.0.0.1", "to"), {}, b"")
 
 
 async def test_a_redirect_is_not_followed() -> None:
@@ -85,8 +85,8 @@ async def test_a_redirect_is_not_followed() -> None:
     async with receiver(ACCEPTED) as (other, followed):
         redirect = f"HTTP/1.1 307 Temporary Redirect\r\nLocation: {other}/secret\r\n\r\n"
         async with receiver(redirect.encode()) as (url, _):
-            with pytest.raises(ReceiverRefuses, match="redirects to 'http://127") as refused:
-                await Poster(LOOPBACK).post(read_url(url, "to"), {}, b"{}")
+            with pytest.raises(ReceiverUnavailable, match="redirects to 'http://127") as refused:
+                await WebhookClient(LOOPBACK).post(parse_webhook_url(url, "to"), {}, b"{}")
     assert "secret" not in refused.value.message
     assert followed == []
 
@@ -108,7 +108,9 @@ async def test_other_responses_are_failures_that_can_be_repeated(
     timeout_s = 0.05 if not response else 60.0
     async with receiver(response) as (url, _):
         with pytest.raises(Unavailable, match=reason):
-            await Poster(LOOPBACK, timeout_s=timeout_s).post(read_url(url, "to"), {}, b"{}")
+            await WebhookClient(LOOPBACK, timeout_s=timeout_s).post(
+                parse_webhook_url(url, "to"), {}, b"{}"
+            )
 
 
 @pytest.mark.parametrize(
@@ -128,6 +130,6 @@ async def test_other_responses_are_failures_that_can_be_repeated(
 )
 def test_a_url_that_cannot_be_posted_to_is_refused_without_repeating_it(url: str) -> None:
     with pytest.raises(Invalid) as caught:
-        read_url(url, "notify.to")
+        parse_webhook_url(url, "notify.to")
     assert caught.value.field == "notify.to"
     assert "password" not in caught.value.message

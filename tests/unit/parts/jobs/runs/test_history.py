@@ -11,8 +11,8 @@ from tests.support.stores import embedded
 from decube.model.metadata import ObjectMeta
 from decube.objects.codec import Codec
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.runs.history import History, RunQuery
-from decube.parts.jobs.runs.storage import BATCH_MAX, FINISHED
+from decube.parts.jobs.runs.history import RunHistory, RunQuery
+from decube.parts.jobs.runs.storage import BATCH_MAX, FINISHED_RUNS
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.store.delegating import DelegatingStore
 from decube.store.types import Put, Txn
@@ -38,14 +38,14 @@ class CountingStore(DelegatingStore):
 @pytest.fixture
 async def store() -> AsyncIterator[CountingStore]:
     """Return a store with many finished runs, of which every 500th is of the job `rare`."""
-    codec = Codec(FINISHED, UnreadableRows())
+    codec = Codec(FINISHED_RUNS, UnreadableRows())
     async with embedded() as opened:
         runs = [
             Run(ObjectMeta(name=IDS.new()), RunSpec(job="a" if number % 500 else "rare"))
             for number in range(NUMBER)
         ]
         puts = [
-            Put(FINISHED.key(run.metadata.namespace, run.metadata.name), codec.encode(run))
+            Put(FINISHED_RUNS.key(run.metadata.namespace, run.metadata.name), codec.encode(run))
             for run in runs
         ]
         for start in range(0, NUMBER, BATCH_MAX):
@@ -55,7 +55,7 @@ async def store() -> AsyncIterator[CountingStore]:
 
 async def test_a_filtered_list_needs_few_reads(store: CountingStore) -> None:
     """It searched for the beginning of each page of a hundred runs, with 80 reads in all."""
-    history = History(store, UnreadableRows())
+    history = RunHistory(store, UnreadableRows())
     found = (await history.list(RunQuery(job="rare"))).runs
     names = [run.metadata.name for run in found]
     assert (len(names), names) == (4, sorted(names, reverse=True))
@@ -63,7 +63,7 @@ async def test_a_filtered_list_needs_few_reads(store: CountingStore) -> None:
 
 
 async def test_pages_of_a_filtered_list_have_each_run_once(store: CountingStore) -> None:
-    history = History(store, UnreadableRows())
+    history = RunHistory(store, UnreadableRows())
     names, before = [], ""
     while page := await history.list(RunQuery(job="a", limit=300, before=before)):
         names += [run.metadata.name for run in page.runs]

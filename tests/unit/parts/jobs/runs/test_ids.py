@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 from decube.kit.clock import ManualClock
-from decube.parts.jobs.runs.ids import RunIds, created_at
+from decube.parts.jobs.runs.ids import RunIdGenerator, created_at
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
@@ -21,7 +21,7 @@ class SetClock(ManualClock):
 
 def test_ids_keep_their_order_when_the_clock_is_corrected_a_little() -> None:
     clock = SetClock()
-    ids = RunIds(clock)
+    ids = RunIdGenerator(clock)
     first = ids.new()
     clock.moment = NOW - timedelta(seconds=2)
     assert ids.new() > first
@@ -30,7 +30,7 @@ def test_ids_keep_their_order_when_the_clock_is_corrected_a_little() -> None:
 def test_ids_follow_a_clock_that_was_wrong() -> None:
     """After a jump to the future and back, all ids were in the future until a restart."""
     clock = SetClock()
-    ids = RunIds(clock)
+    ids = RunIdGenerator(clock)
     clock.moment = NOW + timedelta(days=365)
     ids.new()
     clock.moment = NOW

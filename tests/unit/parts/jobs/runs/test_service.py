@@ -17,14 +17,14 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict
 from decube.model.names import Namespace
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.definitions.catalog import Catalogue
-from decube.parts.jobs.definitions.secrets import SecretKeys, Secrets
-from decube.parts.jobs.definitions.service import Jobs
-from decube.parts.jobs.definitions.validation import LIMITS_MAX, RECEIVERS_MAX
-from decube.parts.jobs.runs.dispatch.environment import Environments
-from decube.parts.jobs.runs.service import Runs
-from decube.parts.jobs.runs.states import delayed
-from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, Change, RunRows
+from decube.parts.jobs.definitions.catalog import JobCatalog
+from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
+from decube.parts.jobs.definitions.service import DefinitionService
+from decube.parts.jobs.definitions.validation import LABEL_LIMITS_MAX, RECEIVERS_MAX
+from decube.parts.jobs.runs.dispatch.environment import EnvironmentBuilder
+from decube.parts.jobs.runs.service import RunService
+from decube.parts.jobs.runs.states import block
+from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, RunStorage, RunUpdate
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter, SecretName
 from decube.store.types import RangeRequest
@@ -39,21 +39,21 @@ if TYPE_CHECKING:
 
 class Server(NamedTuple):
     store: Store
-    jobs: Jobs
-    secrets: Secrets
-    runs: Runs
-    environments: Environments
+    jobs: DefinitionService
+    secrets: SecretService
+    runs: RunService
+    environments: EnvironmentBuilder
 
 
 @pytest.fixture
 async def server(tmp_path: Path) -> AsyncIterator[Server]:
     unreadable = UnreadableRows()
     async with embedded() as store:
-        jobs = Jobs(store, unreadable)
-        secrets = Secrets(store, SecretKeys(keyring_of(store, tmp_path)), unreadable)
-        catalogue = Catalogue(jobs, secrets)
-        runs = Runs(store, RunRows(store, unreadable), catalogue, SystemClock())
-        yield Server(store, jobs, secrets, runs, Environments(catalogue))
+        jobs = DefinitionService(store, unreadable)
+        secrets = SecretService(store, SecretCipher(keyring_of(store, tmp_path)), unreadable)
+        catalogue = JobCatalog(jobs, secrets)
+        runs = RunService(store, RunStorage(store, unreadable), catalogue, SystemClock())
+        yield Server(store, jobs, secrets, runs, EnvironmentBuilder(catalogue))
 
 
 async def test_a_run_gets_only_the_secrets_that_its_job_declares(server: Server) -> None:
@@ -65,7 +65,7 @@ async def test_a_run_gets_only_the_secrets_that_its_job_declares(server: Server)
     variables = EnvVars(secrets=declared[:1], args=(Parameter("TARGET"),))
     await server.jobs.update("a", JobSpec(command=("true",), env_vars=variables), {})
     run = await server.runs.queue(OWNER, RunRequest(job="a", arguments={"TARGET": "disk"}))
-    environment = await server.environments.of(run)
+    environment = await server.environments.build(run)
     assert environment["KEY"] == "secret KEY"
     assert environment["TARGET"] == "disk"
     assert "OLD" not in environment
@@ -77,7 +77,7 @@ async def test_a_run_waits_for_the_value_of_a_secret(server: Server) -> None:
     job = await server.jobs.create("a", JobSpec(command=("true",), env_vars=EnvVars(declared)), {})
     await server.secrets.set(job, "OTHER", "horse")
     run = await server.runs.queue(OWNER, RunRequest(job="a"))
-    async with dispatching(server.store, server.environments.of) as dispatcher:
+    async with dispatching(server.store, server.environments.build) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         assert (await executor.work()).assignments == ()
         waiting = (await server.runs.get(run.metadata.name)).status
@@ -85,8 +85,8 @@ async def test_a_run_waits_for_the_value_of_a_secret(server: Server) -> None:
         assert "`decube jobs secrets set a KEY`" in waiting.reason
         await server.secrets.set(job, "KEY", "battery")
         # As after the time until the next try.
-        again = partial(delayed, reason="", until=SystemClock().now())
-        await RunRows(server.store, UnreadableRows()).change(Change(run.metadata.name, again))
+        again = partial(block, reason="", until=SystemClock().now())
+        await RunStorage(server.store, UnreadableRows()).update(RunUpdate(run.metadata.name, again))
         (assignment,) = (await executor.work(wait_s=20)).assignments
         assert assignment.environment["KEY"] == "battery"
 
@@ -101,7 +101,7 @@ async def test_a_run_whose_secret_nobody_can_set_fails(server: Server, *, is_del
         await server.jobs.delete("a")
     else:
         await server.jobs.update("a", JobSpec(command=("true",)), {})
-    async with dispatching(server.store, server.environments.of) as dispatcher:
+    async with dispatching(server.store, server.environments.build) as dispatcher:
         executor = await FakeExecutor.connect(dispatcher)
         assert (await executor.work()).assignments == ()
         ended = (await server.runs.get(run.metadata.name)).status
@@ -112,7 +112,7 @@ async def test_a_run_whose_secret_nobody_can_set_fails(server: Server, *, is_del
 
 async def test_runs_with_all_limits_and_receivers_fit_into_one_transaction(server: Server) -> None:
     """Executors could not report any run together with one that had more of them."""
-    labels = {f"label-{number}": "a" for number in range(LIMITS_MAX)}
+    labels = {f"label-{number}": "a" for number in range(LABEL_LIMITS_MAX)}
     spec = JobSpec(
         command=("true",),
         notify=(Notification("mail", to="ops@example.com"),) * RECEIVERS_MAX,

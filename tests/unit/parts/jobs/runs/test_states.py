@@ -13,13 +13,13 @@ from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.parts.jobs.protocol import Report
 from decube.parts.jobs.runs.states import (
-    Stale,
-    assigned,
-    cancelled,
+    StaleAttempt,
+    apply_executor_lost,
+    apply_report,
+    assign,
+    cancel,
     is_finished,
-    lost,
-    reported,
-    returned,
+    resume,
 )
 from decube.parts.jobs.runs.types import ATTEMPTS_KEPT_MAX, Run, RunSpec
 from decube.parts.jobs.types import Retries, Task
@@ -38,12 +38,12 @@ def a_run(on_lost: OnLost = "retry", retries: Retries = ONCE) -> Run:
 
 
 def on(run: Run, session: str = "s1") -> Run:
-    return assigned(run, executor="e1", session=session, now=NOW)
+    return assign(run, executor="e1", session=session, now=NOW)
 
 
 def report(run: Run, state: str, session: str = "s1", code: int | None = None) -> Run:
     one = Report(run=ID, attempt=run.status.attempt, state=state, exit_code=code)  # type: ignore[arg-type]
-    return reported(run, one, session, NOW)
+    return apply_report(run, one, session, NOW)
 
 
 def test_a_run_succeeds() -> None:
@@ -55,20 +55,20 @@ def test_a_run_succeeds() -> None:
 
 def test_a_report_of_an_earlier_attempt_or_session_changes_nothing() -> None:
     first = report(on(a_run()), "RUNNING")
-    second = on(lost(first, "s1", NOW, "gone"), "s2")
+    second = on(apply_executor_lost(first, "s1", NOW, "gone"), "s2")
     old = Report(run=ID, attempt=1, state="SUCCEEDED", exit_code=0)
-    with pytest.raises(Stale):
-        reported(second, old, "s1", NOW)
-    with pytest.raises(Stale):
-        reported(second, old, "s2", NOW)
-    with pytest.raises(Stale):
+    with pytest.raises(StaleAttempt):
+        apply_report(second, old, "s1", NOW)
+    with pytest.raises(StaleAttempt):
+        apply_report(second, old, "s2", NOW)
+    with pytest.raises(StaleAttempt):
         report(second, "SUCCEEDED", session="s1")
 
 
 def test_a_repeated_report_changes_nothing_and_another_result_is_stale() -> None:
     ended = report(on(a_run()), "FAILED", code=3)
     assert report(ended, "FAILED", code=3) is ended
-    with pytest.raises(Stale):
+    with pytest.raises(StaleAttempt):
         report(ended, "SUCCEEDED", code=0)
 
 
@@ -85,13 +85,13 @@ def test_a_repeated_report_changes_nothing_and_another_result_is_stale() -> None
 def test_the_clock_of_an_executor_can_be_wrong(sent: str, kept: str) -> None:
     """A run that seemed to end in the future was not removed from the history before."""
     ended = Report(run=ID, attempt=1, state="SUCCEEDED", finished_at=sent)
-    assert reported(on(a_run()), ended, "s1", NOW).status.finished_at == kept
+    assert apply_report(on(a_run()), ended, "s1", NOW).status.finished_at == kept
 
 
 def test_a_run_that_waits_for_its_next_attempt_names_the_server_with_its_log() -> None:
     """Other servers showed an empty log until the next attempt began."""
-    running = assigned(a_run(), executor="e1", session="s1", now=NOW, server="node-1")
-    waiting = lost(running, "s1", NOW, "gone")
+    running = assign(a_run(), executor="e1", session="s1", now=NOW, server="node-1")
+    waiting = apply_executor_lost(running, "s1", NOW, "gone")
     assert (waiting.status.state, waiting.status.server) == ("PENDING", "node-1")
 
 
@@ -113,12 +113,12 @@ def test_a_job_that_ends_its_executors_is_not_retried_forever() -> None:
     run = a_run(retries=Retries(lost_max=4, delay_seconds=10, delay_seconds_max=15))
     delays = []
     for number in range(1, 4):
-        run = lost(on(run), "s1", NOW, "gone")
+        run = apply_executor_lost(on(run), "s1", NOW, "gone")
         assert (run.status.state, run.status.reason) == ("PENDING", f"gone ({number} of 4)")
         delays.append(run.status.not_before[17:19])
     assert delays == ["", "10", "15"]
     assert report(on(run), "LOST").status.not_before == ""
-    run = lost(on(run), "s1", NOW, "gone")
+    run = apply_executor_lost(on(run), "s1", NOW, "gone")
     assert (run.status.state, run.status.attempt) == ("LOST", 4)
     assert is_finished(run)
 
@@ -133,7 +133,7 @@ def test_only_the_named_exit_codes_are_retried() -> None:
     ("policy", "state"), [("retry", "PENDING"), ("fail", "LOST"), ("keep", "LOST")]
 )
 def test_the_job_decides_what_follows_a_lost_executor(policy: OnLost, state: str) -> None:
-    run = lost(report(on(a_run(policy)), "RUNNING"), "s1", NOW, "gone")
+    run = apply_executor_lost(report(on(a_run(policy)), "RUNNING"), "s1", NOW, "gone")
     assert run.status.state == state
     assert is_finished(run) == (policy == "fail")
 
@@ -147,33 +147,33 @@ def test_the_job_decides_what_follows_a_stopped_executor(policy: OnLost, state: 
     assert (run.status.state, run.status.reason) == (state, "executor e1 was stopped")
     assert is_finished(run) == (policy != "retry")
     if policy == "retry":
-        with pytest.raises(Stale):
+        with pytest.raises(StaleAttempt):
             report(run, "LOST")
     else:
         assert report(run, "LOST") is run
 
 
 def test_a_kept_run_goes_on_when_its_executor_returns() -> None:
-    run = lost(report(on(a_run("keep")), "RUNNING"), "s1", NOW, "gone")
-    back = returned(run, "s2")
+    run = apply_executor_lost(report(on(a_run("keep")), "RUNNING"), "s1", NOW, "gone")
+    back = resume(run, "s2")
     assert back.status.state == "RUNNING"
     assert report(back, "SUCCEEDED", session="s2", code=0).status.attempt == 1
 
 
 def test_a_cancelled_run_is_never_started_again() -> None:
-    waiting = cancelled(a_run(), "ada", NOW)
+    waiting = cancel(a_run(), "ada", NOW)
     assert waiting.status.state == "CANCELLED"
-    running = cancelled(report(on(a_run()), "RUNNING"), "ada", NOW)
+    running = cancel(report(on(a_run()), "RUNNING"), "ada", NOW)
     assert running.status.state == "RUNNING"
-    assert cancelled(running, "bob", NOW) is running
-    assert lost(running, "s1", NOW, "gone").status.state == "CANCELLED"
+    assert cancel(running, "bob", NOW) is running
+    assert apply_executor_lost(running, "s1", NOW, "gone").status.state == "CANCELLED"
     assert report(running, "PENDING").status.state == "CANCELLED"
     assert report(running, "SUCCEEDED", code=0).status.state == "SUCCEEDED"
 
 
 def test_an_administrator_ends_a_kept_run() -> None:
-    run = lost(report(on(a_run("keep")), "RUNNING"), "s1", NOW, "gone")
-    assert cancelled(run, "ada", NOW).status.state == "CANCELLED"
+    run = apply_executor_lost(report(on(a_run("keep")), "RUNNING"), "s1", NOW, "gone")
+    assert cancel(run, "ada", NOW).status.state == "CANCELLED"
 
 
 @settings(max_examples=200, derandomize=True)
@@ -190,13 +190,13 @@ def test_attempts_only_count_up_and_a_final_state_stays(events: list[str], polic
             "run": lambda run, session=session: report(run, "RUNNING", session),
             "succeed": lambda run, session=session: report(run, "SUCCEEDED", session, 0),
             "fail": lambda run, session=session: report(run, "FAILED", session, 1),
-            "lose": lambda run, session=session: lost(run, session, NOW, "gone"),
-            "cancel": lambda run: cancelled(run, "ada", NOW),
-            "back": lambda run, session=session: returned(run, session),
+            "lose": lambda run, session=session: apply_executor_lost(run, session, NOW, "gone"),
+            "cancel": lambda run: cancel(run, "ada", NOW),
+            "back": lambda run, session=session: resume(run, session),
         }
         try:
             after = steps[event](run)
-        except Stale:
+        except StaleAttempt:
             continue
         assert after.status.attempt >= run.status.attempt
         assert len(after.status.attempts) <= ATTEMPTS_KEPT_MAX

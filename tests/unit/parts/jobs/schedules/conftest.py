@@ -20,9 +20,9 @@ from decube.kit.ids import SequentialIds
 from decube.model.names import Name
 from decube.objects.objects import Objects
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.schedules.launcher import ScheduleTimer, Starter
-from decube.parts.jobs.schedules.service import Schedules
-from decube.parts.jobs.schedules.types import SCHEDULES, Arguments
+from decube.parts.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
+from decube.parts.jobs.schedules.service import ScheduleService
+from decube.parts.jobs.schedules.types import SCHEDULES, StoredArguments
 from decube.store.types import Txn
 
 if TYPE_CHECKING:
@@ -53,13 +53,13 @@ class RunsInMemory:
         self.before_queueing: Callable[[], Awaitable[object]] | None = None
         self.after_queueing: Callable[[], object] = lambda: None
 
-    async def check(
-        self, user: User, job: str, arguments: Mapping[str, str], kept: Arguments
-    ) -> Arguments:
+    async def admit(
+        self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
+    ) -> StoredArguments:
         assert user
         if job != "backup":
             raise NotFound(f"job {job} not found")
-        return Arguments({**kept.plain, **arguments})
+        return StoredArguments({**kept.plain, **arguments})
 
     def new_id(self) -> Name:
         return Name(f"run-{next(self._numbers)}")
@@ -109,8 +109,8 @@ class Scene:
         self.objects = Objects(
             self.store, SCHEDULES, unreadable, clock=self.clock, ids=SequentialIds()
         )
-        self.starter = Starter(self.objects, self.runs)
-        self.schedules = Schedules(self.objects, self.runs, self.starter, self.clock)
+        self.launcher = ScheduleLauncher(self.objects, self.runs)
+        self.schedules = ScheduleService(self.objects, self.runs, self.launcher, self.clock)
 
     @asynccontextmanager
     async def timer(self, leads: Callable[[], bool] | None = None) -> AsyncIterator[None]:
@@ -118,7 +118,7 @@ class Scene:
         timer = ScheduleTimer(
             self.store,
             UnreadableRows(),
-            self.starter,
+            self.launcher,
             is_leader=leads or (lambda: self.leads),
             clock=self.clock,
         )

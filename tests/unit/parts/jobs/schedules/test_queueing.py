@@ -14,15 +14,15 @@ from decube.access.users import User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Denied
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.definitions.catalog import Catalogue
-from decube.parts.jobs.definitions.secrets import SecretKeys, Secrets
-from decube.parts.jobs.definitions.service import Jobs
+from decube.parts.jobs.definitions.catalog import JobCatalog
+from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
+from decube.parts.jobs.definitions.service import DefinitionService
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS
-from decube.parts.jobs.runs.service import Runs
-from decube.parts.jobs.runs.storage import RunRows
-from decube.parts.jobs.schedules.launcher import Starter
-from decube.parts.jobs.schedules.runs import RunsForSchedules
-from decube.parts.jobs.schedules.service import ScheduleChange, Schedules
+from decube.parts.jobs.runs.service import RunService
+from decube.parts.jobs.runs.storage import RunStorage
+from decube.parts.jobs.schedules.launcher import ScheduleLauncher
+from decube.parts.jobs.schedules.runs import QueueSubmitter
+from decube.parts.jobs.schedules.service import ScheduleChange, ScheduleService
 from decube.parts.jobs.types import EnvVars, JobSpec, Notification, Parameter
 from decube.store.types import RangeRequest
 
@@ -36,8 +36,8 @@ if TYPE_CHECKING:
 
 class Product(NamedTuple):
     scene: Scene
-    schedules: Schedules
-    rows: RunRows
+    schedules: ScheduleService
+    rows: RunStorage
     dispatcher: Dispatcher
 
 
@@ -50,8 +50,8 @@ async def product(tmp_path: Path) -> AsyncIterator[Product]:
         return {"PASSWORD": "hidden"}
 
     async with embedded() as store, dispatching(store, environment) as dispatcher:
-        scene, rows = Scene(store), RunRows(store, unreadable)
-        jobs = Jobs(store, unreadable)
+        scene, rows = Scene(store), RunStorage(store, unreadable)
+        jobs = DefinitionService(store, unreadable)
         parameters = (
             Parameter("to", default="nas"),
             Parameter("mode", default="full"),
@@ -64,13 +64,13 @@ async def product(tmp_path: Path) -> AsyncIterator[Product]:
             notify=(Notification("webhook", to="https://a.test"),),
         )
         await jobs.create("backup", spec, {})
-        catalogue = Catalogue(
-            jobs, Secrets(store, SecretKeys(keyring_of(store, tmp_path)), unreadable)
+        catalogue = JobCatalog(
+            jobs, SecretService(store, SecretCipher(keyring_of(store, tmp_path)), unreadable)
         )
-        runs = Runs(store, rows, catalogue, SystemClock())
-        for_schedules = RunsForSchedules(runs, catalogue, dispatcher)
-        starter = Starter(scene.objects, for_schedules)
-        schedules = Schedules(scene.objects, for_schedules, starter, scene.clock)
+        runs = RunService(store, rows, catalogue, SystemClock())
+        for_schedules = QueueSubmitter(runs, catalogue, dispatcher)
+        launcher = ScheduleLauncher(scene.objects, for_schedules)
+        schedules = ScheduleService(scene.objects, for_schedules, launcher, scene.clock)
         yield Product(scene, schedules, rows, dispatcher)
 
 

@@ -26,7 +26,7 @@ async def pass_hours(scene: Scene, count: int) -> None:
         schedule, now = await scene.schedules.get("hourly"), scene.clock.now()
         time = due_time(schedule, now)
         assert time == now
-        await scene.starter.start_scheduled(schedule, time, now)
+        await scene.launcher.launch_due(schedule, time, now)
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ async def test_a_replaced_run_is_cancelled_only_by_the_server_that_starts_the_ne
     old = await scene.schedules.get("hourly")
     await pass_hours(scene, 1)
     with pytest.raises(Conflict):
-        await scene.starter.start_scheduled(old, scene.clock.now(), scene.clock.now())
+        await scene.launcher.launch_due(old, scene.clock.now(), scene.clock.now())
     assert scene.runs.cancelled == ["run-1"]
 
 

@@ -152,7 +152,7 @@ if TYPE_CHECKING:
 
     from decube.access.permissions import Verb
     from decube.parts.jobs.api.local_access import LocalAccess
-    from decube.parts.jobs.definitions.service import Jobs
+    from decube.parts.jobs.definitions.service import DefinitionService
     from decube.parts.jobs.types import Job
     from decube.serving.rest.permissions import RoutePermission
 
@@ -166,7 +166,7 @@ _bodies = BodyReader(JobBody)
 class JobRoutes:
     """Request handlers. `unblock` lets the runs of a job try again that wait for its secrets."""
 
-    def __init__(self, jobs: Jobs, access: LocalAccess, unblock: Unblock) -> None:
+    def __init__(self, jobs: DefinitionService, access: LocalAccess, unblock: Unblock) -> None:
         self._jobs = jobs
         self._access = access
         self._unblock = unblock

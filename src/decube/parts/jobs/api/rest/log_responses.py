@@ -1,12 +1,16 @@
-"""The three forms in which a growing log is sent.
+"""Sends a log as an HTTP response: a byte range of it, or a stream that follows it.
 
-* Plain: the bytes as they are. If the server stops, the connection breaks off, so that the client
-  sees that more may follow.
-* Server-sent events: text, with an id of `ATTEMPT:OFFSET`. A browser sends the last one when it
-  connects again, and continues there. The event `end` is the last one.
+A stream has one of three formats:
+
+* Plain: the raw bytes. If the server stops, it aborts the connection, so that the client sees that
+  more may follow.
+* Server-sent events: text, with the id `ATTEMPT:OFFSET`. A reconnecting browser sends the last id,
+  and continues there. The last event is `end`.
 * WebSocket: text messages, and a close code with the reason.
 
-Text has whole characters; bytes that are not UTF-8 become U+FFFD.
+Text is split only between characters, and bytes that are not UTF-8 become U+FFFD. A stream holds
+one chunk in memory and reads the next when the client has accepted it, so a slow client delays only
+itself. It ends with the log, the connection, the server, or the user's permission.
 """
 
 from __future__ import annotations
@@ -36,41 +40,41 @@ if TYPE_CHECKING:
     from decube.serving.rest.routes import RestStreams
     from decube.serving.rest.websocket import WebSocket
 
-PLAIN: Final = (
+PLAIN_TEXT_HEADERS: Final = (
     (b"content-type", b"text/plain; charset=utf-8"),
     (b"x-content-type-options", b"nosniff"),
     (b"cache-control", b"no-store"),
 )
-_EVENTS: Final = (
+_EVENT_STREAM_HEADERS: Final = (
     (b"content-type", b"text/event-stream"),
     (b"cache-control", b"no-store"),
     STREAMED,
 )
 _OK: Final = 200
 _encode = msgspec.json.Encoder(enc_hook=str).encode
-_DEFECT = Internal("internal error: see the server's log")
+_INTERNAL_ERROR = Internal("internal error: see the server's log")
 _RANGE: Final = re.compile(rb"bytes=([0-9]{0,15})-([0-9]{0,15})")
 _log = structlog.get_logger("decube.api.rest")
 
 
-class Sink(Protocol):
-    """Where a stream sends a log."""
+class LogSink(Protocol):
+    """Writes a streamed log to a client in one wire format."""
 
     async def open(self) -> None:
-        """Begin the response. Errors before are normal responses."""
+        """Begin the response. Until then, errors become ordinary error responses."""
         ...
 
-    async def write(self, piece: bytes) -> None:
-        """Send the next bytes; an empty piece keeps an idle connection open."""
+    async def write(self, chunk: bytes) -> None:
+        """Send a chunk. An empty chunk keeps an idle connection alive."""
         ...
 
     async def end(self, reason: DecubeError | None, *, is_complete: bool) -> None:
-        """End the response: the log is complete, the server stops, or there is an error."""
+        """End the response, because the log is complete, the server stops, or on an error."""
         ...
 
 
-class PlainSink:
-    """Bytes as they are."""
+class PlainTextSink:
+    """Streams a log as raw bytes."""
 
     def __init__(self, scope: Scope, send: Send, headers: tuple[Header, ...]) -> None:
         self._scope = scope
@@ -79,51 +83,53 @@ class PlainSink:
 
     async def open(self) -> None:
         """Send the headers."""
-        headers = [*PLAIN, STREAMED, *self._headers]
+        headers = [*PLAIN_TEXT_HEADERS, STREAMED, *self._headers]
         await self._send({"type": "http.response.start", "status": _OK, "headers": headers})
 
-    async def write(self, piece: bytes) -> None:
+    async def write(self, chunk: bytes) -> None:
         """Send bytes."""
-        await self._send({"type": "http.response.body", "body": piece, "more_body": True})
+        await self._send({"type": "http.response.body", "body": chunk, "more_body": True})
 
     async def end(self, reason: DecubeError | None, *, is_complete: bool) -> None:
-        """End the response, or break it off."""
+        """End the response if the log is complete, and abort the connection otherwise."""
         if reason is None and is_complete:
             await self._send({"type": "http.response.body", "body": b"", "more_body": False})
         else:
             abort_connection(self._scope)
 
 
-class _Text:
-    """Decodes a log, and knows the offset after the last whole character."""
+class _Utf8Decoder:
+    """Decodes a log incrementally, tracking the offset after the last complete character."""
 
     def __init__(self, offset: int) -> None:
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
         self._read = offset
         self.offset = offset
 
-    def decode(self, piece: bytes) -> str:
-        text = self._decoder.decode(piece)
-        self._read += len(piece)
+    def decode(self, chunk: bytes) -> str:
+        text = self._decoder.decode(chunk)
+        self._read += len(chunk)
         self.offset = self._read - len(self._decoder.getstate()[0])
         return text
 
 
-class EventSink:
-    """Server-sent events."""
+class ServerSentEventSink:
+    """Streams a log as server-sent events."""
 
     def __init__(self, send: Send, log: LogId, offset: int) -> None:
         self._send = send
         self._attempt = log.attempt
-        self._text = _Text(offset)
+        self._text = _Utf8Decoder(offset)
 
     async def open(self) -> None:
         """Send the headers."""
-        await self._send({"type": "http.response.start", "status": _OK, "headers": _EVENTS})
+        await self._send(
+            {"type": "http.response.start", "status": _OK, "headers": _EVENT_STREAM_HEADERS}
+        )
 
-    async def write(self, piece: bytes) -> None:
-        """Send an event, or a comment."""
-        text = self._text.decode(piece)
+    async def write(self, chunk: bytes) -> None:
+        """Send a chunk as an event, or a comment as a keep-alive."""
+        text = self._text.decode(chunk)
         await self._write(self._event(text) if text else ":\n\n")
 
     def _event(self, text: str) -> str:
@@ -132,7 +138,7 @@ class EventSink:
         return f"id: {self._attempt}:{self._text.offset}\ndata: {lines}\n\n"
 
     async def end(self, reason: DecubeError | None, *, is_complete: bool) -> None:
-        """Send the last event. Without one, the browser connects again."""
+        """Send the final event, if any. Without one, the browser reconnects."""
         if reason is not None:
             await self._write(f"event: failure\ndata: {_encode(error_detail(reason)).decode()}\n\n")
         elif is_complete:
@@ -144,36 +150,36 @@ class EventSink:
         await self._send({"type": "http.response.body", "body": body, "more_body": True})
 
 
-class SocketSink:
-    """A WebSocket."""
+class WebSocketSink:
+    """Streams a log as WebSocket text messages."""
 
     def __init__(self, scope: Scope, send: Send, cors: Cors, offset: int) -> None:
         self._scope = scope
         self._send = send
         self._cors = cors
-        self._text = _Text(offset)
+        self._text = _Utf8Decoder(offset)
         self._socket: WebSocket | None = None
 
     async def open(self) -> None:
-        """Answer the handshake."""
+        """Complete the WebSocket handshake."""
         self._socket = await websocket.WebSocket.open(self._scope, self._send, self._cors)
 
-    async def write(self, piece: bytes) -> None:
-        """Send a message, or a ping."""
+    async def write(self, chunk: bytes) -> None:
+        """Send a chunk as a message, or a ping as a keep-alive."""
         if self._socket is None:
             return
-        if text := self._text.decode(piece):
+        if text := self._text.decode(chunk):
             await self._socket.send_text(text)
         else:
             await self._socket.ping()
 
     async def end(self, reason: DecubeError | None, *, is_complete: bool) -> None:
-        """Close the connection with the reason."""
+        """Close the WebSocket with a code and a reason."""
         if self._socket is None:
             return
         if reason is not None:
-            is_refusal = isinstance(reason, Denied | Unauthenticated)
-            code = websocket.POLICY_VIOLATION if is_refusal else websocket.INTERNAL_ERROR
+            is_denied = isinstance(reason, Denied | Unauthenticated)
+            code = websocket.POLICY_VIOLATION if is_denied else websocket.INTERNAL_ERROR
             await self._socket.close(code, reason.message)
         elif is_complete:
             await self._socket.close(websocket.NORMAL, "the log is complete")
@@ -181,14 +187,8 @@ class SocketSink:
             await self._socket.close(websocket.GOING_AWAY, "the server stops")
 
 
-# MERGED Sends a growing log until its end, or until the client, the server or a permission ends it.
-# MERGED
-# MERGED A stream holds one piece in memory, and the next one is read when the client has accepted it. So a
-# MERGED slow client delays only itself.
-
-
-class Exchange(NamedTuple):
-    """The ASGI objects of a request."""
+class AsgiExchange(NamedTuple):
+    """The ASGI scope, receive and send of one request."""
 
     scope: Scope
     receive: Receive
@@ -196,95 +196,96 @@ class Exchange(NamedTuple):
 
 
 async def send_log(
-    pieces: AsyncIterator[bytes], sink: Sink, exchange: Exchange, streams: RestStreams
+    chunks: AsyncIterator[bytes], sink: LogSink, exchange: AsgiExchange, streams: RestStreams
 ) -> None:
-    """Send all pieces. Raises errors until the response has begun."""
+    """Stream a log's chunks to a sink. Errors are raised only before the response has begun."""
     await sink.open()
     scope, receive, send = exchange
-    refusal = streams.revocation_of(scope)
-    gone = asyncio.create_task(wait_until_gone(receive), name="log-client-gone")
+    revocation = streams.revocation_of(scope)
+    disconnected = asyncio.create_task(wait_until_disconnected(receive), name="log-client-gone")
     stopping = asyncio.create_task(streams.drain.wait_until_begun(), name="log-drain")
     reason: DecubeError | None = None
     is_complete = False
     try:
         is_complete = await _copy(
-            pieces, sink, {gone, stopping}, refusal, streams.bookmark_interval_s
+            chunks, sink, {disconnected, stopping}, revocation, streams.bookmark_interval_s
         )
     except DecubeError as error:
         reason = error
     except Exception:  # noqa: BLE001 - the status was already sent
         _log.exception("cannot send a log")
-        reason = _DEFECT
+        reason = _INTERNAL_ERROR
     finally:
-        is_gone = gone.done()
-        for task in (gone, stopping, refusal):
+        is_disconnected = disconnected.done()
+        for task in (disconnected, stopping, revocation):
             task.cancel()
-        await asyncio.gather(gone, stopping, return_exceptions=True)
-    if is_gone:
+        await asyncio.gather(disconnected, stopping, return_exceptions=True)
+    if is_disconnected:
         # Only a HEAD request still waits for an end.
         await send({"type": "http.response.body", "body": b"", "more_body": False})
     else:
         await sink.end(reason, is_complete=is_complete)
-        await wait_until_gone(receive)  # without it, a response that broke off counts as a defect
+        await wait_until_disconnected(
+            receive
+        )  # without it, an aborted response is logged as an internal error
 
 
 async def _copy(
-    pieces: AsyncIterator[bytes],
-    sink: Sink,
-    ends: set[asyncio.Task[None]],
-    refusal: asyncio.Future[Any],
+    chunks: AsyncIterator[bytes],
+    sink: LogSink,
+    interruptions: set[asyncio.Task[None]],
+    revocation: asyncio.Future[Any],
     interval_s: float,
 ) -> bool:
-    """Return whether the log is complete."""
-    reading = asyncio.ensure_future(anext(pieces, None))
+    """Copy chunks to a sink until the stream must end, and return whether the log is complete."""
+    next_chunk = asyncio.ensure_future(anext(chunks, None))
     try:
         while True:
             done, _ = await asyncio.wait(
-                {reading, refusal, *ends}, timeout=interval_s, return_when=asyncio.FIRST_COMPLETED
+                {next_chunk, revocation, *interruptions},
+                timeout=interval_s,
+                return_when=asyncio.FIRST_COMPLETED,
             )
-            if done & ends:
+            if done & interruptions:
                 return False
-            if refusal in done:
+            if revocation in done:
                 await sink.write(b"")  # raises the reason
                 return False
             if not done:
                 await sink.write(b"")
                 continue
-            piece = reading.result()
-            if piece is None:
+            chunk = next_chunk.result()
+            if chunk is None:
                 return True
-            await sink.write(piece)
-            reading = asyncio.ensure_future(anext(pieces, None))
+            await sink.write(chunk)
+            next_chunk = asyncio.ensure_future(anext(chunks, None))
     finally:
-        reading.cancel()
-        await asyncio.gather(reading, return_exceptions=True)
+        next_chunk.cancel()
+        await asyncio.gather(next_chunk, return_exceptions=True)
 
 
-async def wait_until_gone(receive: Receive) -> None:
+async def wait_until_disconnected(receive: Receive) -> None:
     """Return when the client has disconnected."""
     while (await receive())["type"] != "http.disconnect":
         pass
 
 
-# MERGED A part of a log as a response of known length.
-
-
 class ByteRange(NamedTuple):
-    """The bytes from `start` to before `end`."""
+    """The half-open byte range from `start` to `end`."""
 
     start: int
     end: int
 
 
-def read_range(header: bytes, size: int) -> ByteRange | None:
-    """Return the part that a header `Range` wants; None for everything (RFC 9110, 14.2).
+def parse_range(header: bytes, size: int) -> ByteRange | None:
+    """Parse a `Range` header (RFC 9110, 14.2); None means the whole log.
 
-    It is empty if the log is shorter. Several ranges at once are ignored, as the standard allows.
+    The range is empty if the log is too short. Multiple ranges are ignored, as the standard allows.
     """
-    found = _RANGE.fullmatch(header.strip())
-    if found is None or found.groups() == (b"", b""):
+    match = _RANGE.fullmatch(header.strip())
+    if match is None or match.groups() == (b"", b""):
         return None
-    first, last = found.groups()
+    first, last = match.groups()
     if not first:
         return ByteRange(max(0, size - int(last)), size)
     end = min(size, int(last) + 1) if last else size
@@ -293,41 +294,41 @@ def read_range(header: bytes, size: int) -> ByteRange | None:
     return ByteRange(int(first), end)
 
 
-class PartAnswer:
-    """Sends a part. An error after its start breaks off the connection."""
+class RangeResponse:
+    """Sends a byte range of a log. An error after the headers aborts the connection."""
 
     def __init__(
         self,
-        pieces: AsyncIterator[bytes],
-        part: ByteRange,
+        chunks: AsyncIterator[bytes],
+        byte_range: ByteRange,
         status: int,
         headers: tuple[Header, ...],
     ) -> None:
-        self._pieces = pieces
-        self._length = part.end - part.start
+        self._pieces = chunks
+        self._length = byte_range.end - byte_range.start
         self._status = status
         self._headers = headers
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Send the headers and all pieces."""
+        """Send the headers and all chunks."""
         headers = [
-            *PLAIN,
+            *PLAIN_TEXT_HEADERS,
             *self._headers,
             (b"accept-ranges", b"bytes"),
             (b"content-length", b"%d" % self._length),
         ]
-        # An error before the first piece still gets a normal response.
-        piece = await anext(self._pieces, b"")
-        gone = asyncio.create_task(wait_until_gone(receive), name="log-client-gone")
+        # An error before the first chunk still gets an ordinary error response.
+        chunk = await anext(self._pieces, b"")
+        disconnected = asyncio.create_task(wait_until_disconnected(receive), name="log-client-gone")
         try:
             await send({"type": "http.response.start", "status": self._status, "headers": headers})
-            while piece and not gone.done():
-                await send({"type": "http.response.body", "body": piece, "more_body": True})
-                piece = await anext(self._pieces, b"")
+            while chunk and not disconnected.done():
+                await send({"type": "http.response.body", "body": chunk, "more_body": True})
+                chunk = await anext(self._pieces, b"")
             await send({"type": "http.response.body", "body": b"", "more_body": False})
         except DecubeError:
             abort_connection(scope)
-            await gone
+            await disconnected
         finally:
-            gone.cancel()
-            await asyncio.gather(gone, return_exceptions=True)
+            disconnected.cancel()
+            await asyncio.gather(disconnected, return_exceptions=True)

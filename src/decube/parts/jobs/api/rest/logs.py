@@ -15,18 +15,18 @@ from decube.access.users import EXECUTORS
 from decube.kit.errors import DecubeError, Invalid
 from decube.model.names import shown
 from decube.parts.jobs.api.rest.log_responses import (
+    AsgiExchange,
     ByteRange,
-    EventSink,
-    Exchange,
-    PartAnswer,
-    PlainSink,
-    SocketSink,
-    read_range,
+    PlainTextSink,
+    RangeResponse,
+    ServerSentEventSink,
+    WebSocketSink,
+    parse_range,
     send_log,
 )
 from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.protocol import LogAppends, LogOutcome, LogOutcomes
-from decube.parts.jobs.runs.ids import check_run_id
+from decube.parts.jobs.runs.ids import validate_run_id
 from decube.serving.rest.access import user_of
 from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.headers import headers_of
@@ -42,9 +42,9 @@ if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
     from litestar.types import Receive, Send
 
-    from decube.parts.jobs.api.rest.log_responses import Sink
-    from decube.parts.jobs.logs.reader import Chosen
-    from decube.parts.jobs.logs.service import Logs
+    from decube.parts.jobs.api.rest.log_responses import LogSink
+    from decube.parts.jobs.logs.reader import SelectedLog
+    from decube.parts.jobs.logs.service import LogService
     from decube.parts.jobs.protocol import LogAppend
     from decube.serving.rest.cors import Cors
     from decube.serving.rest.responses import Header
@@ -83,7 +83,11 @@ class LogRoutes:
     """Request handlers. `check_user` raises if a request may not use jobs at all."""
 
     def __init__(
-        self, logs: Logs, streams: RestStreams, cors: Cors, check_user: Callable[[Scope], object]
+        self,
+        logs: LogService,
+        streams: RestStreams,
+        cors: Cors,
+        check_user: Callable[[Scope], object],
     ) -> None:
         self._logs = logs
         self._streams = streams
@@ -106,7 +110,7 @@ class LogRoutes:
         log = LogId(_run(scope), _number(parameters, "attempt", ATTEMPT_MAX, least=1))
         offset = _number(parameters, "offset", OFFSET_MAX)
         is_end = read_boolean(parameters, "end")
-        following = await self._logs.appending.append(log, offset, body, is_end=is_end)
+        following = await self._logs.writer.append(log, offset, body, is_end=is_end)
         return json_response(_OK, LogAppended(following))
 
     async def append_logs(self, scope: Scope, body: RawBody) -> ASGIApp:
@@ -123,10 +127,10 @@ class LogRoutes:
     async def _append(self, wanted: LogAppend, executor: str) -> LogOutcome:
         """Append to one log; an error does not affect the others."""
         try:
-            log = LogId(int(check_run_id(wanted.run)), wanted.attempt)
+            log = LogId(int(validate_run_id(wanted.run)), wanted.attempt)
             _check_range("attempt", wanted.attempt, 1, ATTEMPT_MAX)
             _check_range("offset", wanted.offset, 0, OFFSET_MAX)
-            following = await self._logs.appending.append(
+            following = await self._logs.writer.append(
                 log, wanted.offset, wanted.content, is_end=wanted.end, executor=executor
             )
         except DecubeError as error:
@@ -146,74 +150,74 @@ class LogRoutes:
         last_event = headers.get(b"last-event-id", b"") if has_events else b""
         if last_event:
             attempt, offset = _read_event_id(last_event)
-        chosen = await self._logs.reading.choose(run, attempt)
+        selected = await self._logs.reader.select(run, attempt)
         if "tail" in parameters and not last_event:
             if "offset" in parameters:
                 raise Invalid("offset cannot be combined with tail", field="tail")
             lines = _number(parameters, "tail", OFFSET_MAX)
-            offset = await self._logs.reading.offset_of_tail(chosen.id, lines)
+            offset = await self._logs.reader.offset_of_tail(selected.id, lines)
         if has_events or is_websocket(scope) or read_boolean(parameters, "follow"):
             if "limit" in parameters:
                 raise Invalid("limit cannot be combined with follow", field="limit")
-            return await self._following(chosen, offset, has_events=has_events)
-        facts = await self._facts(chosen, offset)
+            return await self._following(selected, offset, has_events=has_events)
+        facts = await self._facts(selected, offset)
         limit = _number(parameters, "limit", OFFSET_MAX) if "limit" in parameters else facts.size
         part = ByteRange(min(offset, facts.size), min(offset + limit, facts.size))
         if "offset" in parameters or "limit" in parameters or "tail" in parameters:
-            return self._answer(chosen, part, _OK, facts.headers)
-        return self._range(chosen, headers.get(b"range", b""), facts)
+            return self._answer(selected, part, _OK, facts.headers)
+        return self._range(selected, headers.get(b"range", b""), facts)
 
-    def _range(self, chosen: Chosen, wanted: bytes, facts: _Facts) -> ASGIApp:
+    def _range(self, selected: SelectedLog, wanted: bytes, facts: _Facts) -> ASGIApp:
         """Return the part that the header `Range` names, or everything."""
-        part = read_range(wanted, facts.size)
+        part = parse_range(wanted, facts.size)
         if part is None:
-            return self._answer(chosen, ByteRange(0, facts.size), _OK, facts.headers)
+            return self._answer(selected, ByteRange(0, facts.size), _OK, facts.headers)
         if part.start >= part.end:
             return Response(_BEYOND, b"", ((b"content-range", b"bytes */%d" % facts.size),))
         place = b"bytes %d-%d/%d" % (part.start, part.end - 1, facts.size)
-        return self._answer(chosen, part, _PARTIAL, (*facts.headers, (b"content-range", place)))
+        return self._answer(selected, part, _PARTIAL, (*facts.headers, (b"content-range", place)))
 
     def _answer(
-        self, chosen: Chosen, part: ByteRange, status: int, headers: tuple[Header, ...]
+        self, selected: SelectedLog, part: ByteRange, status: int, headers: tuple[Header, ...]
     ) -> ASGIApp:
-        pieces = self._logs.reading.pieces(chosen.id, *part)
-        return PartAnswer(pieces, part, status, headers)
+        chunks = self._logs.reader.chunks(selected.id, *part)
+        return RangeResponse(chunks, part, status, headers)
 
-    async def _facts(self, chosen: Chosen, offset: int) -> _Facts:
-        size, is_complete = await self._logs.reading.state(chosen.id)
-        is_complete = is_complete or chosen.is_left
+    async def _facts(self, selected: SelectedLog, offset: int) -> _Facts:
+        size, is_complete = await self._logs.reader.state(selected.id)
+        is_complete = is_complete or selected.is_attempt_over
         return _Facts(
             size,
             is_complete,
             (
-                (b"decube-log-attempt", b"%d" % chosen.id.attempt),
+                (b"decube-log-attempt", b"%d" % selected.id.attempt),
                 (b"decube-log-offset", b"%d" % offset),
                 (b"decube-log-size", b"%d" % size),
                 (b"decube-log-complete", b"true" if is_complete else b"false"),
-                (b"decube-run-over", b"true" if chosen.is_run_over else b"false"),
+                (b"decube-run-over", b"true" if selected.is_run_over else b"false"),
             ),
         )
 
-    async def _following(self, chosen: Chosen, offset: int, *, has_events: bool) -> ASGIApp:
+    async def _following(self, selected: SelectedLog, offset: int, *, has_events: bool) -> ASGIApp:
         """Return a stream, or a 204, which ends the attempts of a browser to connect again."""
-        facts = await self._facts(chosen, offset)
+        facts = await self._facts(selected, offset)
         if has_events and facts.is_complete and offset >= facts.size:
             return Response(_NO_CONTENT, b"", ())
 
         async def stream(scope: Scope, receive: Receive, send: Send) -> None:
-            sink: Sink = PlainSink(scope, send, facts.headers)
+            sink: LogSink = PlainTextSink(scope, send, facts.headers)
             if is_websocket(scope):
-                sink = SocketSink(scope, send, self._cors, offset)
+                sink = WebSocketSink(scope, send, self._cors, offset)
             elif has_events:
-                sink = EventSink(send, chosen.id, offset)
-            pieces = self._logs.reading.follow(chosen.id, offset)
-            await send_log(pieces, sink, Exchange(scope, receive, send), self._streams)
+                sink = ServerSentEventSink(send, selected.id, offset)
+            chunks = self._logs.reader.follow(selected.id, offset)
+            await send_log(chunks, sink, AsgiExchange(scope, receive, send), self._streams)
 
         return stream
 
 
 def _run(scope: Scope) -> int:
-    return int(check_run_id(scope["path_params"]["id"]))
+    return int(validate_run_id(scope["path_params"]["id"]))
 
 
 def _number(parameters: Mapping[str, str], name: str, most: int, *, least: int = 0) -> int:

@@ -140,8 +140,8 @@ if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
 
     from decube.access.users import User
-    from decube.parts.jobs.runs.history import History
-    from decube.parts.jobs.runs.service import Runs
+    from decube.parts.jobs.runs.history import RunHistory
+    from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.runs.types import Run
 
     UserOf = Callable[[Scope], User]
@@ -155,18 +155,20 @@ class Waiting(NamedTuple):
     """How a request waits for a run, and a run for an executor.
 
     `wait` returns when the run has finished, or after some seconds. After that `recheck` raises if
-    the user may not read it any more. `explained` adds why the run has not started.
+    the user may not read it any more. `with_pending_reason` adds why the run has not started.
     """
 
     wait: Callable[[str, float], Awaitable[None]]
     recheck: Callable[[Scope], Awaitable[None]]
-    explained: Callable[[Run], Run]
+    with_pending_reason: Callable[[Run], Run]
 
 
 class RunRoutes:
     """Request handlers. `user_of` returns the user of a request, or refuses it."""
 
-    def __init__(self, runs: Runs, history: History, waiting: Waiting, user_of: UserOf) -> None:
+    def __init__(
+        self, runs: RunService, history: RunHistory, waiting: Waiting, user_of: UserOf
+    ) -> None:
         self._user_of = user_of
         self._runs = runs
         self._history = history
@@ -198,7 +200,7 @@ class RunRoutes:
             before=parameters.get("continue", ""),
         )
         page = await self._history.list(query)
-        runs = [run_view_of(self._waiting.explained(run)) for run in page.runs]
+        runs = [run_view_of(self._waiting.with_pending_reason(run)) for run in page.runs]
         return json_response(_OK, RunList(runs, len(runs), page.before))
 
     async def create_run(self, scope: Scope, body: RawBody) -> ASGIApp:
@@ -247,4 +249,4 @@ class RunRoutes:
         return self._answer(run, _CREATED)
 
     def _answer(self, run: Run, status: int = _OK) -> ASGIApp:
-        return json_response(status, RunFound(run_view_of(self._waiting.explained(run))))
+        return json_response(status, RunFound(run_view_of(self._waiting.with_pending_reason(run))))

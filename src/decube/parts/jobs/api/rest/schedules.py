@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from litestar.handlers import HTTPRouteHandler
 
     from decube.access.users import User
-    from decube.parts.jobs.schedules.service import Schedules
+    from decube.parts.jobs.schedules.service import ScheduleService
     from decube.parts.jobs.schedules.types import Schedule
 SCHEDULES: Final = "/api/v1/schedules"
 SCHEDULE: Final = f"{SCHEDULES}/{{name:str}}"
@@ -131,7 +131,7 @@ _creations = BodyReader(ScheduleCreation)
 class ScheduleRoutes:
     """Request handlers. `user_of` returns the user of a request, or refuses it."""
 
-    def __init__(self, schedules: Schedules, user_of: Callable[[Scope], User]) -> None:
+    def __init__(self, schedules: ScheduleService, user_of: Callable[[Scope], User]) -> None:
         self._schedules = schedules
         self._user_of = user_of
 

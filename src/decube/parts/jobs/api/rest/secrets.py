@@ -124,9 +124,9 @@ class SecretRoutes:
         """Remove a value."""
         self._access.user_of(scope)
         read_query(scope, ())
-        places = scope["path_params"]
+        locations = scope["path_params"]
         return json_response(
-            _OK, Deleted(await self._secrets.remove(places["name"], places["secret"]))
+            _OK, Deleted(await self._secrets.remove(locations["name"], locations["secret"]))
         )
 
     async def encrypt_again(self, scope: Scope) -> ASGIApp:

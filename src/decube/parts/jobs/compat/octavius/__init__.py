@@ -1,1 +1,1 @@
-"""Octavius' gRPC services: its clients and executors work with DeCube."""
+"""The gRPC services of the job runner Octavius, so that its clients and executors keep working."""

@@ -1,4 +1,4 @@
-"""The calls of Octavius' clients: publish, describe, list and run jobs, and read their output."""
+"""The RPCs of Octavius' CLI: publish, describe, list and run jobs, and read their logs."""
 
 from __future__ import annotations
 
@@ -12,21 +12,23 @@ from decube.pb.octavius import octavius_pb2 as pb
 
 if TYPE_CHECKING:
     from decube.parts.jobs.api.local_access import LocalAccess
-    from decube.parts.jobs.definitions.service import Jobs
-    from decube.parts.jobs.logs.service import Logs
-    from decube.parts.jobs.runs.service import Runs
+    from decube.parts.jobs.definitions.service import DefinitionService
+    from decube.parts.jobs.logs.service import LogService
+    from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.types import Job
     from decube.serving.part import Caller
 
 LOG_BYTES_MAX: Final = 3 << 20
 """Octavius' client accepts messages of 4 MiB."""
-_TEXTS: Final = ("description", "image_name", "author", "contributors", "organization")
+_STRING_FIELDS: Final = ("description", "image_name", "author", "contributors", "organization")
 
 
-class ClientCalls:
-    """Translates between messages and the operations on jobs and runs."""
+class OctaviusClientCalls:
+    """The gRPC handlers for Octavius' CLI."""
 
-    def __init__(self, access: LocalAccess, jobs: Jobs, runs: Runs, logs: Logs) -> None:
+    def __init__(
+        self, access: LocalAccess, jobs: DefinitionService, runs: RunService, logs: LogService
+    ) -> None:
         self._access = access
         self._jobs = jobs
         self._runs = runs
@@ -65,9 +67,9 @@ class ClientCalls:
         """Queue a run, and return its id."""
         user = self._access.caller_of(caller)
         await self._job(request.job_name)
-        wanted = RunRequest(job=request.job_name, arguments=dict(request.job_data))
+        run_request = RunRequest(job=request.job_name, arguments=dict(request.job_data))
         try:
-            run = await self._runs.queue(user, wanted)
+            run = await self._runs.queue(user, run_request)
         except Invalid as error:
             raise Invalid(
                 f"job data not as per metadata: {error.message}", field=error.field
@@ -75,13 +77,13 @@ class ClientCalls:
         return pb.Response(status=run.metadata.name)
 
     async def logs(self, request: pb.RequestToGetLogs, caller: Caller) -> pb.Log:
-        """Read the output so far; only its end if it is longer than a message can be."""
+        """Return a run's log so far, or only its tail if it exceeds the message size limit."""
         self._access.caller_of(caller)
-        reading = self._logs.reading
-        log = (await reading.choose(request.job_name)).id
-        size = (await reading.state(log)).size
+        reader = self._logs.reader
+        log = (await reader.select(request.job_name)).id
+        size = (await reader.state(log)).size
         start = max(0, size - LOG_BYTES_MAX)
-        content = b"".join([piece async for piece in reading.pieces(log, start, size)])
+        content = b"".join([chunk async for chunk in reader.chunks(log, start, size)])
         text = content.decode(errors="ignore")
         if start:
             text = f"[DeCube: the first {start} bytes are left out]\n{text}"
@@ -97,12 +99,15 @@ class ClientCalls:
 def _spec_of(metadata: pb.Metadata) -> JobSpec:
     variables = metadata.env_vars
     return JobSpec(
-        **{name: getattr(metadata, name) for name in _TEXTS},
+        **{name: getattr(metadata, name) for name in _STRING_FIELDS},
         authorized_groups=tuple(metadata.authorized_groups),
         env_vars=EnvVars(
-            secrets=tuple(SecretName(each.name, each.description) for each in variables.secrets),
+            secrets=tuple(
+                SecretName(variable.name, variable.description) for variable in variables.secrets
+            ),
             args=tuple(
-                Parameter(each.name, each.description, each.required) for each in variables.args
+                Parameter(variable.name, variable.description, variable.required)
+                for variable in variables.args
             ),
         ),
     )
@@ -111,17 +116,19 @@ def _spec_of(metadata: pb.Metadata) -> JobSpec:
 def _metadata_of(job: Job) -> pb.Metadata:
     spec = job.spec
     return pb.Metadata(
-        **{name: getattr(spec, name) for name in _TEXTS},
+        **{name: getattr(spec, name) for name in _STRING_FIELDS},
         name=job.metadata.name,
         authorized_groups=spec.authorized_groups,
         env_vars=pb.EnvVars(
             secrets=[
-                pb.Secret(name=each.name, description=each.description)
-                for each in spec.env_vars.secrets
+                pb.Secret(name=variable.name, description=variable.description)
+                for variable in spec.env_vars.secrets
             ],
             args=[
-                pb.Arg(name=each.name, description=each.description, required=each.required)
-                for each in spec.env_vars.args
+                pb.Arg(
+                    name=variable.name, description=variable.description, required=variable.required
+                )
+                for variable in spec.env_vars.args
             ],
         ),
     )

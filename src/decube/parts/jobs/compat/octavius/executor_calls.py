@@ -1,6 +1,8 @@
-"""The calls of Octavius' executors: register, ping, get a job, and report about it.
+"""The RPCs of Octavius' executors: register, heartbeat, fetch a job, and report on it.
 
-Octavius' executor exits after an error of any call, so a late report is not one.
+An Octavius executor exits on any RPC error, so a stale report is acknowledged instead of rejected.
+It resends the whole output for each new line and does not mask secrets, so the server extracts the
+new bytes and masks them.
 """
 
 from __future__ import annotations
@@ -9,10 +11,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Conflict, Unauthenticated
-from decube.parts.jobs.compat.octavius.executors import job_id_of, read_job_id
-from decube.parts.jobs.compat.octavius.registrations import name_of
-from decube.parts.jobs.executor.secret_forms import forms_of
-from decube.parts.jobs.executor.supervisor.masking import Mask
+from decube.parts.jobs.compat.octavius.executors import job_id_of, parse_job_id
+from decube.parts.jobs.compat.octavius.registrations import executor_name
+from decube.parts.jobs.executor.secret_forms import secret_encodings
+from decube.parts.jobs.executor.supervisor.masking import SecretMasker
 from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.protocol import Report
 from decube.pb.octavius import octavius_pb2 as pb
@@ -23,10 +25,10 @@ if TYPE_CHECKING:
     from decube.parts.jobs.api.local_access import LocalAccess
     from decube.parts.jobs.api.services import Environment
     from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors
-    from decube.parts.jobs.compat.octavius.registrations import Registrations
-    from decube.parts.jobs.logs.writer import Appending
+    from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
+    from decube.parts.jobs.logs.writer import LogWriter
     from decube.parts.jobs.protocol import ReportedState
-    from decube.parts.jobs.runs.service import Runs
+    from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.runs.types import Run
     from decube.serving.part import Caller
 _SUCCEEDED: Final = frozenset({"FINISHED", "succeeded"})
@@ -39,19 +41,19 @@ _FAILED: Final = {
     "FETCH_POD_LOG_FAILED": "the log of the pod could not be read",
     "failed": "the job failed",
 }
-_OUTPUTS_MAX: Final = 10_000
+_CURSORS_MAX: Final = 10_000
 
 
-class ExecutorCalls:
-    """Translates between messages and the dispatcher."""
+class OctaviusExecutorCalls:
+    """The gRPC handlers for Octavius' executors."""
 
     def __init__(
         self,
         access: LocalAccess,
-        registrations: Registrations,
+        registrations: OctaviusRegistrations,
         executors: OctaviusExecutors,
-        outputs: Outputs,
-        runs: Runs,
+        outputs: OutputCollector,
+        runs: RunService,
     ) -> None:
         self._access = access
         self._registrations = registrations
@@ -69,21 +71,21 @@ class ExecutorCalls:
         return pb.RegisterResponse(registered=True)
 
     async def check(self, request: pb.Ping, caller: Caller) -> pb.HealthResponse:
-        """Keep the runs of an executor."""
+        """Record a heartbeat of an executor."""
         self._access.caller_of(caller)
-        await self._executors.renew(name_of(request.ID))
+        await self._executors.renew(executor_name(request.ID))
         return pb.HealthResponse(received=True)
 
     async def post_executor_status(self, request: pb.Status, caller: Caller) -> pb.Acknowledgement:
-        """Keep the runs of an executor. Its runs show whether it is idle."""
+        """Record a heartbeat. The reported status is ignored: the executor's runs imply it."""
         self._access.caller_of(caller)
-        await self._executors.renew(name_of(request.ID))
+        await self._executors.renew(executor_name(request.ID))
         return pb.Acknowledgement(received=True)
 
     async def get(self, request: pb.ExecutorID, caller: Caller) -> pb.Job:
-        """Give a run to an executor, if there is one."""
+        """Assign the next pending run to an executor, if there is one."""
         self._access.caller_of(caller)
-        run = await self._executors.next_run(name_of(request.ID))
+        run = await self._executors.next_run(executor_name(request.ID))
         if run is None:
             return pb.Job(has_job=False)
         return pb.Job(
@@ -96,11 +98,11 @@ class ExecutorCalls:
     async def post_execution_data(
         self, request: pb.ExecutionContext, caller: Caller
     ) -> pb.Acknowledgement:
-        """Store the state and the new output of a run. `received` is false if it is too late."""
+        """Store a run's state and new output. `received` is false for a stale attempt."""
         self._access.caller_of(caller)
-        name, attempt = name_of(request.executorID), read_job_id(request.jobID)
+        name, attempt = executor_name(request.executorID), parse_job_id(request.jobID)
         run = await self._runs.get(attempt.run)
-        if not _had(run, attempt.attempt, name):
+        if not _was_assigned(run, attempt.attempt, name):
             return pb.Acknowledgement(received=False)
         has_more = await self._outputs.add(run, attempt.attempt, request.Output)
         state, reason = state_of(request.Status)
@@ -112,19 +114,16 @@ class ExecutorCalls:
         return pb.Acknowledgement(received=is_current)
 
 
-def _had(run: Run, attempt: int, executor: str) -> bool:
-    """Return whether an executor has or had an attempt of a run."""
+def _was_assigned(run: Run, attempt: int, executor: str) -> bool:
+    """Return whether an attempt of a run is or was assigned to an executor."""
     status = run.status
     return (status.attempt, status.executor) == (attempt, executor) or any(
-        (each.number, each.executor) == (attempt, executor) for each in status.attempts
+        (earlier.number, earlier.executor) == (attempt, executor) for earlier in status.attempts
     )
 
 
-# MERGED What Octavius' executors report about a job, as states of DeCube. Pure.
-
-
 def state_of(status: str) -> tuple[ReportedState, str]:
-    """Return the state that a status means, and the reason of a failure.
+    """Map an Octavius job status to a run state and a failure reason.
 
     Octavius reports FINISHED for every job whose pod was seen running, whatever its exit code.
     """
@@ -135,49 +134,44 @@ def state_of(status: str) -> tuple[ReportedState, str]:
     return "RUNNING", ""
 
 
-# MERGED The output of jobs on Octavius' executors, which send all of it again for each new line.
-# MERGED
-# MERGED Secrets are masked here, because these executors do not.
-
-
-class _Output:
-    """One output: how much of it was read, and where its log continues."""
+class _OutputCursor:
+    """The progress of one job's output: the bytes read, and the offset in the masked log."""
 
     def __init__(self, secrets: Iterable[str]) -> None:
-        self.mask = Mask(forms_of(secrets))
+        self.mask = SecretMasker(secret_encodings(secrets))
         self.read = 0
         self.offset = 0
 
 
-class Outputs:
-    """The outputs of running jobs, as far as this server saw them.
+class OutputCollector:
+    """Turns the cumulative output that Octavius' executors send into masked log appends.
 
-    One that it does not know is read from its start. The log ignores what it has already.
+    Output without a cursor on this server is read from its start; the log ignores duplicate bytes.
     """
 
-    def __init__(self, appending: Appending, environment: Environment) -> None:
-        self._appending = appending
+    def __init__(self, writer: LogWriter, environment: Environment) -> None:
+        self._writer = writer
         self._environment = environment
-        self._outputs: dict[LogId, _Output] = {}
+        self._outputs: dict[LogId, _OutputCursor] = {}
 
     async def add(self, run: Run, attempt: int, text: str, *, is_end: bool = False) -> bool:
-        """Append what is new to the log of an attempt, and return whether there was something.
+        """Append the new output to an attempt's log, and return whether there was any.
 
         Raises `Unavailable`, and `KeyMissing` if the secrets cannot be masked.
         """
         log = LogId(int(run.metadata.name), attempt)
-        output = self._outputs.pop(log, None) or _Output(await self._secrets(run))
+        output = self._outputs.pop(log, None) or _OutputCursor(await self._secrets(run))
         has_more = len(text.encode()) > output.read
         try:
             await self._append(log, output, text.encode(), is_end=is_end)
         except Conflict:
             # Another server had the log before, or it has ended.
-            output = _Output(await self._secrets(run))
+            output = _OutputCursor(await self._secrets(run))
             with suppress(Conflict):
                 await self._append(log, output, text.encode(), is_end=is_end)
         if not is_end:
             self._outputs[log] = output
-            if len(self._outputs) > _OUTPUTS_MAX:
+            if len(self._outputs) > _CURSORS_MAX:
                 del self._outputs[next(iter(self._outputs))]
         return has_more
 
@@ -187,10 +181,12 @@ class Outputs:
         environment = await self._environment(run)
         return [environment[name] for name in run.spec.secret_names if name in environment]
 
-    async def _append(self, log: LogId, output: _Output, content: bytes, *, is_end: bool) -> None:
+    async def _append(
+        self, log: LogId, output: _OutputCursor, content: bytes, *, is_end: bool
+    ) -> None:
         masked = output.mask.feed(content[output.read :])
         if is_end:
             masked += output.mask.finish()
         output.read = len(content)
-        await self._appending.append(log, output.offset, masked, is_end=is_end)
+        await self._writer.append(log, output.offset, masked, is_end=is_end)
         output.offset += len(masked)

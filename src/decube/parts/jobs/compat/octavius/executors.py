@@ -1,13 +1,13 @@
-"""Octavius' executors as executors of DeCube.
+"""Adapts Octavius' executors to the dispatcher's protocol.
 
-They know neither sessions nor attempts, so this module keeps both for them:
+They have neither sessions nor attempts, so this module keeps both for them:
 
-* Any call begins a session, or renews the one that the store has for the executor.
-* The id of a run contains the attempt, from the second one on: `ID-2`. It also keeps the names of
-  Kubernetes jobs apart.
+* Any RPC opens a session, or renews the executor's session in the store.
+* From the second attempt on, the job id includes the attempt: `ID-2`. This also keeps the names of
+  their Kubernetes Jobs apart.
 * A run counts as started when it is handed out, because the first report can take minutes.
-* An executor forgets its jobs when it restarts, and reports nothing about them any more. So the
-  server ends them after their timeout.
+* An executor forgets its jobs when it restarts and never reports on them, so the server times them
+  out.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from decube.model.timestamps import rfc3339_micro
 from decube.objects.codec import Codec
 from decube.parts.jobs.protocol import AttemptId, Registration, Report, Reports, WorkRequest
 from decube.parts.jobs.runs.dispatch.sessions import CAPACITY_MAX, EXECUTORS, SESSION_OVER
-from decube.parts.jobs.runs.ids import check_run_id
+from decube.parts.jobs.runs.ids import validate_run_id
 from decube.parts.jobs.runs.storage import RUNS
 
 if TYPE_CHECKING:
@@ -42,12 +42,12 @@ _INSTANCE: Final = "octavius"
 _REGISTRATION: Final = Registration(
     instance=_INSTANCE, capacity=CAPACITY_MAX, runtime="kubernetes", version="octavius"
 )
-_REFUSED_AT_ONCE_MAX: Final = 20
+_REJECTED_RUNS_PER_POLL_MAX: Final = 20
 _NO_IMAGE: Final = "Octavius' executors run only images, without a command of the job"
 
 
 class OctaviusExecutors:
-    """Asks the dispatcher in the name of Octavius' executors."""
+    """Calls the dispatcher on behalf of Octavius' executors, and manages their sessions."""
 
     def __init__(self, dispatcher: Dispatcher, unreadable: UnreadableRows, clock: Clock) -> None:
         self._dispatcher = dispatcher
@@ -57,52 +57,57 @@ class OctaviusExecutors:
         self._sessions: dict[str, str] = {}
 
     async def renew(self, name: Name) -> None:
-        """Keep an executor connected, with its runs, except those after their timeout."""
+        """Record an executor's heartbeat, and time out its overdue runs."""
 
-        async def renewed(session: str) -> None:
+        async def heartbeat(session: str) -> None:
             await self._dispatcher.sessions.renew(name, session)
             if overdue := tuple(self._overdue(session)):
                 await self._dispatcher.report(name, Reports(session, overdue))
 
-        await self._in_session(name, renewed)
+        await self._in_session(name, heartbeat)
 
     async def next_run(self, name: Name) -> Assignment | None:
         """Assign a run and mark it as started; None if there is none for this executor."""
 
-        async def taken(session: str) -> Assignment | None:
-            for _ in range(_REFUSED_AT_ONCE_MAX):
-                wanted = WorkRequest(session=session, free=1, wait_seconds=0)
-                work = await self._dispatcher.work(name, wanted)
+        async def poll(session: str) -> Assignment | None:
+            for _ in range(_REJECTED_RUNS_PER_POLL_MAX):
+                request = WorkRequest(session=session, free=1, wait_seconds=0)
+                work = await self._dispatcher.work(name, request)
                 if not work.assignments:
                     break
                 run = work.assignments[0]
-                is_possible = bool(run.task.image_name) and not run.task.command
-                if await self._start(name, session, run, is_possible=is_possible) and is_possible:
+                is_supported = bool(run.task.image_name) and not run.task.command
+                if (
+                    await self._start(name, session, run, is_supported=is_supported)
+                    and is_supported
+                ):
                     return run
             return None
 
-        return await self._in_session(name, taken)
+        return await self._in_session(name, poll)
 
-    async def _start(self, name: Name, session: str, run: Assignment, *, is_possible: bool) -> bool:
-        """Report a run as started, or as impossible. Return whether it is still this executor's."""
+    async def _start(
+        self, name: Name, session: str, run: Assignment, *, is_supported: bool
+    ) -> bool:
+        """Report a run as started or as unsupported, and return whether that was accepted."""
         report = Report(
             run=run.run,
             attempt=run.attempt,
-            state="RUNNING" if is_possible else "FAILED",
-            started_at=rfc3339_micro(self._clock.now()) if is_possible else "",
-            reason="" if is_possible else _NO_IMAGE,
+            state="RUNNING" if is_supported else "FAILED",
+            started_at=rfc3339_micro(self._clock.now()) if is_supported else "",
+            reason="" if is_supported else _NO_IMAGE,
         )
         verdicts = await self._dispatcher.report(name, Reports(session, (report,)))
         return verdicts.verdicts[0] == "accepted"
 
     async def report(self, name: Name, report: Report) -> bool:
-        """Store what became of an attempt. Return False if it belongs to others now."""
+        """Apply a status report, and return False if its attempt is stale."""
 
-        async def reported(session: str) -> bool:
-            answer = await self._dispatcher.report(name, Reports(session, (report,)))
-            return answer.verdicts[0] == "accepted"
+        async def send_report(session: str) -> bool:
+            response = await self._dispatcher.report(name, Reports(session, (report,)))
+            return response.verdicts[0] == "accepted"
 
-        return await self._in_session(name, reported)
+        return await self._in_session(name, send_report)
 
     def _overdue(self, session: str) -> Iterator[Report]:
         now = self._clock.now()
@@ -120,36 +125,37 @@ class OctaviusExecutors:
                 )
 
     async def _in_session(self, name: Name, action: Callable[[str], Awaitable[T]]) -> T:
-        """Run an action with the session of an executor, or with a new one if that is over."""
-        session = await self._session(name, over="")
+        """Run an action in an executor's session, and retry in a new one if that has expired."""
+        session = await self._session(name, expired="")
         try:
             return await action(session)
         except Conflict as error:
             if error.details.get("reason") != SESSION_OVER:
                 raise
-        return await action(await self._session(name, over=session))
+        return await action(await self._session(name, expired=session))
 
-    async def _session(self, name: Name, *, over: str) -> str:
-        """Return the latest session that is not `over`, or a new one."""
+    async def _session(self, name: Name, *, expired: str) -> str:
+        """Return an executor's current session, or open one if there is only the `expired` one."""
         cache = self._dispatcher.sessions.cache
         async with self._opening:
             session = self._sessions.get(name, "")
-            if session in ("", over):
+            if session in ("", expired):
                 # After a restart, or if the executor also uses another server.
                 await cache.wait_until_loaded()
                 entry = cache.get(EXECUTORS.checked_key("", name))
                 if entry is not None and entry.view.spec.instance == _INSTANCE:
                     session = entry.view.status.session
-            if session in ("", over):
-                registration = replace(_REGISTRATION, resumed=await self._restored(name))
+            if session in ("", expired):
+                registration = replace(_REGISTRATION, resumed=await self._attempts_to_resume(name))
                 session = (await self._dispatcher.register(name, registration)).session
             self._sessions[name] = session
             return session
 
-    async def _restored(self, name: Name) -> tuple[AttemptId, ...]:
-        """Return the attempts that continue after a rollback, although nobody can be asked.
+    async def _attempts_to_resume(self, name: Name) -> tuple[AttemptId, ...]:
+        """Return the attempts to resume after a store rollback, which these executors cannot list.
 
-        One in doubt may have ended, so it needs a timeout that starts no retry.
+        An attempt in doubt may have ended, so it is resumed only if it has a timeout and no
+        retries.
         """
         await self._dispatcher.runs.wait_until_loaded()
         runs = [
@@ -166,13 +172,13 @@ class OctaviusExecutors:
 
 
 def job_id_of(run: Assignment) -> str:
-    """Return the id of a run for Octavius."""
+    """Return the Octavius job id of an attempt: `RUN`, or `RUN-ATTEMPT` for a retry."""
     return run.run if run.attempt == 1 else f"{run.run}-{run.attempt}"
 
 
-def read_job_id(text: str) -> AttemptId:
-    """Read an id that `job_id_of` made. Raises `Invalid`."""
-    run, dash, number = text.partition("-")
+def parse_job_id(job_id: str) -> AttemptId:
+    """Parse a job id that `job_id_of` produced. Raises `Invalid`."""
+    run, dash, number = job_id.partition("-")
     if dash and not (number.isascii() and number.isdigit() and len(number) < 10):  # noqa: PLR2004
         raise Invalid("jobID is not the id of a run", field="jobID")
-    return AttemptId(check_run_id(run), int(number) if dash else 1)
+    return AttemptId(validate_run_id(run), int(number) if dash else 1)

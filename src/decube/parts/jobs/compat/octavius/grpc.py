@@ -1,4 +1,4 @@
-"""Octavius' services on the gRPC port."""
+"""Maps the methods of Octavius' gRPC services to their handlers and permissions."""
 
 from __future__ import annotations
 
@@ -6,25 +6,27 @@ from typing import TYPE_CHECKING
 
 from decube.access.permissions import Permission
 from decube.kit.clock import SystemClock
-from decube.parts.jobs.compat.octavius.client_calls import ClientCalls
-from decube.parts.jobs.compat.octavius.executor_calls import ExecutorCalls, Outputs
+from decube.parts.jobs.compat.octavius.client_calls import OctaviusClientCalls
+from decube.parts.jobs.compat.octavius.executor_calls import OctaviusExecutorCalls, OutputCollector
 from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors
 from decube.serving.part import GrpcCall
 
 if TYPE_CHECKING:
     from decube.access.permissions import Verb
     from decube.parts.jobs.api.services import JobServices
-    from decube.parts.jobs.compat.octavius.registrations import Registrations
+    from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
     from decube.serving.part import CallWithCaller
 
 
-def octavius_calls(services: JobServices, registrations: Registrations) -> dict[str, GrpcCall]:
+def octavius_calls(
+    services: JobServices, registrations: OctaviusRegistrations
+) -> dict[str, GrpcCall]:
     """Return the RPCs of Octavius' four gRPC services by method name, each with its permission."""
     return _client_calls(services) | _executor_calls(services, registrations)
 
 
 def _client_calls(services: JobServices) -> dict[str, GrpcCall]:
-    calls = ClientCalls(services.access, services.jobs, services.runs, services.logs)
+    calls = OctaviusClientCalls(services.access, services.jobs, services.runs, services.logs)
 
     def call(run: CallWithCaller, verb: Verb, resource: str, name: str = "") -> GrpcCall:
         return GrpcCall(
@@ -44,12 +46,14 @@ def _client_calls(services: JobServices) -> dict[str, GrpcCall]:
     }
 
 
-def _executor_calls(services: JobServices, registrations: Registrations) -> dict[str, GrpcCall]:
-    calls = ExecutorCalls(
+def _executor_calls(
+    services: JobServices, registrations: OctaviusRegistrations
+) -> dict[str, GrpcCall]:
+    calls = OctaviusExecutorCalls(
         access=services.access,
         registrations=registrations,
         executors=OctaviusExecutors(services.dispatcher, services.unreadable, SystemClock()),
-        outputs=Outputs(services.logs.appending, services.environment),
+        outputs=OutputCollector(services.logs.writer, services.environment),
         runs=services.runs,
     )
 
@@ -57,7 +61,7 @@ def _executor_calls(services: JobServices, registrations: Registrations) -> dict
         return GrpcCall(
             run=run,
             permission=Permission("update", "executors/work"),
-            name=lambda request: getattr(request, field).lower(),  # as in `name_of`
+            name=lambda request: getattr(request, field).lower(),  # as in `executor_name`
             gets_caller=True,
             token=token or field,
             find_token=None if token else registrations.token_of,

@@ -1,8 +1,8 @@
-"""Which executors of Octavius are registered.
+"""Stores the registrations of Octavius' executors, to authenticate their later RPCs.
 
-An executor of Octavius sends its token only when it registers. All its other calls have its id and
-nothing else. So the server keeps the token, encrypted, and checks it again for each call. A call
-must come from the IP address that registered the id.
+An Octavius executor sends its token only when it registers; its other RPCs carry just its id. So
+the server stores the token encrypted, and verifies it again for each RPC. An RPC must come from the
+IP address that registered the id.
 """
 
 from __future__ import annotations
@@ -21,63 +21,63 @@ from decube.objects.objects import Objects
 
 if TYPE_CHECKING:
     from decube.objects.unreadable import UnreadableRows
-    from decube.parts.jobs.definitions.secrets import Secrets
+    from decube.parts.jobs.definitions.secrets import SecretService
     from decube.store.protocol import Store
 
 _TOKEN: Final = "token"  # noqa: S105 - the name of a field
 
 
 class RegistrationSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The address that registered, and the encrypted token."""
+    """The IP address from which an executor registered, and its encrypted token."""
 
     address: str = ""
     token: str = ""
 
 
 class OctaviusExecutor(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """A registered executor, at `/decube/octavius-executors/NAME`."""
+    """A registered Octavius executor, stored at `/decube/octavius-executors/NAME`."""
 
     spec: RegistrationSpec = RegistrationSpec()
 
 
-def _check(executor: OctaviusExecutor) -> None:
-    """Accept all: only `Registrations` makes them."""
+def _accept_any(executor: OctaviusExecutor) -> None:
+    """Skip validation: only `OctaviusRegistrations` writes these objects."""
 
 
 OCTAVIUS_EXECUTORS: Final = Kind(
-    "octavius-executors", "executor", OctaviusExecutor, _check, is_namespaced=False
+    "octavius-executors", "executor", OctaviusExecutor, _accept_any, is_namespaced=False
 )
 
 
-def name_of(executor_id: str) -> Name:
-    """Return the name of an executor: its id without capital letters. Raises `Invalid`."""
+def executor_name(executor_id: str) -> Name:
+    """Return the name for an Octavius executor id: the id in lower case. Raises `Invalid`."""
     return check_name(executor_id.lower())
 
 
-class Registrations:
-    """The registered executors of a store."""
+class OctaviusRegistrations:
+    """Registers Octavius' executors, and looks up their tokens."""
 
-    def __init__(self, store: Store, secrets: Secrets, unreadable: UnreadableRows) -> None:
+    def __init__(self, store: Store, secrets: SecretService, unreadable: UnreadableRows) -> None:
         self._secrets = secrets
         self._objects = Objects(
             store, OCTAVIUS_EXECUTORS, unreadable, clock=SystemClock(), ids=RandomIds()
         )
 
     async def add(self, executor_id: str, address: str, token: str) -> None:
-        """Register an executor, again if it is known. Raises `Invalid` and `KeyMissing`."""
-        name = name_of(executor_id)
+        """Create or replace an executor's registration. Raises `Invalid` and `KeyMissing`."""
+        name = executor_name(executor_id)
         spec = RegistrationSpec(address, await self._secrets.seal({_TOKEN: token}))
         try:
             await self._objects.create(OctaviusExecutor(ObjectMeta(name=name), spec))
         except AlreadyExists:
             await self._objects.update(
-                "", name, lambda known: msgspec.structs.replace(known, spec=spec)
+                "", name, lambda executor: msgspec.structs.replace(executor, spec=spec)
             )
 
     async def token_of(self, executor_id: str, address: str) -> str:
-        """Return the token of an executor. Raises `Denied`, and `KeyMissing`."""
+        """Return the token that an executor registered from `address`. Raises `Denied`."""
         try:
-            spec = (await self._objects.get("", name_of(executor_id))).spec
+            spec = (await self._objects.get("", executor_name(executor_id))).spec
         except (NotFound, Invalid) as error:
             raise _not_registered() from error
         if spec.address != address:

@@ -1,1 +1,1 @@
-"""Proctor's HTTP API, for its clients. The setting `jobs.proctor_api` enables it."""
+"""The HTTP API of the job runner Proctor, for its clients. `jobs.proctor_api` enables it."""

@@ -1,4 +1,8 @@
-"""Bodies of Proctor's API. As in Go, unknown fields are ignored."""
+"""The request and response bodies of Proctor's API.
+
+Bodies are decoded as Go does it: unknown fields are ignored, and null is the zero value. Errors are
+plain text.
+"""
 
 from __future__ import annotations
 
@@ -9,7 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.kit.errors import Invalid, NotFound
-from decube.parts.jobs.runs.dispatch.environment import tag_of
+from decube.parts.jobs.runs.dispatch.environment import image_tag
 from decube.parts.jobs.types import EnvVars, JobSpec, Parameter, SecretName
 from decube.serving.rest.responses import Response
 
@@ -23,13 +27,13 @@ if TYPE_CHECKING:
 
 _STATUSES: Final = {"PENDING": "CREATED", "ASSIGNED": "CREATED", "SUCCEEDED": "SUCCEEDED"}
 _STARTED, _FAILED = "POD_READY", "FAILED"
-_TEXTS: Final = ("description", "image_name", "author", "contributors", "organization")
+_STRING_FIELDS: Final = ("description", "image_name", "author", "contributors", "organization")
 T = TypeVar("T")
-_TEXT: Final = ((b"content-type", b"text/plain; charset=utf-8"),)
+_TEXT_HEADERS: Final = ((b"content-type", b"text/plain; charset=utf-8"),)
 
 
 class ExecutionRequest(msgspec.Struct, frozen=True):
-    """A job to run."""
+    """Proctor's request to run a job."""
 
     name: str = ""
     args: dict[str, str] = {}
@@ -37,7 +41,7 @@ class ExecutionRequest(msgspec.Struct, frozen=True):
 
 
 class Execution(msgspec.Struct, frozen=True):
-    """A run. Proctor's client waits for the status SUCCEEDED or FAILED."""
+    """A run in Proctor's format. Its client polls until `status` is SUCCEEDED or FAILED."""
 
     id: int
     job_name: str
@@ -48,50 +52,55 @@ class Execution(msgspec.Struct, frozen=True):
     status: str
 
 
-class Variable(msgspec.Struct, frozen=True):
-    """A parameter or a secret."""
+class ProctorVariable(msgspec.Struct, frozen=True):
+    """A parameter or a secret of a job, in Proctor's format."""
 
     name: str = ""
     description: str = ""
 
 
-class Variables(msgspec.Struct, frozen=True):
-    """The variables of a job."""
+class ProctorVariables(msgspec.Struct, frozen=True):
+    """The secrets and parameters of a job, in Proctor's format."""
 
-    secrets: tuple[Variable, ...] = ()
-    args: tuple[Variable, ...] = ()
+    secrets: tuple[ProctorVariable, ...] = ()
+    args: tuple[ProctorVariable, ...] = ()
 
 
-class Metadata(msgspec.Struct, frozen=True):
-    """A job."""
+class ProctorMetadata(msgspec.Struct, frozen=True):
+    """A job definition in Proctor's format."""
 
     name: str = ""
     description: str = ""
     image_name: str = ""
-    env_vars: Variables = Variables()
+    env_vars: ProctorVariables = ProctorVariables()
     authorized_groups: tuple[str, ...] = ()
     author: str = ""
     contributors: str = ""
     organization: str = ""
 
     def applied_to(self, spec: JobSpec) -> JobSpec:
-        """Return a job with this metadata. What Proctor does not know stays as it is."""
-        known = {each.name: each for each in spec.env_vars.args}
+        """Return a job spec updated with this metadata, keeping the fields that Proctor lacks."""
+        parameters = {variable.name: variable for variable in spec.env_vars.args}
         args = tuple(
-            replace(known.get(each.name, Parameter(each.name)), description=each.description)
-            for each in self.env_vars.args
+            replace(
+                parameters.get(variable.name, Parameter(variable.name)),
+                description=variable.description,
+            )
+            for variable in self.env_vars.args
         )
-        secrets = tuple(SecretName(each.name, each.description) for each in self.env_vars.secrets)
+        secrets = tuple(
+            SecretName(variable.name, variable.description) for variable in self.env_vars.secrets
+        )
         return replace(
             spec,
-            **{name: getattr(self, name) for name in _TEXTS},
+            **{name: getattr(self, name) for name in _STRING_FIELDS},
             authorized_groups=self.authorized_groups,
             env_vars=EnvVars(secrets, args),
         )
 
 
 class SecretsRequest(msgspec.Struct, frozen=True):
-    """All secrets of a job."""
+    """Proctor's request to replace all secrets of a job."""
 
     job_name: str = ""
     secrets: dict[str, str] = {}
@@ -100,61 +109,64 @@ class SecretsRequest(msgspec.Struct, frozen=True):
         return f"SecretsRequest(job_name={self.job_name!r})"
 
 
-def metadata_of(job: Job) -> Metadata:
-    """Return the metadata of a job."""
+def metadata_of(job: Job) -> ProctorMetadata:
+    """Convert a job to Proctor's format."""
     spec = job.spec
-    return Metadata(
-        **{name: getattr(spec, name) for name in _TEXTS},
+    return ProctorMetadata(
+        **{name: getattr(spec, name) for name in _STRING_FIELDS},
         name=job.metadata.name,
         authorized_groups=spec.authorized_groups,
-        env_vars=Variables(
-            tuple(Variable(each.name, each.description) for each in spec.env_vars.secrets),
-            tuple(Variable(each.name, each.description) for each in spec.env_vars.args),
+        env_vars=ProctorVariables(
+            tuple(
+                ProctorVariable(variable.name, variable.description)
+                for variable in spec.env_vars.secrets
+            ),
+            tuple(
+                ProctorVariable(variable.name, variable.description)
+                for variable in spec.env_vars.args
+            ),
         ),
     )
 
 
 def execution_of(run: Run) -> Execution:
-    """Return a run as Proctor shows it."""
+    """Convert a run to Proctor's format."""
     meta, spec, status = run.metadata, run.spec, run.status
-    is_over = bool(status.finished_at)
+    is_finished = bool(status.finished_at)
     latest = status.finished_at or status.started_at or status.assigned_at
     return Execution(
         id=int(meta.name),
         job_name=spec.job,
         name=f"{spec.job}-{meta.name}",
-        image_tag=tag_of(spec.task.image_name),
+        image_tag=image_tag(spec.task.image_name),
         created_at=_go_time(meta.creation_timestamp),
         updated_at=_go_time(latest or meta.creation_timestamp),
-        status=_STATUSES.get(status.state, _FAILED if is_over else _STARTED),
+        status=_STATUSES.get(status.state, _FAILED if is_finished else _STARTED),
     )
 
 
-def _go_time(text: str) -> str:
-    """Return a time as Go prints it."""
-    return f"{datetime.fromisoformat(text):%Y-%m-%d %H:%M:%S.%f} +0000 UTC"
-
-
-# MERGED Bodies of Proctor's API as Go reads them, and responses: JSON, or an error as plain text.
+def _go_time(timestamp: str) -> str:
+    """Format an RFC 3339 timestamp like Go's `Time.String`."""
+    return f"{datetime.fromisoformat(timestamp):%Y-%m-%d %H:%M:%S.%f} +0000 UTC"
 
 
 OK, CREATED, NO_CONTENT, BAD_REQUEST, NOT_FOUND, CONFLICT = 200, 201, 204, 400, 404, 409
 
 
-def text(status: int, message: str = "") -> Response:
-    """Return a response with a text."""
-    return Response(status, message.encode(), _TEXT)
+def text_response(status: int, message: str = "") -> Response:
+    """Return a plain-text response."""
+    return Response(status, message.encode(), _TEXT_HEADERS)
 
 
-def json(status: int, content: object) -> Response:
-    """Return a response with JSON."""
+def json_response(status: int, content: object) -> Response:
+    """Return a JSON response."""
     return Response(status, msgspec.json.encode(content))
 
 
-def decoded(kind: type[T], body: bytes, message: str) -> T:
-    """Decode a body, in which null is an empty value.
+def decode_body(kind: type[T], body: bytes, message: str) -> T:
+    """Decode a JSON body, treating null as absent.
 
-    Raises `Invalid` with the message that Proctor has for this route.
+    Raises `Invalid` with `message`, which is Proctor's error message for the route.
     """
     try:
         return msgspec.convert(_without_nulls(msgspec.json.decode(body)), kind)
@@ -164,17 +176,19 @@ def decoded(kind: type[T], body: bytes, message: str) -> T:
 
 def _without_nulls(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
     if isinstance(value, dict):
-        return {name: _without_nulls(one) for name, one in value.items() if one is not None}
+        return {
+            name: _without_nulls(element) for name, element in value.items() if element is not None
+        }
     if isinstance(value, list):
-        return [_without_nulls(one) for one in value if one is not None]
+        return [_without_nulls(element) for element in value if element is not None]
     return value
 
 
-async def answered(work: Awaitable[ASGIApp]) -> ASGIApp:
-    """Return a response, also for the errors that Proctor's client prints."""
+async def with_text_errors(handler: Awaitable[ASGIApp]) -> ASGIApp:
+    """Await a handler, and turn `Invalid` and `NotFound` into Proctor's plain-text errors."""
     try:
-        return await work
+        return await handler
     except Invalid as error:
-        return text(BAD_REQUEST, error.message)
+        return text_response(BAD_REQUEST, error.message)
     except NotFound as error:
-        return text(NOT_FOUND, error.message)
+        return text_response(NOT_FOUND, error.message)

@@ -1,11 +1,11 @@
-"""Proctor's routes, next to those of DeCube."""
+"""Adds Proctor's routes to the REST server."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from decube.parts.jobs.compat.proctor.rest import ProctorRoutes
-from decube.parts.jobs.compat.proctor.schedules import FIRST, SECOND, ProctorScheduleRoutes
+from decube.parts.jobs.compat.proctor.schedules import V1, V2, ProctorScheduleRoutes
 from decube.serving.part import Part
 from decube.serving.rest.routes import Description, RestRoutes, RestStreams
 
@@ -15,18 +15,18 @@ if TYPE_CHECKING:
 
 
 class ProctorPart(Part):
-    """Serves Proctor's clients."""
+    """The optional server part that serves Proctor's HTTP API."""
 
     def __init__(self, services: JobServices, cors: Cors) -> None:
         self._services = services
         self._cors = cors
 
     def rest(self, streams: RestStreams) -> RestRoutes:
-        """Return the routes. Proctor describes them."""
+        """Return Proctor's routes, which are left out of the OpenAPI document."""
         routes = ProctorRoutes(self._services, streams, self._cors)
         schedules = [
             handler
-            for dialect in (FIRST, SECOND)
+            for dialect in (V1, V2)
             for handler in ProctorScheduleRoutes(self._services, dialect).handlers()
         ]
         return RestRoutes(

@@ -1,4 +1,4 @@
-"""Proctor's routes about executions, metadata and secrets."""
+"""Proctor's routes for executions, logs, job metadata and secrets, in API versions 1 and 2."""
 
 from __future__ import annotations
 
@@ -10,21 +10,21 @@ from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import Invalid, NotFound
-from decube.parts.jobs.api.rest.log_responses import Exchange, send_log
+from decube.parts.jobs.api.rest.log_responses import AsgiExchange, send_log
 from decube.parts.jobs.compat.proctor.messages import (
     BAD_REQUEST,
     CREATED,
     NOT_FOUND,
     OK,
     ExecutionRequest,
-    Metadata,
+    ProctorMetadata,
     SecretsRequest,
-    answered,
-    decoded,
+    decode_body,
     execution_of,
-    json,
+    json_response,
     metadata_of,
-    text,
+    text_response,
+    with_text_errors,
 )
 from decube.parts.jobs.definitions.validation import may_run
 from decube.parts.jobs.runs.types import RunRequest
@@ -46,16 +46,16 @@ if TYPE_CHECKING:
 
     from decube.kit.errors import DecubeError
     from decube.parts.jobs.api.services import JobServices
-    from decube.parts.jobs.logs.reader import Chosen
+    from decube.parts.jobs.logs.reader import SelectedLog
     from decube.parts.jobs.runs.types import Run
     from decube.serving.rest.cors import Cors
     from decube.serving.rest.routes import RestStreams
 
-NO_NUMBER: Final = "Failed to translate path parameter to uint64"
+NOT_A_NUMBER: Final = "Failed to translate path parameter to uint64"
 
 
 class ProctorRoutes:
-    """Request handlers."""
+    """The HTTP handlers for Proctor's executions, logs, metadata and secrets."""
 
     def __init__(self, services: JobServices, streams: RestStreams, cors: Cors) -> None:
         self._services = services
@@ -64,7 +64,7 @@ class ProctorRoutes:
         self._cors = cors
 
     def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
+        """Return the route handlers with their permissions."""
         return [
             get("/ping", opt=PUBLIC_ROUTE)(self.ping),
             post("/execution", opt=needs("create", "runs"))(self.execute),
@@ -75,71 +75,73 @@ class ProctorRoutes:
             post(["/secret", "/jobs/secrets"], opt=needs("update", "jobs/secrets"))(
                 self.save_secrets
             ),
-            post("/jobs/execute", opt=needs("create", "runs"))(self.execute_first),
+            post("/jobs/execute", opt=needs("create", "runs"))(self.execute_v1),
             get("/jobs/execute/{id:str}/status", opt=needs("get", "runs", name="id"))(
-                self.status_first
+                self.status_v1
             ),
             get("/jobs/logs", opt=needs("get", "runs/log"))(self.logs),
         ]
 
     async def ping(self) -> ASGIApp:
-        """Say that the server is there."""
-        return text(OK, "pong")
+        """Respond to Proctor's health check."""
+        return text_response(OK, "pong")
 
     async def execute(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Queue a run."""
-        return await answered(self._execute(scope, body, execution_of))
+        return await with_text_errors(self._execute(scope, body, execution_of))
 
-    async def execute_first(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Queue a run, for clients of version 1. There, its name is what identifies it."""
-        return await answered(self._execute(scope, body, lambda run: {"name": run.metadata.name}))
+    async def execute_v1(self, scope: Scope, body: RawBody) -> ASGIApp:
+        """Queue a run for a version 1 client, which identifies it by `name`."""
+        return await with_text_errors(
+            self._execute(scope, body, lambda run: {"name": run.metadata.name})
+        )
 
     async def _execute(self, scope: Scope, body: bytes, view: Callable[[Run], object]) -> ASGIApp:
         user = self._user_of(scope)
-        wanted = decoded(ExecutionRequest, body, "Failed to parse request body from CLI")
+        execution = decode_body(ExecutionRequest, body, "Failed to parse request body from CLI")
         request = RunRequest(
-            job=wanted.name, arguments=wanted.args, callback_url=wanted.callback_url
+            job=execution.name, arguments=execution.args, callback_url=execution.callback_url
         )
-        return json(CREATED, view(await self._services.runs.queue(user, request)))
+        return json_response(CREATED, view(await self._services.runs.queue(user, request)))
 
     async def status(self, scope: Scope) -> ASGIApp:
         """Read a run."""
         self._user_of(scope)
         run_id = scope["path_params"]["id"]
         if not (run_id.isascii() and run_id.isdigit()):
-            return text(BAD_REQUEST, NO_NUMBER)
+            return text_response(BAD_REQUEST, NOT_A_NUMBER)
         try:
-            return json(OK, execution_of(await self._services.runs.get(run_id)))
+            return json_response(OK, execution_of(await self._services.runs.get(run_id)))
         except (Invalid, NotFound):
-            return text(NOT_FOUND, "Execution context not Found")
+            return text_response(NOT_FOUND, "Execution context not Found")
 
-    async def status_first(self, scope: Scope) -> ASGIApp:
-        """Read the state of a run, for clients of version 1."""
+    async def status_v1(self, scope: Scope) -> ASGIApp:
+        """Read the state of a run for a version 1 client."""
         self._user_of(scope)
         try:
             run = await self._services.runs.get(scope["path_params"]["id"])
         except (Invalid, NotFound):
-            return text(NOT_FOUND)
+            return text_response(NOT_FOUND)
         status = execution_of(run).status
-        return text(OK, status if status in ("SUCCEEDED", "FAILED") else "WAITING")
+        return text_response(OK, status if status in ("SUCCEEDED", "FAILED") else "WAITING")
 
     async def logs(self, scope: Scope) -> ASGIApp:
-        """Follow a log."""
+        """Stream the log of a run over a WebSocket."""
         self._user_of(scope)
         if not is_websocket(scope):
-            return text(BAD_REQUEST, "WebSocket Initializer Error")
+            return text_response(BAD_REQUEST, "WebSocket Initializer Error")
         # `context_id`, in version 1 `job_name`.
         _, _, run_id = scope["query_string"].decode("latin-1").partition("=")
         if not (run_id.isascii() and run_id.isdigit()):
-            return self._closed("No valid execution context id provided when fetching logs")
+            return self._close_with("No valid execution context id provided when fetching logs")
         try:
-            chosen = await self._services.logs.reading.choose(run_id)
+            selected = await self._services.logs.reader.select(run_id)
         except (Invalid, NotFound):
-            return self._closed(f"No execution context found with id {run_id[:20]}")
-        return self._following(chosen)
+            return self._close_with(f"No execution context found with id {run_id[:20]}")
+        return self._stream_log(selected)
 
-    def _closed(self, reason: str) -> ASGIApp:
-        """Return a WebSocket that only has the reason why it is closed."""
+    def _close_with(self, reason: str) -> ASGIApp:
+        """Return a handler that accepts a WebSocket and closes it at once with a reason."""
 
         async def stream(scope: Scope, _receive: Receive, send: Send) -> None:
             socket = await WebSocket.open(scope, send, self._cors)
@@ -147,34 +149,34 @@ class ProctorRoutes:
 
         return stream
 
-    def _following(self, chosen: Chosen) -> ASGIApp:
+    def _stream_log(self, selected: SelectedLog) -> ASGIApp:
         async def stream(scope: Scope, receive: Receive, send: Send) -> None:
-            pieces = self._services.logs.reading.follow(chosen.id, 0)
+            chunks = self._services.logs.reader.follow(selected.id, 0)
             sink = LineSink(scope, send, self._cors)
-            await send_log(pieces, sink, Exchange(scope, receive, send), self._streams)
+            await send_log(chunks, sink, AsgiExchange(scope, receive, send), self._streams)
 
         return stream
 
     async def list_metadata(self, scope: Scope) -> ASGIApp:
         """Read the jobs that the user may run."""
         user = self._user_of(scope)
-        found: list[Metadata] = []
+        jobs: list[ProctorMetadata] = []
         token = ""
         while True:
             page = await self._services.jobs.list(continue_token=token)
-            found += [metadata_of(job) for job in page.items if may_run(job, user)]
+            jobs += [metadata_of(job) for job in page.items if may_run(job, user)]
             token = page.continue_token
             if not token:
-                return json(OK, found)
+                return json_response(OK, jobs)
 
     async def save_metadata(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Publish jobs, or change them."""
-        return await answered(self._save_metadata(scope, body))
+        """Create or update job definitions."""
+        return await with_text_errors(self._save_metadata(scope, body))
 
     async def _save_metadata(self, scope: Scope, body: bytes) -> ASGIApp:
         self._user_of(scope)
         jobs = self._services.jobs
-        for metadata in decoded(tuple[Metadata, ...], body, "malformed request"):
+        for metadata in decode_body(tuple[ProctorMetadata, ...], body, "malformed request"):
             try:
                 job = await jobs.get(metadata.name)
             except NotFound:
@@ -182,63 +184,60 @@ class ProctorRoutes:
             else:
                 spec = metadata.applied_to(job.spec)
                 await jobs.update(metadata.name, spec, job.metadata.labels)
-        return text(CREATED)
+        return text_response(CREATED)
 
     async def save_secrets(self, scope: Scope, body: RawBody) -> ASGIApp:
         """Replace the secrets of a job."""
-        return await answered(self._save_secrets(scope, body))
+        return await with_text_errors(self._save_secrets(scope, body))
 
     async def _save_secrets(self, scope: Scope, body: bytes) -> ASGIApp:
         self._user_of(scope)
-        wanted = decoded(SecretsRequest, body, "malformed request")
-        values, secrets = wanted.secrets, self._services.secrets
-        job = await self._services.jobs.get(wanted.job_name)
+        request = decode_body(SecretsRequest, body, "malformed request")
+        values, secrets = request.secrets, self._services.secrets
+        job = await self._services.jobs.get(request.job_name)
         for name, value in values.items():
             await secrets.set(job, name, value)
         for name in await secrets.names(job.metadata.name):
             if name not in values:
                 await secrets.remove(job.metadata.name, name)
         await self._services.dispatcher.unblock(job.metadata.name)
-        return text(CREATED)
-
-
-# MERGED Sends a log as Proctor does: a WebSocket with one message for each line.
+        return text_response(CREATED)
 
 
 class LineSink:
-    """A `logs.api.sinks.Sink`."""
+    """A `LogSink` in Proctor's format: one WebSocket message per line."""
 
     def __init__(self, scope: Scope, send: Send, cors: Cors) -> None:
         self._scope = scope
         self._send = send
         self._cors = cors
         self._decoder = codecs.getincrementaldecoder("utf-8")("replace")
-        self._rest = ""
+        self._partial_line = ""
         self._socket: WebSocket | None = None
 
     async def open(self) -> None:
-        """Answer the handshake."""
+        """Complete the WebSocket handshake."""
         self._socket = await WebSocket.open(self._scope, self._send, self._cors)
 
-    async def write(self, piece: bytes) -> None:
-        """Send the lines that are complete, or a ping."""
+    async def write(self, chunk: bytes) -> None:
+        """Send the complete lines, or a ping if there is none."""
         if self._socket is None:
             return
-        *lines, self._rest = (self._rest + self._decoder.decode(piece)).split("\n")
+        *lines, self._partial_line = (self._partial_line + self._decoder.decode(chunk)).split("\n")
         for line in lines:
             await self._socket.send_text(line)
         if not lines:
             await self._socket.ping()
 
     async def end(self, reason: DecubeError | None, *, is_complete: bool) -> None:
-        """Send the rest, and close the connection."""
+        """Send the last partial line, and close the WebSocket."""
         if self._socket is None:
             return
         if reason is not None:
             await self._socket.close(INTERNAL_ERROR, reason.message)
             return
-        if self._rest:
-            await self._socket.send_text(self._rest)
+        if self._partial_line:
+            await self._socket.send_text(self._partial_line)
         if is_complete:
             await self._socket.close(NORMAL, "Finished Streaming log from pod")
         else:

@@ -1,7 +1,7 @@
-"""Proctor's routes about schedules.
+"""Proctor's routes for schedules, in API versions 1 and 2.
 
-A schedule of Proctor is one of DeCube whose name is a number. The number follows from the job and
-its arguments, so that the store refuses a second schedule with the same ones.
+A Proctor schedule is a DeCube schedule with a numeric name. The number is a hash of the job and its
+arguments, so the store rejects a duplicate, as Proctor does.
 """
 
 from __future__ import annotations
@@ -22,12 +22,12 @@ from decube.parts.jobs.compat.proctor.messages import (
     NO_CONTENT,
     NOT_FOUND,
     OK,
-    decoded,
-    json,
-    text,
+    decode_body,
+    json_response,
+    text_response,
 )
-from decube.parts.jobs.compat.proctor.rest import NO_NUMBER
-from decube.parts.jobs.definitions.validation import check_receivers
+from decube.parts.jobs.compat.proctor.rest import NOT_A_NUMBER
+from decube.parts.jobs.definitions.validation import validate_receivers
 from decube.parts.jobs.schedules.recurrence import parse_cron
 from decube.parts.jobs.schedules.service import ScheduleChange
 from decube.parts.jobs.types import Notification
@@ -43,29 +43,29 @@ if TYPE_CHECKING:
     from decube.parts.jobs.types import Job
 
 _TAGS, _GROUP = "proctor/tags", "proctor/group"
-_SECONDS: Final = "0 "
-"""Proctor's own expressions begin with the second."""
+_SECONDS_FIELD: Final = "0 "
+"""Proctor's cron expressions begin with a field for seconds."""
 _ID_BITS: Final = 63
 
 
 class ProctorScheduleRoutes:
-    """Request handlers for one version."""
+    """The HTTP handlers for schedules in one version of Proctor's API."""
 
-    def __init__(self, services: JobServices, dialect: Dialect) -> None:
+    def __init__(self, services: JobServices, dialect: ScheduleDialect) -> None:
         self._services = services
         self._dialect = dialect
         self._user_of = services.access.user_of
         self._schedules = services.schedules
 
     def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        every = self._dialect.path
-        path = f"{every}/{{name:str}}"
+        """Return the route handlers with their permissions."""
+        collection_path = self._dialect.path
+        path = f"{collection_path}/{{name:str}}"
         remove = needs("delete", "schedules", name="name")
         return [
-            post(every, opt=needs("create", "schedules"))(self.create),
-            get(every, opt=needs("list", "schedules"))(self.list_all),
-            get(path, opt=needs("get", "schedules", name="name"))(self.get_one),
+            post(collection_path, opt=needs("create", "schedules"))(self.create),
+            get(collection_path, opt=needs("list", "schedules"))(self.list_schedules),
+            get(path, opt=needs("get", "schedules", name="name"))(self.get_schedule),
             delete(path, status_code=OK, opt=remove)(self.remove),
         ]
 
@@ -78,50 +78,50 @@ class ProctorScheduleRoutes:
 
     async def _create(self, scope: Scope, body: bytes) -> ASGIApp:
         user = self._user_of(scope)
-        wanted = self._dialect.read(body)
-        receivers = _validate_schedule(wanted)
+        requested = self._dialect.read(body)
+        receivers = _validate_schedule(requested)
         try:
-            job = await self._services.jobs.get(wanted.job_name)
+            job = await self._services.jobs.get(requested.job_name)
         except (Invalid, NotFound):
             return self._text(NOT_FOUND, "Metadata not found")
-        arguments = wanted.args
-        change = ScheduleChange(job=wanted.job_name, cron=wanted.cron, arguments=arguments)
+        arguments = requested.args
+        change = ScheduleChange(job=requested.job_name, cron=requested.cron, arguments=arguments)
         try:
             schedule = await self._schedules.create(
-                _name_of(job, arguments),
+                _schedule_name(job, arguments),
                 change,
                 user,
-                annotations={_TAGS: wanted.tags, _GROUP: wanted.group},
+                annotations={_TAGS: requested.tags, _GROUP: requested.group},
                 notify=receivers,
             )
         except AlreadyExists:
             return self._text(CONFLICT, "Schedule job name and args duplicate is found")
-        return json(CREATED, self._view(schedule))
+        return json_response(CREATED, self._view(schedule))
 
-    async def list_all(self, scope: Scope) -> ASGIApp:
+    async def list_schedules(self, scope: Scope) -> ASGIApp:
         """Read the schedules that are not paused."""
         self._user_of(scope)
-        found: list[object] = []
+        views: list[object] = []
         token = ""
         while True:
             page = await self._schedules.list(continue_token=token)
-            found += [
-                self._view(each)
-                for each in page.items
-                if each.metadata.name.isdigit() and not each.spec.paused
+            views += [
+                self._view(schedule)
+                for schedule in page.items
+                if schedule.metadata.name.isdigit() and not schedule.spec.paused
             ]
             token = page.continue_token
             if not token:
-                return json(OK, found) if found else self._text(NO_CONTENT)
+                return json_response(OK, views) if views else self._text(NO_CONTENT)
 
-    async def get_one(self, scope: Scope) -> ASGIApp:
+    async def get_schedule(self, scope: Scope) -> ASGIApp:
         """Read a schedule."""
         self._user_of(scope)
         name = scope["path_params"]["name"]
         if not (name.isascii() and name.isdigit()):
-            return self._text(BAD_REQUEST, NO_NUMBER)
+            return self._text(BAD_REQUEST, NOT_A_NUMBER)
         try:
-            return json(OK, self._view(await self._schedules.get(name)))
+            return json_response(OK, self._view(await self._schedules.get(name)))
         except (Invalid, NotFound):
             return self._text(NOT_FOUND, "Schedule list is not found")
 
@@ -130,7 +130,7 @@ class ProctorScheduleRoutes:
         self._user_of(scope)
         name = scope["path_params"]["name"]
         if not (name.isascii() and name.isdigit()):
-            return self._text(BAD_REQUEST, NO_NUMBER)
+            return self._text(BAD_REQUEST, NOT_A_NUMBER)
         await self._schedules.delete(name)
         return self._text(OK, "Schedule delete is successful", name)
 
@@ -138,32 +138,34 @@ class ProctorScheduleRoutes:
         return self._dialect.view(_view_of(schedule))
 
     def _text(self, status: int, message: str = "", name: str = "") -> ASGIApp:
-        """Return a text of version 2, or what the other version has for it."""
-        return text(status, self._dialect.texts.get(message, message).replace("{id}", name))
+        """Return a plain-text response, translating the version 2 message to this API version."""
+        return text_response(
+            status, self._dialect.messages.get(message, message).replace("{id}", name)
+        )
 
 
-def _validate_schedule(wanted: ProctorSchedule) -> tuple[Notification, ...]:
-    """Check a schedule in Proctor's order, and return who gets mail. Raises `Invalid`."""
-    if not wanted.tags:
+def _validate_schedule(requested: ProctorSchedule) -> tuple[Notification, ...]:
+    """Validate a schedule in Proctor's order, and return its mail receivers. Raises `Invalid`."""
+    if not requested.tags:
         raise Invalid("Schedule tag(s) are missing")
     try:
-        parse_cron(wanted.cron, "UTC")
+        parse_cron(requested.cron, "UTC")
     except Invalid as error:
         raise Invalid("Schedule cron format is invalid") from error
-    emails = wanted.notification_emails.split(",")
+    emails = requested.notification_emails.split(",")
     receivers = tuple(Notification("mail", to=email.strip()) for email in emails)
     try:
-        check_receivers(receivers, ())
+        validate_receivers(receivers, ())
     except Invalid as error:
         raise Invalid("Email is invalid") from error
-    if not wanted.group:
+    if not requested.group:
         raise Invalid("Schedule group is missing")
     return receivers
 
 
-def _name_of(job: Job, arguments: dict[str, str]) -> str:
-    """Return the id of a schedule. Nobody can find out secret arguments from it."""
-    secret = {each.name for each in job.spec.env_vars.args if each.secret}
+def _schedule_name(job: Job, arguments: dict[str, str]) -> str:
+    """Derive a schedule's numeric id from its job and its non-secret arguments."""
+    secret = {parameter.name for parameter in job.spec.env_vars.args if parameter.secret}
     plain = sorted((name, value) for name, value in arguments.items() if name not in secret)
     digest = hashlib.sha256(msgspec.json.encode((job.metadata.name, plain))).digest()
     return str(int.from_bytes(digest[:8], "big") >> (64 - _ID_BITS))
@@ -176,8 +178,8 @@ def _view_of(schedule: Schedule) -> ProctorSchedule:
         job_name=spec.job,
         args=spec.arguments.plain,
         tags=meta.annotations.get(_TAGS, ""),
-        cron=f"{_SECONDS}{spec.cron}",
-        notification_emails=",".join(each.to for each in spec.notify),
+        cron=f"{_SECONDS_FIELD}{spec.cron}",
+        notification_emails=",".join(receiver.to for receiver in spec.notify),
         user_email=spec.user,
         group=meta.annotations.get(_GROUP, ""),
         enabled=not spec.paused,
@@ -186,11 +188,8 @@ def _view_of(schedule: Schedule) -> ProctorSchedule:
     )
 
 
-# MERGED The two versions of Proctor's schedules: paths, fields and texts.
-
-
 class ProctorSchedule(msgspec.Struct, frozen=True, rename="camel"):
-    """A schedule of version 2. `notification_emails` and `tags` are separated by commas."""
+    """A schedule in Proctor's API version 2. Emails and tags are comma-separated."""
 
     id: int = 0
     job_name: str = ""
@@ -205,8 +204,8 @@ class ProctorSchedule(msgspec.Struct, frozen=True, rename="camel"):
     updated_at: str = ""
 
 
-class FirstSchedule(msgspec.Struct, frozen=True):
-    """A schedule of version 1."""
+class ProctorScheduleV1(msgspec.Struct, frozen=True):
+    """A schedule in Proctor's API version 1."""
 
     id: str = ""
     name: str = ""
@@ -217,21 +216,21 @@ class FirstSchedule(msgspec.Struct, frozen=True):
     group_name: str = ""
 
 
-class Dialect(NamedTuple):
-    """A version. `texts` has those that differ from version 2."""
+class ScheduleDialect(NamedTuple):
+    """One version of Proctor's schedule API: its path, codec, and the messages unlike version 2."""
 
     path: str
     read: Callable[[bytes], ProctorSchedule]
     view: Callable[[ProctorSchedule], object]
-    texts: Mapping[str, str]
+    messages: Mapping[str, str]
 
 
-def _read_second(body: bytes) -> ProctorSchedule:
-    return decoded(ProctorSchedule, body, "Malformed request")
+def _decode_v2(body: bytes) -> ProctorSchedule:
+    return decode_body(ProctorSchedule, body, "Malformed request")
 
 
-def _read_first(body: bytes) -> ProctorSchedule:
-    given = decoded(FirstSchedule, body, "Malformed request")
+def _decode_v1(body: bytes) -> ProctorSchedule:
+    given = decode_body(ProctorScheduleV1, body, "Malformed request")
     return ProctorSchedule(
         job_name=given.name,
         args=given.args,
@@ -242,8 +241,8 @@ def _read_first(body: bytes) -> ProctorSchedule:
     )
 
 
-def _view_first(schedule: ProctorSchedule) -> FirstSchedule:
-    return FirstSchedule(
+def _to_v1(schedule: ProctorSchedule) -> ProctorScheduleV1:
+    return ProctorScheduleV1(
         id=str(schedule.id),
         name=schedule.job_name,
         args=schedule.args,
@@ -254,11 +253,11 @@ def _view_first(schedule: ProctorSchedule) -> FirstSchedule:
     )
 
 
-SECOND: Final = Dialect("/schedule", _read_second, lambda schedule: schedule, {})
-FIRST: Final = Dialect(
+V2: Final = ScheduleDialect("/schedule", _decode_v2, lambda schedule: schedule, {})
+V1: Final = ScheduleDialect(
     "/jobs/schedule",
-    _read_first,
-    _view_first,
+    _decode_v1,
+    _to_v1,
     {
         "Malformed request": "malformed request",
         "Schedule tag(s) are missing": "Tag(s) are missing",

@@ -1,4 +1,4 @@
-"""Jobs in containers on this machine, by containerd or another runtime that speaks the CRI."""
+"""The pod backend that runs jobs on this machine, through containerd or another CRI runtime."""
 
 from __future__ import annotations
 
@@ -16,25 +16,26 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.parts.jobs.executor.supervisor.protocol import StartFields
-
     from decube.containers.logs import LogWatch
     from decube.containers.types import ContainerExit
+    from decube.parts.jobs.executor.supervisor.protocol import StartRequest
 
-_OWNER: Final = "decube-executor"
-_ATTEMPT: Final = "decube-attempt"
-"""Labels of pods: the instance of their executor, and their attempt."""
+_OWNER_LABEL: Final = "decube-executor"
+_ATTEMPT_LABEL: Final = "decube-attempt"
+"""Sandbox labels: the instance id of the executor, and the key of the attempt."""
 _LOG: Final = "log"
-_CHECK_S: Final = 5.0
-"""The time after which a silent container is asked whether it runs."""
-_POLLS: Final = BackoffPolicy(initial_s=0.005, max_s=_CHECK_S)
+_STATUS_POLL_S: Final = 5.0
+"""The interval at which the status of a container without output is polled."""
+_POLLS: Final = BackoffPolicy(initial_s=0.005, max_s=_STATUS_POLL_S)
 _POLLS_MAX: Final = 10
 _TAGGED: Final = re.compile(r":[^/]+$|@")
-_REPEATED: Final = re.compile(r'failed to (?:pull and unpack image|resolve reference) "[^"]*": ')
+_PULL_ERROR_PREFIX: Final = re.compile(
+    r'failed to (?:pull and unpack image|resolve reference) "[^"]*": '
+)
 
 
-class ContainerPods:
-    """The pods of one executor. `socket` is that of the runtime."""
+class ContainerdBackend:
+    """Manages one executor's pod sandboxes in the CRI runtime that listens on `socket`."""
 
     def __init__(self, socket: Path, owner: str, *, uses_host_network: bool) -> None:
         self.uses_host_network = uses_host_network
@@ -44,12 +45,12 @@ class ContainerPods:
         self._socket = socket
 
     async def open(self) -> None:
-        """Check the runtime, and remove the pods of a killed guard."""
+        """Check that the runtime is ready, and remove the sandboxes of a killed supervisor."""
         try:
             problems = await self.runtime.failed_conditions()
         except Unavailable as error:
             raise Unavailable(
-                f"containerd does not answer at {self._socket}: {error.message}",
+                f"containerd does not respond at {self._socket}: {error.message}",
                 hint="start it, or give its socket with --containerd",
             ) from error
         except Unimplemented as error:
@@ -67,35 +68,35 @@ class ContainerPods:
                 f"containerd has no network for containers: {problems['NetworkReady']}",
                 hint="add a CNI configuration to /etc/cni/net.d, or start with --network host",
             )
-        for pod in await self.runtime.list_sandboxes({_OWNER: self.owner}):
+        for pod in await self.runtime.list_sandboxes({_OWNER_LABEL: self.owner}):
             await self.runtime.remove_sandbox(pod.id)
 
-    def create(self, fields: StartFields, directory: Path) -> ContainerPod:
-        """Return the pod of an attempt, whose log is in the directory."""
-        return ContainerPod(self, fields, directory)
+    def create(self, request: StartRequest, directory: Path) -> ContainerdPod:
+        """Return the pod of an attempt, which writes its log to `directory`."""
+        return ContainerdPod(self, request, directory)
 
     async def close(self) -> None:
-        """End the connection."""
+        """Close the connection to the CRI runtime."""
         self.changes.close()
         await self.runtime.close()
 
 
-class ContainerPod:
-    """A pod with the container of one attempt."""
+class ContainerdPod:
+    """A pod sandbox with the single container of one attempt."""
 
-    def __init__(self, pods: ContainerPods, fields: StartFields, directory: Path) -> None:
-        self._pods = pods
-        self._runtime = pods.runtime
-        self._fields = fields
+    def __init__(self, backend: ContainerdBackend, request: StartRequest, directory: Path) -> None:
+        self._backend = backend
+        self._runtime = backend.runtime
+        self._request = request
         self._directory = directory
-        self._labels = {_OWNER: pods.owner, _ATTEMPT: fields["id"]}
+        self._labels = {_OWNER_LABEL: backend.owner, _ATTEMPT_LABEL: request["id"]}
         self._container_id = ""
         self._exit: ContainerExit | None = None
         self._changes: LogWatch | None = None
 
     async def prepare(self, note: Callable[[str], None]) -> None:
         """Pull the image if it is absent, or if its tag is `latest`."""
-        image = self._fields["image"]
+        image = self._request["image"]
         is_present = await self._runtime.images.find(image) is not None
         if is_present and not _is_latest(image):
             return
@@ -103,33 +104,33 @@ class ContainerPod:
         try:
             await self._runtime.images.pull(image)
         except DecubeError as error:
-            reason = _REPEATED.sub("", error.message)
+            reason = _PULL_ERROR_PREFIX.sub("", error.message)
             if not is_present:
                 raise Internal(f"cannot pull {image}: {reason}") from error
             note(f"the image that is already here is used, because the pull failed: {reason}")
 
     async def start(self) -> None:
-        """Start the pod and its container."""
-        fields = self._fields
+        """Start the sandbox and its container."""
+        request = self._request
         pod = SandboxConfig(
             namespace="decube-jobs",
-            name=fields["id"].replace(".", "-"),
-            uid=fields["id"],
+            name=request["id"].replace(".", "-"),
+            uid=request["id"],
             log_directory=self._directory,
             labels=self._labels,
-            uses_host_network=self._pods.uses_host_network,
+            uses_host_network=self._backend.uses_host_network,
         )
         container = ContainerConfig(
             name="job",
-            image=fields["image"],
+            image=request["image"],
             log_name=_LOG,
-            command=tuple(fields["command"]),
-            environment=fields["environment"],
-            memory_bytes=fields["memory_bytes"],
-            cpus=fields["cpus"],
+            command=tuple(request["command"]),
+            environment=request["environment"],
+            memory_bytes=request["memory_bytes"],
+            cpus=request["cpus"],
         )
         # Before the container, which can end at once.
-        self._changes = self._pods.changes.watch(self._directory)
+        self._changes = self._backend.changes.watch(self._directory)
         try:
             pod_id = await self._runtime.run_sandbox(pod)
             self._container_id = await self._runtime.run_container(pod_id, pod, container)
@@ -137,7 +138,7 @@ class ContainerPod:
             raise Internal(f"cannot start the container: {error.message}") from error
 
     async def output(self) -> AsyncIterator[bytes]:
-        """Read the log until the container has ended."""
+        """Follow the container's log file until the container has exited."""
         log = LogFile(self._directory / _LOG, is_freed=True)
         changes, polls = self._changes, Backoff(_POLLS)
         try:
@@ -153,34 +154,34 @@ class ContainerPod:
                     if polls.failures > _POLLS_MAX:  # the runtime was restarted, and writes again
                         changes.is_closed = False
                         polls.reset()
-                elif await changes.wait(_CHECK_S) and not changes.is_closed:
+                elif await changes.wait(_STATUS_POLL_S) and not changes.is_closed:
                     continue
-                await self._check()
+                await self._poll_status()
         finally:
             log.close()
 
-    async def _check(self) -> None:
+    async def _poll_status(self) -> None:
         try:
             self._exit = await self._runtime.exit_of(self._container_id)
         except Unavailable:  # containers run on while their runtime is restarted
             return
 
     async def result(self) -> tuple[int, str]:
-        """Return the exit code, and whether the memory was not enough."""
+        """Return the exit code, and a reason such as an OOM kill."""
         if self._exit is None:
             raise Internal("the result of the container is not known")
-        limit = self._fields["memory_bytes"]
+        limit = self._request["memory_bytes"]
         reason = f"it used more than its limit of {limit} bytes of memory"
         return self._exit.code, reason if self._exit.is_out_of_memory else self._exit.message
 
     async def stop(self, grace_s: float) -> None:
-        """End the container."""
+        """Stop the container, killing it after the grace period."""
         await self._runtime.stop_container(self._container_id, grace_s)
 
     async def remove(self) -> None:
-        """Remove the pod and its log."""
+        """Remove the sandbox and its log file."""
         if self._changes is not None:
-            self._pods.changes.forget(self._changes)
+            self._backend.changes.forget(self._changes)
             self._changes = None
         for pod in await self._runtime.list_sandboxes(self._labels):
             await self._runtime.remove_sandbox(pod.id)
@@ -188,5 +189,5 @@ class ContainerPod:
 
 
 def _is_latest(image: str) -> bool:
-    """Return whether the name means another image from time to time."""
+    """Return whether an image reference has the mutable tag `latest`, explicitly or by default."""
     return image.endswith(":latest") or not _TAGGED.search(image)

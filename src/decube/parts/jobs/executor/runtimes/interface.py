@@ -1,64 +1,64 @@
-"""What an executor needs from a runtime, which starts jobs and watches them."""
+"""The interface between the executor and the runtimes that start and monitor its jobs."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.supervisor.protocol import Cause, End
+    from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
     from decube.parts.jobs.protocol import Assignment
 
 
-class Events(Protocol):
-    """What a runtime reports, in the executor's loop. `attempt` is the text `RUN.NUMBER`."""
+class RuntimeEvents(Protocol):
+    """The callbacks by which a runtime notifies the executor. Attempts are keyed `RUN.NUMBER`."""
 
-    def started(self, so_far: End, log: str) -> None:
-        """Take notice that a job runs. `log` is the path of its log, "" if it has none."""
+    def started(self, progress: AttemptResult, log: str) -> None:
+        """Handle the start of a job. `log` is the path of its log file, or ""."""
         ...
 
     def logged(self, attempt: str, size: int) -> None:
-        """Take notice that the log has grown."""
+        """Handle the growth of a job's log to `size` bytes."""
         ...
 
-    def ended(self, end: End, log: str) -> None:
-        """Take the result of an attempt, which may not have started."""
+    def ended(self, result: AttemptResult, log: str) -> None:
+        """Handle the result of an attempt, even if its job never started."""
         ...
 
 
-class Runtime(Protocol):
-    """Runs jobs."""
+class JobRuntime(Protocol):
+    """Starts, stops and monitors jobs for an executor, like a Nomad task driver."""
 
-    async def open(self, events: Events) -> None:
-        """Report the attempts of an earlier executor process, then all events. Can raise."""
+    async def open(self, events: RuntimeEvents) -> None:
+        """Replay the attempts of an earlier executor process to `events`, then send new events."""
         ...
 
     def renew(self, stop_at_s: float, kill_at_s: float) -> None:
-        """Move the end of the lease, in seconds since the boot. Jobs must have ended by then."""
+        """Set the deadlines for SIGTERM and SIGKILL to all jobs, in seconds since boot."""
         ...
 
     def start(self, assignment: Assignment) -> None:
-        """Start a job."""
+        """Start the job of an assignment."""
         ...
 
-    def stop(self, attempt: str, cause: Cause, grace_s: float) -> None:
-        """End a job: politely at first, by force after the grace."""
+    def stop(self, attempt: str, cause: EndCause, grace_s: float) -> None:
+        """Stop a job with SIGTERM, and with SIGKILL after the grace period."""
         ...
 
     def forget(self, attempt: str) -> None:
-        """Delete what is left of an ended attempt."""
+        """Delete the result and the log of an ended attempt."""
         ...
 
     async def close(self) -> None:
-        """Leave the jobs that still run to the next executor process."""
+        """Disconnect, leaving running jobs to the next executor process."""
         ...
 
 
-def attempt_of(run: str, number: int) -> str:
-    """Return the text for an attempt."""
+def attempt_key(run: str, number: int) -> str:
+    """Return the key of an attempt: `RUN.NUMBER`."""
     return f"{run}.{number}"
 
 
-def split(attempt: str) -> tuple[str, int]:
-    """Return the run and the number of an attempt."""
+def parse_attempt_key(attempt: str) -> tuple[str, int]:
+    """Split an attempt key into the run id and the attempt number."""
     run, _, number = attempt.rpartition(".")
     return run, int(number)

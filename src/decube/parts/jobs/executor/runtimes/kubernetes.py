@@ -1,7 +1,7 @@
-"""Jobs as Jobs of a Kubernetes cluster.
+"""The pod backend that runs each attempt as a Job in a Kubernetes cluster.
 
-For each attempt there are a Job, and a Secret with its variables: those who may read pods do not
-see them. The cluster removes both by itself if neither this process nor a later one does.
+The environment is in a Secret, so users who may read pods do not see it. If no supervisor removes
+the Job and the Secret, the cluster does: by `ttlSecondsAfterFinished` and an owner reference.
 """
 
 from __future__ import annotations
@@ -11,33 +11,32 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, DecubeError, Denied, Internal, NotFound, Unavailable
-from decube.parts.jobs.executor.runtimes.kubernetes_api import Cluster
-from decube.parts.jobs.executor.runtimes.pod_log import PodLog
+from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient, PodLogFollower
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.parts.jobs.executor.supervisor.protocol import StartFields
+    from decube.parts.jobs.executor.supervisor.protocol import StartRequest
 
-_OWNER: Final = "decube.io/executor"
-_OCTAVIUS: Final = "app.kubernetes.io/job"
-_KEEP_S: Final = 3600
+_OWNER_LABEL: Final = "decube.io/executor"
+_JOB_LABEL: Final = "app.kubernetes.io/job"
+_TTL_AFTER_FINISHED_S: Final = 3600
 _DEADLINE_MARGIN_S: Final = 300
 _CONTAINER: Final = "job"
 _GRACE_S: Final = 10
 _REMOVE_TRIES_MAX: Final = 20
 _LOG_TRIES_MAX: Final = 8
 # A pod in these states never starts. The first failure of a pull can be temporary.
-_HOPELESS: Final = frozenset(
+_FATAL_WAITING_REASONS: Final = frozenset(
     {"ImagePullBackOff", "InvalidImageName", "CreateContainerError", "CreateContainerConfigError"}
 )
-_TROUBLES: Final = frozenset({"ErrImagePull", *_HOPELESS})
+_REPORTED_WAITING_REASONS: Final = frozenset({"ErrImagePull", *_FATAL_WAITING_REASONS})
 Json = dict[str, Any]
 
 
-class Settings(NamedTuple):
-    """Where and how the Jobs run, with the names of Octavius' settings in comments."""
+class KubernetesSettings(NamedTuple):
+    """Where and how the Jobs run. The comments name Octavius' equivalent settings."""
 
     kubeconfig: str  # kube_config
     context: str  # kube_context
@@ -46,62 +45,64 @@ class Settings(NamedTuple):
     annotations: dict[str, str]  # job_pod_annotations
 
 
-class KubernetesJobs:
-    """The Jobs of one executor."""
+class KubernetesBackend:
+    """Manages one executor's Jobs in a Kubernetes namespace."""
 
-    def __init__(self, settings: Settings, owner: str) -> None:
+    def __init__(self, settings: KubernetesSettings, owner: str) -> None:
         self.settings = settings
         self.owner = owner
-        self.cluster = Cluster(settings.kubeconfig, settings.context, settings.namespace)
+        self.cluster = NamespaceClient(settings.kubeconfig, settings.context, settings.namespace)
 
     async def open(self) -> None:
-        """Remove the Jobs of a killed guard, which also checks the credentials."""
-        own = f"{_OWNER}={self.owner}"
+        """Delete the Jobs of a killed supervisor, which also verifies the credentials."""
+        selector = f"{_OWNER_LABEL}={self.owner}"
         try:
-            found = await self.cluster.request("GET", self.cluster.path("jobs"), labelSelector=own)
-            for job in found["items"]:
+            job_list = await self.cluster.request(
+                "GET", self.cluster.path("jobs"), labelSelector=selector
+            )
+            for job in job_list["items"]:
                 await remove_job(self.cluster, job["metadata"]["name"])
         except Denied as error:
             raise Unavailable(
-                f"the cluster refuses this executor: {error.message}",
+                f"the cluster rejects this executor: {error.message}",
                 hint="it needs the rights in docs/howto/executors.md",
             ) from error
         except DecubeError as error:
             raise Unavailable(error.message, hint="check --kubeconfig and --context") from error
 
-    def create(self, fields: StartFields, directory: Path) -> KubernetesJob:  # noqa: ARG002 - of the protocol
-        """Return the Job of an attempt."""
-        return KubernetesJob(self, fields)
+    def create(self, request: StartRequest, directory: Path) -> KubernetesJob:  # noqa: ARG002 - of the protocol
+        """Return the not yet created Job of an attempt."""
+        return KubernetesJob(self, request)
 
     async def close(self) -> None:
-        """End all connections."""
+        """Close the connections to the API server."""
         await self.cluster.close()
 
 
 class KubernetesJob:
-    """The Job of one attempt."""
+    """The Kubernetes Job and Secret of one attempt."""
 
-    def __init__(self, jobs: KubernetesJobs, fields: StartFields) -> None:
-        self._jobs = jobs
-        self._cluster = jobs.cluster
-        self._fields = fields
-        self._name = "decube-" + fields["id"].replace(".", "-")
+    def __init__(self, backend: KubernetesBackend, request: StartRequest) -> None:
+        self._backend = backend
+        self._cluster = backend.cluster
+        self._request = request
+        self._name = "decube-" + request["id"].replace(".", "-")
         self._pod: Json = {}
         self._is_deleted = False
         self._note: Callable[[str], None] = lambda _: None
 
     async def prepare(self, note: Callable[[str], None]) -> None:
-        """Create the Secret."""
+        """Create the Secret with the attempt's environment variables."""
         self._note = note
         secret = {
-            "metadata": {"name": self._name, "labels": {_OWNER: self._jobs.owner}},
-            "stringData": self._fields["environment"],
+            "metadata": {"name": self._name, "labels": {_OWNER_LABEL: self._backend.owner}},
+            "stringData": self._request["environment"],
         }
-        with suppress(Conflict):  # the answer to an earlier request was lost
+        with suppress(Conflict):  # the response to an earlier request was lost
             await self._cluster.request("POST", self._cluster.path("secrets"), secret)
 
     async def start(self) -> None:
-        """Create the Job, which then owns the Secret."""
+        """Create the Job, and make it the owner of the Secret."""
         try:
             job = await self._cluster.request("POST", self._cluster.path("jobs"), self._manifest())
         except Conflict:  # as above
@@ -111,16 +112,16 @@ class KubernetesJob:
         await self._cluster.request("PATCH", self._cluster.path("secrets", self._name), owned)
 
     def _manifest(self) -> Json:
-        fields, settings = self._fields, self._jobs.settings
-        limits = {"memory": fields["memory_bytes"], "cpu": fields["cpus"]}
+        request, settings = self._request, self._backend.settings
+        limits = {"memory": request["memory_bytes"], "cpu": request["cpus"]}
         container: Json = {
             "name": _CONTAINER,
-            "image": fields["image"],
+            "image": request["image"],
             "envFrom": [{"secretRef": {"name": self._name}}],
             "resources": {"limits": {name: str(limit) for name, limit in limits.items() if limit}},
         }
-        if fields["command"]:
-            container["command"] = fields["command"]
+        if request["command"]:
+            container["command"] = request["command"]
         pod: Json = {
             "restartPolicy": "Never",
             "terminationGracePeriodSeconds": _GRACE_S,
@@ -129,24 +130,24 @@ class KubernetesJob:
         if settings.service_account:
             pod["serviceAccountName"] = settings.service_account
         metadata: Json = {
-            "labels": {_OWNER: self._jobs.owner, _OCTAVIUS: self._name},
+            "labels": {_OWNER_LABEL: self._backend.owner, _JOB_LABEL: self._name},
             "annotations": settings.annotations,
         }
         spec: Json = {
             "backoffLimit": 0,  # the server decides about retries
-            "ttlSecondsAfterFinished": _KEEP_S,
+            "ttlSecondsAfterFinished": _TTL_AFTER_FINISHED_S,
             "template": {"metadata": metadata, "spec": pod},
         }
-        if fields["timeout_s"]:
-            # The guard is earlier, if it is alive.
-            spec["activeDeadlineSeconds"] = round(fields["timeout_s"]) + _DEADLINE_MARGIN_S
+        if request["timeout_s"]:
+            # Only a backstop: a live supervisor stops the Job earlier.
+            spec["activeDeadlineSeconds"] = round(request["timeout_s"]) + _DEADLINE_MARGIN_S
         return {"metadata": metadata | {"name": self._name}, "spec": spec}
 
     async def output(self) -> AsyncIterator[bytes]:
-        """Follow the log until the container has ended."""
+        """Follow the pod's log until its container has terminated."""
         await self._wait_for_container()
         path = self._cluster.path("pods", self._pod["metadata"]["name"])
-        log, backoff = PodLog(self._cluster, path, _CONTAINER), Backoff()
+        log, backoff = PodLogFollower(self._cluster, path, _CONTAINER), Backoff()
         while True:
             has_ended = self._has_ended()
             async for data in log.read():
@@ -157,7 +158,7 @@ class KubernetesJob:
                 self._note(f"the log is incomplete: {log.problem}")
                 return
             await backoff.pause()
-            await self._look()
+            await self._refresh_pod()
 
     async def _wait_for_container(self) -> None:
         """Wait until the container has started. Raises `Internal` if it never will."""
@@ -165,25 +166,29 @@ class KubernetesJob:
         while not self._has_ended() and "running" not in self._state():
             waiting = self._state().get("waiting", {})
             reason = waiting.get("reason", "")
-            message = f"{reason}: {waiting.get('message', '')}" if reason in _TROUBLES else ""
-            if reason in _HOPELESS:
-                raise Internal(f"cannot start {self._fields['image']}: {message or noted}")
-            message = message or self._unscheduled()
+            message = (
+                f"{reason}: {waiting.get('message', '')}"
+                if reason in _REPORTED_WAITING_REASONS
+                else ""
+            )
+            if reason in _FATAL_WAITING_REASONS:
+                raise Internal(f"cannot start {self._request['image']}: {message or noted}")
+            message = message or self._scheduling_message()
             if message and message != noted:
                 self._note(message)
                 noted = message
             await backoff.pause()
-            await self._look()
+            await self._refresh_pod()
 
-    async def _look(self) -> None:
-        """Get the pod. One that was deleted keeps its last state here."""
-        own = f"{_OCTAVIUS}={self._name}"
+    async def _refresh_pod(self) -> None:
+        """Refresh the Job's pod from the API server. A deleted pod keeps its last known state."""
+        selector = f"{_JOB_LABEL}={self._name}"
         with suppress(Unavailable):
-            answer = await self._cluster.request(
-                "GET", self._cluster.path("pods"), labelSelector=own
+            pods = await self._cluster.request(
+                "GET", self._cluster.path("pods"), labelSelector=selector
             )
-            self._is_deleted = bool(self._pod) and not answer["items"]
-            self._pod = (answer["items"] or [self._pod])[0]
+            self._is_deleted = bool(self._pod) and not pods["items"]
+            self._pod = (pods["items"] or [self._pod])[0]
 
     def _state(self) -> Json:
         """Return the state of the container: `waiting`, `running` or `terminated`."""
@@ -195,23 +200,23 @@ class KubernetesJob:
         is_failed = self._pod.get("status", {}).get("phase") == "Failed"
         return self._is_deleted or "terminated" in self._state() or is_failed
 
-    def _unscheduled(self) -> str:
+    def _scheduling_message(self) -> str:
         conditions = self._pod.get("status", {}).get("conditions") or []
-        reasons = (one for one in conditions if one["type"] == "PodScheduled")
-        return next((one.get("message", "") for one in reasons), "")
+        scheduled = (condition for condition in conditions if condition["type"] == "PodScheduled")
+        return next((condition.get("message", "") for condition in scheduled), "")
 
     async def result(self) -> tuple[int | None, str]:
-        """Return the exit code, or why there is none."""
-        ended, status = self._state().get("terminated"), self._pod.get("status", {})
-        if ended is None:
+        """Return the container's exit code, or the reason why there is none."""
+        terminated, status = self._state().get("terminated"), self._pod.get("status", {})
+        if terminated is None:
             return None, status.get("message") or status.get("reason") or "its pod was deleted"
-        if ended.get("reason") == "OOMKilled":
-            limit = self._fields["memory_bytes"]
-            return ended["exitCode"], f"it used more than its limit of {limit} bytes of memory"
-        return ended["exitCode"], ended.get("message", "")
+        if terminated.get("reason") == "OOMKilled":
+            limit = self._request["memory_bytes"]
+            return terminated["exitCode"], f"it used more than its limit of {limit} bytes of memory"
+        return terminated["exitCode"], terminated.get("message", "")
 
     async def stop(self, grace_s: float) -> None:
-        """End the pod. Its deadline lets it keep the exit code, a deletion is certain."""
+        """Stop the pod: by `activeDeadlineSeconds`, which keeps the exit code, or by deletion."""
         if not self._pod:
             await remove_job(self._cluster, self._name)
             self._is_deleted = True
@@ -227,8 +232,8 @@ class KubernetesJob:
         await remove_job(self._cluster, self._name, is_running="terminated" not in self._state())
 
 
-async def remove_job(cluster: Cluster, name: str, *, is_running: bool = True) -> None:
-    """Remove a Job and its Secret. Return when its pod has ended."""
+async def remove_job(cluster: NamespaceClient, name: str, *, is_running: bool = True) -> None:
+    """Delete a Job and its Secret, and wait until a running pod is gone."""
     policy = "Foreground" if is_running else "Background"
     with suppress(NotFound):
         await cluster.request("DELETE", cluster.path("secrets", name))

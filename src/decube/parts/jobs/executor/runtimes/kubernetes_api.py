@@ -1,4 +1,4 @@
-"""Requests to one namespace of a Kubernetes cluster, with a kubeconfig or a service account.
+"""The Kubernetes runtime's client: requests within one namespace, and following pod logs.
 
 lightkube only supplies the credentials, because it supports exec plugins and rotated tokens.
 """
@@ -31,11 +31,12 @@ if TYPE_CHECKING:
     from lightkube.config.models import User
 
     from decube.client.http_client import Response
+    from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient
 
 CALL_S_MAX: Final = 60.0
 STREAM_S_MAX: Final = 60.0
 """The time until a silent stream is opened again, because its connection may be dead."""
-_KINDS: Final[Mapping[int, type[DecubeError]]] = {
+_ERRORS_BY_STATUS: Final[Mapping[int, type[DecubeError]]] = {
     400: Invalid,
     401: Denied,
     403: Denied,
@@ -46,40 +47,40 @@ _KINDS: Final[Mapping[int, type[DecubeError]]] = {
 }
 
 
-class Cluster:
-    """One namespace of a cluster. All methods raise `DecubeError` with the cluster's reason."""
+class NamespaceClient:
+    """A Kubernetes client for one namespace. Methods raise `DecubeError` with the API's message."""
 
     def __init__(self, kubeconfig: str, context: str, namespace: str) -> None:
-        """Read the credentials: an empty `kubeconfig` means those of the pod of this process."""
+        """Load the credentials. An empty `kubeconfig` means the pod's service account."""
         try:
-            found = (
+            config = (
                 KubeConfig.from_file(kubeconfig)
                 if kubeconfig
                 else KubeConfig.from_service_account()
             ).get(context or None)
-            if found is None:
+            if config is None:
                 raise Unavailable(f"{kubeconfig} has no current context", hint="choose a --context")
-            self._client = KubernetesClient(_client_config(found), timeout_s=CALL_S_MAX)
+            self._client = KubernetesClient(_client_config(config), timeout_s=CALL_S_MAX)
         except (ConfigError, LoadResourceError, OSError, KeyError, ValueError) as error:
             raise Unavailable(
                 f"cannot use the credentials for Kubernetes: {error}",
                 hint="give a file with --kubeconfig, and one of its contexts with --context",
             ) from error
-        self.namespace = namespace or found.namespace
+        self.namespace = namespace or config.namespace
 
     async def close(self) -> None:
-        """End all connections."""
+        """Close all connections."""
         self._client.close()
 
-    def path(self, kind: str, name: str = "") -> str:
-        """Return the path of an object or of all of a kind."""
-        group = "apis/batch/v1" if kind == "jobs" else "api/v1"
-        return f"/{group}/namespaces/{self.namespace}/{kind}" + (f"/{name}" if name else "")
+    def path(self, resource: str, name: str = "") -> str:
+        """Return the URL path of a resource's collection, or of one object in it."""
+        group = "apis/batch/v1" if resource == "jobs" else "api/v1"
+        return f"/{group}/namespaces/{self.namespace}/{resource}" + (f"/{name}" if name else "")
 
     async def request(
         self, method: str, path: str, body: object = None, **query: str
     ) -> dict[str, Any]:
-        """Send a request, and return the object in the answer."""
+        """Send a request, and return the decoded response."""
         media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
         content = b"" if body is None else json.dumps(body).encode()
         request = Request(method, _with_query(path, query), content, media_type)
@@ -143,4 +144,48 @@ def _raise_for_status(response: Response) -> None:
             message = str(json.loads(response.body)["message"])
         except (ValueError, KeyError, TypeError):
             message = f"the cluster answered with status {response.status}"
-        raise _KINDS.get(response.status, Unavailable)(message)
+        raise _ERRORS_BY_STATUS.get(response.status, Unavailable)(message)
+
+
+class PodLogFollower:
+    """Follows a container's log, and resumes by timestamp after a lost connection.
+
+    The timestamps have a fixed width, so they compare as bytes. `problem` says why the last `read`
+    ended early; it is "" if the end of the log was reached.
+    """
+
+    def __init__(self, cluster: NamespaceClient, path: str, container: str) -> None:
+        self._cluster = cluster
+        self._path = f"{path}/log"
+        self._query = {"container": container, "follow": "true", "timestamps": "true"}
+        self._last_timestamp = b""
+        self.problem = ""
+
+    async def read(self) -> AsyncIterator[bytes]:
+        """Yield new output until the container has exited or the connection is lost."""
+        self.problem = ""
+        since = {"sinceTime": self._last_timestamp.decode()} if self._last_timestamp else {}
+        resume_after, partial_line = self._last_timestamp, b""
+        try:
+            async with self._cluster.stream(self._path, **self._query, **since) as chunks:
+                async for chunk in chunks:
+                    *lines, partial_line = (partial_line + chunk).split(b"\n")
+                    if text := b"".join(self._new_lines(lines, resume_after)):
+                        yield text
+        except Unavailable as error:  # a partial line is read again
+            self.problem = error.message
+            return
+        except (NotFound, Invalid):  # the pod was deleted, or its container did not start
+            return
+        if partial_line:
+            yield b"".join(self._new_lines([partial_line], resume_after))[:-1]
+
+    def _new_lines(self, lines: list[bytes], resume_after: bytes) -> list[bytes]:
+        """Return the log lines after a timestamp, without their timestamp prefixes."""
+        contents = []
+        for line in lines:
+            timestamp, _, text = line.partition(b" ")
+            if timestamp > resume_after:
+                contents.append(text + b"\n")
+                self._last_timestamp = timestamp
+        return contents

@@ -1,4 +1,4 @@
-"""The runtime `simulated`, for load tests: it starts nothing, and jobs end as their variables say.
+"""The runtime `simulated`, for load tests: it starts nothing, and variables script the result.
 
 | variable | meaning | default |
 |---|---|---|
@@ -13,11 +13,11 @@ import signal
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.boot_clock import boot_s, timestamp
-from decube.parts.jobs.executor.runtimes.interface import attempt_of
+from decube.parts.jobs.executor.runtimes.interface import attempt_key
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.runtimes.interface import Events
-    from decube.parts.jobs.executor.supervisor.protocol import Cause, End
+    from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents
+    from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
     from decube.parts.jobs.protocol import Assignment
 
 SECONDS: Final = "SIMULATED_SECONDS"
@@ -25,71 +25,71 @@ EXIT_CODE: Final = "SIMULATED_EXIT_CODE"
 _STOPPED: Final = 128 + signal.SIGTERM
 
 
-class Simulated:
-    """Pretends to run jobs. They have no logs."""
+class SimulatedRuntime:
+    """A runtime that only pretends to run jobs. They produce no logs."""
 
     def __init__(self) -> None:
-        self._events: Events | None = None
-        self._running: dict[str, tuple[End, asyncio.TimerHandle]] = {}
+        self._events: RuntimeEvents | None = None
+        self._running: dict[str, tuple[AttemptResult, asyncio.TimerHandle]] = {}
         self._stop_at_s = 0.0
 
-    async def open(self, events: Events) -> None:
-        """Begin without earlier attempts."""
+    async def open(self, events: RuntimeEvents) -> None:
+        """Register the event callbacks. There are no earlier attempts to replay."""
         self._events = events
 
     def renew(self, stop_at_s: float, kill_at_s: float) -> None:  # noqa: ARG002 - of the protocol
-        """Move the end of the lease."""
+        """Extend the lease of the simulated jobs."""
         self._stop_at_s = stop_at_s
 
     def start(self, assignment: Assignment) -> None:
-        """Start a job, or end it at once."""
-        attempt, variables = attempt_of(assignment.run, assignment.attempt), assignment.environment
-        end: End = {
+        """Start a timer for a job, or finish it at once if it has no duration."""
+        attempt, variables = attempt_key(assignment.run, assignment.attempt), assignment.environment
+        result: AttemptResult = {
             "id": attempt,
             "cause": "exit",
-            "exit_code": int(_number(variables.get(EXIT_CODE, ""))),
+            "exit_code": int(_parse_number(variables.get(EXIT_CODE, ""))),
             "reason": "",
             "started_at": timestamp(),
             "finished_at": "",
             "log_bytes": 0,
             "keep": assignment.task.on_lost == "keep",
         }
-        seconds = _number(variables.get(SECONDS, ""))
+        seconds = _parse_number(variables.get(SECONDS, ""))
         if not seconds:
-            self._end(end)
+            self._end(result)
             return
         timer = asyncio.get_running_loop().call_later(seconds, self._finish, attempt)
-        self._running[attempt] = (end, timer)
+        self._running[attempt] = (result, timer)
         if self._events is not None:
-            self._events.started(end, "")
+            self._events.started(result, "")
 
     def _finish(self, attempt: str) -> None:
-        end, _ = self._running.pop(attempt)
-        if boot_s() >= self._stop_at_s and not end["keep"]:
-            end["cause"] = "lease"
-        self._end(end)
+        result, _ = self._running.pop(attempt)
+        if boot_s() >= self._stop_at_s and not result["keep"]:
+            result["cause"] = "lease"
+        self._end(result)
 
-    def _end(self, end: End) -> None:
-        end["finished_at"] = timestamp()
+    def _end(self, result: AttemptResult) -> None:
+        result["finished_at"] = timestamp()
         if self._events is not None:
-            self._events.ended(end, "")
+            self._events.ended(result, "")
 
-    def stop(self, attempt: str, cause: Cause, grace_s: float) -> None:  # noqa: ARG002 - as above
-        """End a job."""
+    def stop(self, attempt: str, cause: EndCause, grace_s: float) -> None:  # noqa: ARG002 - as above
+        """Finish a simulated job as if SIGTERM had killed it."""
         if attempt in self._running:
-            end, timer = self._running.pop(attempt)
+            result, timer = self._running.pop(attempt)
             timer.cancel()
-            end["cause"], end["exit_code"] = cause, _STOPPED
-            self._end(end)
+            result["cause"], result["exit_code"] = cause, _STOPPED
+            self._end(result)
 
     def forget(self, attempt: str) -> None:
-        """Keep nothing, as always."""
+        """Do nothing: simulated jobs leave no files."""
 
     async def close(self) -> None:
-        """End all jobs."""
+        """Cancel the timers of all simulated jobs."""
         for _, timer in self._running.values():
             timer.cancel()
 
 
-def _number(text: str) -> float:
+def _parse_number(text: str) -> float:
     return float(text) if text.replace(".", "", 1).isdecimal() else 0.0

@@ -1,4 +1,9 @@
-"""The runtime `process`: commands on this machine."""
+"""The runtimes `process`, `container` and `kubernetes`, which delegate to a supervisor process.
+
+This module is the executor's side: it finds the supervisor that an earlier executor left in the
+data directory, or starts one, and talks `supervisor.protocol` with it. The supervisor may be of an
+older release, so the socket keeps its released name, `guard.sock`.
+"""
 
 from __future__ import annotations
 
@@ -21,86 +26,75 @@ from decube.kit.backoff import Backoff
 from decube.kit.boot_clock import timestamp
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kit.unix_sockets import private_socket, short_address
-from decube.parts.jobs.executor.runtimes.interface import attempt_of
-from decube.parts.jobs.executor.secret_forms import forms_of
-from decube.parts.jobs.executor.supervisor.protocol import Lines, encode
+from decube.parts.jobs.executor.runtimes.interface import attempt_key
+from decube.parts.jobs.executor.secret_forms import secret_encodings
+from decube.parts.jobs.executor.supervisor.protocol import MessageDecoder, encode_messages
 from decube.parts.jobs.executor.supervisor.spawn import PATH_DEFAULT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from decube.parts.jobs.executor.options import ClusterOptions, NetworkName
-    from decube.parts.jobs.executor.runtimes.interface import Events
-    from decube.parts.jobs.executor.supervisor.protocol import Cause, End, Message, StartFields
-    from decube.parts.jobs.executor.supervisor.spawn import Identity
+    from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents
+    from decube.parts.jobs.executor.supervisor.protocol import (
+        AttemptResult,
+        EndCause,
+        Message,
+        StartRequest,
+    )
+    from decube.parts.jobs.executor.supervisor.spawn import JobUser
     from decube.parts.jobs.protocol import Assignment
     from decube.parts.jobs.types import Task
 LOG_BYTES_MAX_DEFAULT: Final = 100 << 20
-_TRIES: Final = 5
+_CONNECT_ATTEMPTS: Final = 5
 _CLOSE_S_MAX: Final = 2.0
 _SOCKET: Final = "guard.sock"
-_START: Final = (
+_ENTRY_POINT: Final = (
     "import sys; sys.path.insert(0, sys.argv.pop(1)); "
     "from decube.parts.jobs.executor.{} import main; main()"
 )
 _log = structlog.get_logger("decube.executor")
 
 
-def processes(directory: Path, identity: Identity | None) -> Guarded:
-    """Return the runtime. Its jobs run as the user."""
-    return Guarded(directory, of_processes(identity), base_environment(identity), _missing_command)
+def process_runtime(directory: Path, user: JobUser | None) -> SupervisedRuntime:
+    """Return the runtime `process`, which runs commands on this machine as the given user."""
+    return SupervisedRuntime(
+        directory, _process_supervisor(user), base_environment(user), _missing_command
+    )
 
 
-def _missing_command(task: Task) -> str:
-    return "" if task.command else "the job has no command, and this executor runs no images"
-
-
-def base_environment(identity: Identity | None) -> dict[str, str]:
-    """Return what each job gets: nothing of the executor's own variables but these."""
-    home = os.environ.get("HOME", "/")
-    if identity is not None:
-        home = pwd.getpwuid(identity.uid).pw_dir
-    return {
-        "PATH": os.environ.get("PATH") or PATH_DEFAULT,
-        "HOME": home,
-        "LANG": os.environ.get("LANG") or "C.UTF-8",
-    }
-
-
-# MERGED The runtimes `container` and `kubernetes`: images on this machine or on a cluster.
-
-
-def containers(directory: Path, instance: str, socket: Path, network: NetworkName) -> Guarded:
-    """Return the runtime for containerd. `instance` marks the pods of this executor."""
+def containerd_runtime(
+    directory: Path, instance: str, socket: Path, network: NetworkName
+) -> SupervisedRuntime:
+    """Return the runtime `container`. `instance` labels the sandboxes of this executor."""
     settings = {"socket": str(socket), "network": network}
-    return Guarded(directory, of_pods(instance, "containerd", settings, {}), {}, _missing_image)
+    return SupervisedRuntime(
+        directory, _pod_supervisor(instance, "containerd", settings, {}), {}, _missing_image
+    )
 
 
-def kubernetes(directory: Path, instance: str, cluster: ClusterOptions) -> Guarded:
-    """Return the runtime for a cluster."""
-    # Programs that a kubeconfig names for credentials need the environment.
-    own = {name: text for name, text in os.environ.items() if not name.startswith("DECUBE_")}
-    program = of_pods(instance, "kubernetes", dataclasses.asdict(cluster), own)
-    return Guarded(directory, program, {}, _missing_image)
+def kubernetes_runtime(
+    directory: Path, instance: str, cluster: ClusterOptions
+) -> SupervisedRuntime:
+    """Return the runtime `kubernetes`, which runs each attempt as a Job in a cluster."""
+    # The exec credential plugins of a kubeconfig need the environment.
+    environment = {
+        name: value for name, value in os.environ.items() if not name.startswith("DECUBE_")
+    }
+    program = _pod_supervisor(instance, "kubernetes", dataclasses.asdict(cluster), environment)
+    return SupervisedRuntime(directory, program, {}, _missing_image)
 
 
-def _missing_image(task: Task) -> str:
-    return "" if task.image_name else "the job has no image, and this executor runs only images"
+class SupervisedRuntime:
+    """A runtime that forwards jobs to a supervisor process, and restarts it if it is killed.
 
-
-# MERGED Runtimes whose jobs a guard starts: a process of its own, which outlives the executor.
-
-
-class Guarded:
-    """Passes jobs to a guard. If the guard is killed, another one is started.
-
-    Jobs get the `base` environment. `problem` returns why a task cannot run here, or "".
+    Jobs get the `base` environment. `problem` returns why this runtime cannot run a task, or "".
     """
 
     def __init__(
         self,
         directory: Path,
-        program: Program,
+        program: SupervisorCommand,
         base: Mapping[str, str],
         problem: Callable[[Task], str],
     ) -> None:
@@ -109,42 +103,49 @@ class Guarded:
         self._base = dict(base)
         self._problem = problem
         self._lease: Message | None = None
-        self._connection: _Connection | None = None
+        self._connection: _SupervisorConnection | None = None
         self._unsent: list[Message] = []
-        # What to do with attempts, until the guard has done it: it can be killed before.
-        self._unanswered: dict[str, dict[str, Message]] = {}
-        self._events: Events | None = None
+        # Commands by attempt, kept until acknowledged, in case the supervisor is killed.
+        self._unacknowledged: dict[str, dict[str, Message]] = {}
+        self._events: RuntimeEvents | None = None
         self._restarting: asyncio.Task[None] | None = None
 
-    async def open(self, events: Events) -> None:
-        """Find or start the guard. Raises `OSError` and `DecubeError`."""
+    async def open(self, events: RuntimeEvents) -> None:
+        """Connect to the supervisor, starting it if necessary. Raises `OSError`, `DecubeError`."""
         self._events = events
         loop = asyncio.get_running_loop()
-        for tries_left in reversed(range(_TRIES)):
-            opened = connect_guard(self._directory, self._program)
+        for tries_left in reversed(range(_CONNECT_ATTEMPTS)):
+            opened = _connect_or_start(self._directory, self._program)
             _, connection = await loop.create_connection(
-                lambda: _Connection(_Answers(events, self._unanswered), self._lost), sock=opened
+                lambda: _SupervisorConnection(
+                    _Acknowledger(events, self._unacknowledged), self._on_disconnect
+                ),
+                sock=opened,
             )
             try:
                 await connection.ready
-            except ConnectionError:  # it was the guard of an earlier executor, and has just ended
+            except ConnectionError:  # an earlier executor's supervisor has just exited
                 if not tries_left:
                     log = self._directory / "guard.log"
-                    raise Internal(f"the guard of the jobs does not start: see {log}") from None
+                    raise Internal(
+                        f"the supervisor of the jobs does not start: see {log}"
+                    ) from None
             else:
                 break
-        again = [one for found in self._unanswered.values() for one in found.values()]
-        for message in ([self._lease] if self._lease else []) + again + self._unsent:
+        pending = [
+            command for commands in self._unacknowledged.values() for command in commands.values()
+        ]
+        for message in ([self._lease] if self._lease else []) + pending + self._unsent:
             connection.send(message)
         self._unsent.clear()
         self._connection = connection
 
-    def _lost(self, connection: _Connection) -> None:
-        """Start another guard. It ends the jobs of the first one, and reports them."""
+    def _on_disconnect(self, connection: _SupervisorConnection) -> None:
+        """Start a new supervisor, which kills and reports the jobs of the dead one."""
         if self._connection is connection:
             self._connection = None
-            _log.error("the guard of the jobs was killed: its jobs end too")
-            self._restarting = asyncio.create_task(self._restart(), name="restart-guard")
+            _log.error("the supervisor of the jobs was killed: its jobs end too")
+            self._restarting = asyncio.create_task(self._restart(), name="restart-supervisor")
 
     async def _restart(self) -> None:
         backoff = Backoff()
@@ -152,14 +153,14 @@ class Guarded:
             try:
                 await self.open(self._events)
             except (OSError, DecubeError) as error:
-                _log.error("cannot start a guard for jobs", error=str(error))
+                _log.error("cannot start a supervisor for jobs", error=str(error))
                 await backoff.pause()
             else:
                 return
 
-    def _order(self, attempt: str, message: Message) -> None:
-        """Send what to do with an attempt, again if the guard is killed before it does it."""
-        self._unanswered.setdefault(attempt, {})[message["do"]] = message
+    def _send_command(self, attempt: str, message: Message) -> None:
+        """Send a command for an attempt, and keep it for resending until it is acknowledged."""
+        self._unacknowledged.setdefault(attempt, {})[message["do"]] = message
         if self._connection is not None:
             self._connection.send(message)
 
@@ -170,35 +171,35 @@ class Guarded:
             self._unsent.append(message)
 
     def renew(self, stop_at_s: float, kill_at_s: float) -> None:
-        """Move the end of the lease."""
+        """Send the supervisor the new deadlines of the jobs' lease."""
         self._lease = {"do": "lease", "stop_at": stop_at_s, "kill_at": kill_at_s}
         if self._connection is not None:
             self._connection.send(self._lease)
 
     def start(self, assignment: Assignment) -> None:
-        """Start a job."""
-        task, attempt = assignment.task, attempt_of(assignment.run, assignment.attempt)
+        """Tell the supervisor to start a job, or fail it if this runtime cannot run it."""
+        task, attempt = assignment.task, attempt_key(assignment.run, assignment.attempt)
         if problem := self._problem(task):
-            self._refuse(attempt, problem)
+            self._fail(attempt, problem)
             return
         secrets = [assignment.environment.get(name, "") for name in assignment.secret_names]
-        fields: StartFields = {
+        request: StartRequest = {
             "id": attempt,
             "image": task.image_name,
             "command": list(task.command),
             "environment": self._base | assignment.environment,
-            "secrets": [form.decode("latin-1") for form in forms_of(secrets)],
+            "secrets": [encoding.decode("latin-1") for encoding in secret_encodings(secrets)],
             "keep": task.on_lost == "keep",
             "timeout_s": task.timeout_seconds,
             "log_bytes_max": task.log_bytes_max or LOG_BYTES_MAX_DEFAULT,
             "memory_bytes": task.memory_bytes,
             "cpus": task.cpus,
         }
-        self._order(attempt, {"do": "start", "with": fields})
+        self._send_command(attempt, {"do": "start", "with": request})
 
-    def _refuse(self, attempt: str, reason: str) -> None:
+    def _fail(self, attempt: str, reason: str) -> None:
         now = timestamp()
-        end: End = {
+        result: AttemptResult = {
             "id": attempt,
             "cause": "exit",
             "exit_code": None,
@@ -209,55 +210,81 @@ class Guarded:
             "keep": False,
         }
         if self._events is not None:
-            self._events.ended(end, os.devnull)
+            self._events.ended(result, os.devnull)
 
-    def stop(self, attempt: str, cause: Cause, grace_s: float) -> None:
-        """End a job."""
-        self._order(attempt, {"do": "stop", "id": attempt, "cause": cause, "grace_s": grace_s})
+    def stop(self, attempt: str, cause: EndCause, grace_s: float) -> None:
+        """Tell the supervisor to stop a job."""
+        self._send_command(
+            attempt, {"do": "stop", "id": attempt, "cause": cause, "grace_s": grace_s}
+        )
 
     def forget(self, attempt: str) -> None:
         """Delete the result and the log of an attempt."""
         self._send({"do": "forget", "id": attempt})
 
     async def close(self) -> None:
-        """Leave the guard, which ends after its last job."""
+        """Disconnect from the supervisor, which exits after its last job."""
         self._events = None
         connection, self._connection = self._connection, None
         if connection is not None:
             await connection.close()
 
 
-class _Answers:
-    """Passes events on, and removes the orders that the guard has carried out."""
+def _missing_command(task: Task) -> str:
+    return "" if task.command else "the job has no command, and this executor runs no images"
 
-    def __init__(self, events: Events, unanswered: dict[str, dict[str, Message]]) -> None:
+
+def base_environment(user: JobUser | None) -> dict[str, str]:
+    """Return the only variables of the executor's environment that jobs inherit."""
+    home = os.environ.get("HOME", "/")
+    if user is not None:
+        home = pwd.getpwuid(user.uid).pw_dir
+    return {
+        "PATH": os.environ.get("PATH") or PATH_DEFAULT,
+        "HOME": home,
+        "LANG": os.environ.get("LANG") or "C.UTF-8",
+    }
+
+
+def _missing_image(task: Task) -> str:
+    return "" if task.image_name else "the job has no image, and this executor runs only images"
+
+
+class _Acknowledger:
+    """Forwards the supervisor's events, and drops the commands that they acknowledge."""
+
+    def __init__(
+        self, events: RuntimeEvents, unacknowledged: dict[str, dict[str, Message]]
+    ) -> None:
         self.logged = events.logged
         self._events = events
-        self._unanswered = unanswered
+        self._unacknowledged = unacknowledged
 
-    def started(self, end: End, log: str) -> None:
-        self._unanswered.get(end["id"], {}).pop("start", None)
-        self._events.started(end, log)
+    def started(self, result: AttemptResult, log: str) -> None:
+        self._unacknowledged.get(result["id"], {}).pop("start", None)
+        self._events.started(result, log)
 
-    def ended(self, end: End, log: str) -> None:
-        self._unanswered.pop(end["id"], None)
-        self._events.ended(end, log)
+    def ended(self, result: AttemptResult, log: str) -> None:
+        self._unacknowledged.pop(result["id"], None)
+        self._events.ended(result, log)
 
 
-class _Connection(asyncio.Protocol):
-    """The executor's end of the connection to the guard."""
+class _SupervisorConnection(asyncio.Protocol):
+    """The executor's end of the Unix socket to the supervisor."""
 
-    def __init__(self, events: Events, lost: Callable[[_Connection], None]) -> None:
+    def __init__(
+        self, events: RuntimeEvents, on_disconnect: Callable[[_SupervisorConnection], None]
+    ) -> None:
         self.ready: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._closed: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._events = events
-        self._lost = lost
-        self._lines = Lines()
+        self._on_disconnect = on_disconnect
+        self._lines = MessageDecoder()
         self._transport: asyncio.Transport | None = None
 
     def send(self, message: Message) -> None:
         if self._transport is not None:
-            self._transport.write(encode((message,)))
+            self._transport.write(encode_messages((message,)))
 
     async def close(self) -> None:
         if self._transport is not None:
@@ -271,9 +298,9 @@ class _Connection(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         for message in self._lines.feed(data):
-            self._take(message)
+            self._dispatch_event(message)
 
-    def _take(self, message: Message) -> None:
+    def _dispatch_event(self, message: Message) -> None:
         event = message["event"]
         if event == "log":
             self._events.logged(message["id"], message["bytes"])
@@ -292,16 +319,13 @@ class _Connection(asyncio.Protocol):
 
     def connection_lost(self, _error: Exception | None) -> None:
         if not self.ready.done():
-            self.ready.set_exception(ConnectionResetError("the guard has ended"))
+            self.ready.set_exception(ConnectionResetError("the supervisor has exited"))
         self._closed.set_result(None)
-        self._lost(self)
+        self._on_disconnect(self)
 
 
-# MERGED Starts the guard of a data directory, or finds the one that an earlier executor left.
-
-
-class Program(NamedTuple):
-    """A guard: its package, Python's options, and its arguments after socket and directory."""
+class SupervisorCommand(NamedTuple):
+    """How to start a supervisor: its module, interpreter flags, extra arguments and environment."""
 
     module: str
     options: str
@@ -309,32 +333,32 @@ class Program(NamedTuple):
     environment: Mapping[str, str] = MappingProxyType({})
 
 
-def of_processes(identity: Identity | None) -> Program:
-    """Return the guard of processes, which run as this user."""
-    ids = () if identity is None else (identity.uid, identity.gid, *identity.groups)
-    # Without the site's packages, and with UTF-8 in any locale.
-    return Program("supervisor.main", "-ISXutf8", tuple(map(str, ids)))
+def _process_supervisor(user: JobUser | None) -> SupervisorCommand:
+    """Return the command of the supervisor for processes that run as the given user."""
+    ids = () if user is None else (user.uid, user.gid, *user.groups)
+    # Isolated, without site-packages, and with UTF-8 in any locale.
+    return SupervisorCommand("supervisor.main", "-ISXutf8", tuple(map(str, ids)))
 
 
-def of_pods(
-    instance: str, system: str, settings: Mapping[str, object], environment: Mapping[str, str]
-) -> Program:
-    """Return the guard of pods. `instance` marks those of this executor."""
-    arguments = (instance, system, json.dumps(settings))
-    return Program("runtimes.pod_supervisor", "-IXutf8", arguments, environment)
+def _pod_supervisor(
+    instance: str, backend: str, settings: Mapping[str, object], environment: Mapping[str, str]
+) -> SupervisorCommand:
+    """Return the command of the supervisor for pods. `instance` labels this executor's pods."""
+    arguments = (instance, backend, json.dumps(settings))
+    return SupervisorCommand("runtimes.pod_supervisor", "-IXutf8", arguments, environment)
 
 
-def connect_guard(directory: Path, program: Program) -> socket.socket:
-    """Return a connection to the guard, which is started if necessary. Raises `OSError`."""
+def _connect_or_start(directory: Path, program: SupervisorCommand) -> socket.socket:
+    """Return a socket to the supervisor, starting it if necessary. Raises `OSError`."""
     path = directory / _SOCKET
     try:
-        return _connected(path)
+        return _connect(path)
     except (FileNotFoundError, ConnectionRefusedError):
-        _start(path, program)
-        return _connected(path)
+        _start_supervisor(path, program)
+        return _connect(path)
 
 
-def _connected(path: Path) -> socket.socket:
+def _connect(path: Path) -> socket.socket:
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         with short_address(path) as address:
@@ -345,8 +369,8 @@ def _connected(path: Path) -> socket.socket:
     return connection
 
 
-def _start(path: Path, program: Program) -> None:
-    """Start a guard on a new socket. It inherits nothing else, also no secret variable."""
+def _start_supervisor(path: Path, program: SupervisorCommand) -> None:
+    """Spawn a supervisor on a new socket. It inherits no other descriptor or variable."""
     root = str(Path(decube.__file__).parent.parent)
     with private_socket(path) as listener:
         listener.listen(1)
@@ -357,7 +381,7 @@ def _start(path: Path, program: Program) -> None:
             os.posix_spawn(
                 sys.executable,
                 [
-                    *(sys.executable, program.options, "-c", _START.format(program.module)),
+                    *(sys.executable, program.options, "-c", _ENTRY_POINT.format(program.module)),
                     *(root, str(descriptor), str(path.parent), *program.arguments),
                 ],
                 program.environment,

@@ -1,8 +1,8 @@
-"""The guard: a small process that starts the jobs of an executor and outlives it.
+"""The supervisor: a small process that starts an executor's jobs and outlives the executor.
 
-It is the parent of all jobs, reads their output, and writes what became of them to files. It stops
-jobs when the executor's lease ends, also if the executor was killed or does not run.
+It is the parent of all jobs, spools their output, and writes their results to files. It stops the
+jobs when the executor's lease expires, even if the executor was killed or hangs.
 
-The guard imports a few modules of the standard library only, so that it starts fast and stays
-small. `messages` has what it and the executor say to each other.
+It imports only a few standard modules, so that it starts fast and stays small. A running supervisor
+survives upgrades, so `protocol` and the files in `slots` must stay compatible between releases.
 """

@@ -1,4 +1,4 @@
-"""The attempts that a guard knows: running jobs on a lease, and results for the executor."""
+"""The supervisor's table of running jobs with their deadlines, and of uncollected results."""
 
 from __future__ import annotations
 
@@ -8,54 +8,65 @@ import os
 from typing import TYPE_CHECKING, Final, Generic, TypeVar
 
 from decube.kit.boot_clock import timestamp
-from decube.parts.jobs.executor.supervisor.job import Job, Lease
-from decube.parts.jobs.executor.supervisor.slots import Budget, Spool
+from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines, SupervisedJob
+from decube.parts.jobs.executor.supervisor.slots import DiskBudget, LogSpool
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.parts.jobs.executor.supervisor.protocol import Cause, End, Message, StartFields
-    from decube.parts.jobs.executor.supervisor.slots import Slot, Slots
+    from decube.parts.jobs.executor.supervisor.protocol import (
+        AttemptResult,
+        EndCause,
+        Message,
+        StartRequest,
+    )
+    from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, AttemptSlots
 
 SPOOL_BYTES_MAX: Final = 2 << 30
-JobT = TypeVar("JobT", bound=Job)
+JobT = TypeVar("JobT", bound=SupervisedJob)
 
 
-class Attempts(Generic[JobT]):
-    """Remembers jobs, and stops them in time.
+class AttemptTable(Generic[JobT]):
+    """Tracks the supervisor's jobs, enforces their deadlines, and collects events for the executor.
 
-    `running` has them by a number that the runtime chooses, such as the pid. `events` and `changed`
-    are what the executor does not know yet.
+    `running` is keyed by a number that the runtime chooses, such as the pid. `events` and `changed`
+    (the attempts whose logs grew) are not yet sent to the executor.
     """
 
-    def __init__(self, slots: Slots, make: Callable[[End, Slot, Spool, list[str]], JobT]) -> None:
-        """Find the results that an earlier guard left."""
+    def __init__(
+        self,
+        slots: AttemptSlots,
+        job_factory: Callable[[AttemptResult, AttemptSlot, LogSpool, list[str]], JobT],
+    ) -> None:
+        """Load the results that an earlier supervisor left on disk."""
         self.running: dict[int, JobT] = {}
         self.events: list[Message] = []
         self.changed: set[str] = set()
-        self._make = make
+        self._job_factory = job_factory
         self._slots = slots
-        self._budget = Budget(SPOOL_BYTES_MAX)
-        self._lease = Lease()
+        self._budget = DiskBudget(SPOOL_BYTES_MAX)
+        self._lease = LeaseDeadlines()
         self._due_s = math.inf
-        found = [(slot.read(), slot) for slot in slots.all]
-        self._ended = {end["id"]: (end, slot) for end, slot in found if end is not None}
+        stored = [(slot.read(), slot) for slot in slots.all]
+        self._ended = {
+            result["id"]: (result, slot) for result, slot in stored if result is not None
+        }
 
-    def found(self) -> list[Message]:
-        """Return what a new executor process must know."""
+    def replay_events(self) -> list[Message]:
+        """Return a `replay_events` event for each known attempt, for a newly connected executor."""
         self.take_events()
         running = [
-            {"event": "found", "is_running": True, "log": str(job.slot.log), "end": job.so_far()}
+            {"event": "found", "is_running": True, "log": str(job.slot.log), "end": job.progress()}
             for job in self.running.values()
         ]
         ended = [
-            {"event": "found", "is_running": False, "log": str(slot.log), "end": end}
-            for end, slot in self._ended.values()
+            {"event": "found", "is_running": False, "log": str(slot.log), "end": result}
+            for result, slot in self._ended.values()
         ]
         return running + ended
 
     def take_events(self) -> list[Message]:
-        """Return the events since the last call, in their order."""
+        """Return and clear the pending events, oldest first."""
         logs: list[Message] = [
             {"event": "log", "id": job.result["id"], "bytes": job.log_bytes}
             for job in (self.running.values() if self.changed else ())
@@ -65,90 +76,90 @@ class Attempts(Generic[JobT]):
         self.changed.clear()
         return events
 
-    def renew(self, lease: Lease) -> None:
-        """Move the end of the lease."""
+    def renew(self, lease: LeaseDeadlines) -> None:
+        """Set the new deadlines of the executor's lease."""
         self._lease = lease
         self._due_s = min(self._due_s, lease.stop_at_s)
 
-    def begin(self, fields: StartFields, now_s: float) -> JobT | None:
-        """Return a job to start; None if it cannot start, which is then its result."""
-        end: End = {
-            "id": fields["id"],
+    def begin(self, request: StartRequest, now_s: float) -> JobT | None:
+        """Prepare the files of a job and return it, or emit its failure and return None."""
+        result: AttemptResult = {
+            "id": request["id"],
             "cause": "vanished",
             "exit_code": None,
             "reason": "",
             "started_at": timestamp(),
             "finished_at": "",
             "log_bytes": 0,
-            "keep": fields["keep"],
+            "keep": request["keep"],
         }
         if now_s >= self._lease.stop_at_s:
             # The executor was paused, and the server may have given the run to another one.
-            end["cause"] = "not_started"
-            self.events.append({"event": "ended", "log": "", "end": end})
+            result["cause"] = "not_started"
+            self.events.append({"event": "ended", "log": "", "end": result})
             return None
         try:
-            return self._prepare(fields, end)
+            return self._prepare(request, result)
         except OSError as error:
             reason = f"the executor cannot start a job: {(error.strerror or str(error)).lower()}"
-            end |= {"cause": "exit", "reason": reason, "finished_at": timestamp()}
-            self.events.append({"event": "ended", "log": os.devnull, "end": end})
+            result |= {"cause": "exit", "reason": reason, "finished_at": timestamp()}
+            self.events.append({"event": "ended", "log": os.devnull, "end": result})
             return None
 
-    def _prepare(self, fields: StartFields, end: End) -> JobT:
-        """Store that the attempt begins, and open its log. Raises `OSError`."""
+    def _prepare(self, request: StartRequest, result: AttemptResult) -> JobT:
+        """Record the attempt in a free slot, and open its log spool. Raises `OSError`."""
         slot = self._slots.take()
-        slot.write(end)
+        slot.write(result)
         try:
-            spool = Spool(slot.log, fields["log_bytes_max"], self._budget)
+            spool = LogSpool(slot.log, request["log_bytes_max"], self._budget)
         except OSError:
             slot.release()
             raise
-        return self._make(end, slot, spool, fields["secrets"])
+        return self._job_factory(result, slot, spool, request["secrets"])
 
     def began(self, number: int, job: JobT) -> None:
-        """Watch a job that was started."""
+        """Start tracking a job that is now running."""
         self.running[number] = job
         self.schedule(job)
         log = str(job.slot.log)
         self.events.append({"event": "started", "log": log, "end": job.result.copy()})
 
-    def stop(self, attempt: str, cause: Cause, now_s: float, grace_s: float) -> None:
-        """End a job, if it still runs."""
+    def stop(self, attempt: str, cause: EndCause, now_s: float, grace_s: float) -> None:
+        """Stop a job if it is still running."""
         for job in self.running.values():
             if job.result["id"] == attempt:
                 job.stop(cause, now_s, grace_s)
                 self.schedule(job)
 
     def schedule(self, job: JobT) -> None:
-        """Note when a job needs `check`."""
+        """Make sure that `enforce_deadlines` runs by a job's next deadline."""
         self._due_s = min(self._due_s, job.due_s(self._lease.stop_at_s))
 
-    def check(self, now_s: float) -> None:
-        """Stop jobs after their timeout and with the lease, and kill those that do not end."""
+    def enforce_deadlines(self, now_s: float) -> None:
+        """Stop jobs whose timeout or lease has expired, and kill them after the grace period."""
         if now_s < self._due_s:
             return
         for job in self.running.values():
-            job.check(now_s, self._lease)
+            job.enforce_deadlines(now_s, self._lease)
         stop_at_s = self._lease.stop_at_s
         self._due_s = min((job.due_s(stop_at_s) for job in self.running.values()), default=math.inf)
 
     @property
     def due_s(self) -> float:
-        """When `check` has something to do, or earlier."""
+        """The earliest time at which `enforce_deadlines` may have work to do."""
         return self._due_s
 
     def finished(self, job: JobT) -> None:
-        """Keep the result of a job until the executor has it."""
-        end = job.result
-        self._ended[end["id"]] = (end, job.slot)
-        with contextlib.suppress(OSError):  # the executor gets it now
-            job.slot.write(end)
-        self.events.append({"event": "ended", "log": str(job.slot.log), "end": end})
+        """Persist a job's result and emit it. It is kept until the executor calls `forget`."""
+        result = job.result
+        self._ended[result["id"]] = (result, job.slot)
+        with contextlib.suppress(OSError):  # the event below still delivers the result
+            job.slot.write(result)
+        self.events.append({"event": "ended", "log": str(job.slot.log), "end": result})
 
     def forget(self, attempt: str) -> None:
         """Delete the files of an attempt that has ended."""
-        end, slot = self._ended.pop(attempt, (None, None))
-        if end is not None and slot is not None:
-            self._budget.left += end["log_bytes"]
+        result, slot = self._ended.pop(attempt, (None, None))
+        if result is not None and slot is not None:
+            self._budget.left += result["log_bytes"]
             slot.release()

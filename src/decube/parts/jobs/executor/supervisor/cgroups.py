@@ -1,8 +1,8 @@
-"""Limits the memory and processor time of jobs by cgroup v2.
+"""Enforces the memory and CPU limits of jobs with cgroup v2.
 
-Each limited job has a cgroup below one parent. Root makes the parent in the root of the hierarchy.
-Others need a cgroup that was delegated to them, for example by systemd's `Delegate=yes`. Processes
-may only be in the leaves, so the executor and the guard move into one of their own.
+Each limited job has a cgroup under one parent. Root creates the parent at the top of the hierarchy.
+Other users need a delegated cgroup, for example from systemd's `Delegate=yes`. Processes may only
+be in leaf cgroups, so the executor and the supervisor move into a leaf of their own.
 """
 
 from __future__ import annotations
@@ -19,11 +19,11 @@ _CONTROLLERS: Final = frozenset({"cpu", "memory"})
 _PERIOD_US: Final = 100_000
 
 
-class Cgroup:
+class JobCgroup:
     """The cgroup of one job."""
 
     def __init__(self, path: Path, memory_bytes: int, cpus: float) -> None:
-        """Create it. Raises `OSError`."""
+        """Create the cgroup with its limits. Raises `OSError`."""
         self.path = path
         self._memory_bytes = memory_bytes
         path.mkdir(exist_ok=True)
@@ -35,8 +35,8 @@ class Cgroup:
         if cpus:
             (path / "cpu.max").write_text(f"{int(cpus * _PERIOD_US)} {_PERIOD_US}")
 
-    def death(self) -> str:
-        """Return why the system killed the job, "" if it did not."""
+    def oom_reason(self) -> str:
+        """Return the failure reason if the job was OOM-killed, or ""."""
         with contextlib.suppress(OSError):
             events = (self.path / "memory.events").read_text().split()
             if int(events[events.index("oom_kill") + 1]):
@@ -44,12 +44,12 @@ class Cgroup:
         return ""
 
     def kill(self) -> None:
-        """Kill all processes in it."""
+        """Kill all processes in the cgroup."""
         with contextlib.suppress(OSError):
             (self.path / "cgroup.kill").write_text("1")
 
     def remove(self) -> bool:
-        """Delete it, and return whether it is gone. Its processes need a moment to end."""
+        """Try to delete the cgroup, and return whether it is gone."""
         try:
             self.path.rmdir()
         except FileNotFoundError:
@@ -59,29 +59,29 @@ class Cgroup:
         return True
 
 
-class Limits:
-    """Creates the cgroups of an executor's jobs."""
+class JobCgroups:
+    """Creates and deletes the cgroups of an executor's jobs."""
 
     def __init__(self) -> None:
         self._parent: Path | None = None
-        self._ended: list[Cgroup] = []
+        self._ended: list[JobCgroup] = []
 
     def create(
         self, attempt: str, memory_bytes: int, cpus: float, own_processes: set[int]
-    ) -> Cgroup:
+    ) -> JobCgroup:
         """Return the cgroup of a new job. Raises `OSError` if limits cannot be enforced."""
         if self._parent is None:
             self._parent = _find_parent(own_processes)
-        return Cgroup(self._parent / attempt, memory_bytes, cpus)
+        return JobCgroup(self._parent / attempt, memory_bytes, cpus)
 
-    def end(self, cgroup: Cgroup) -> None:
+    def end(self, cgroup: JobCgroup) -> None:
         """Kill what is left in a cgroup, and delete it as soon as possible."""
         cgroup.kill()
         self._ended.append(cgroup)
         self.clean()
 
     def clean(self) -> None:
-        """Delete the cgroups whose processes have ended."""
+        """Delete the cgroups of ended jobs whose processes have all exited."""
         self._ended = [cgroup for cgroup in self._ended if not cgroup.remove()]
 
 
@@ -91,8 +91,8 @@ def _find_parent(own_processes: set[int]) -> Path:
         raise OSError("this system has no cgroup v2")
     if os.geteuid() == 0:
         with contextlib.suppress(OSError):
-            _enable(_ROOT)
-            return _made(_ROOT / _PARENT)
+            _enable_controllers(_ROOT)
+            return _create_parent(_ROOT / _PARENT)
     own = _ROOT / _own_path()
     others = {int(pid) for pid in (own / "cgroup.procs").read_text().split()} - own_processes
     if others and own != _ROOT:  # in a container, all processes belong to it
@@ -104,8 +104,8 @@ def _find_parent(own_processes: set[int]) -> Path:
     for pid in own_processes | others:
         with contextlib.suppress(ProcessLookupError):
             (leaf / "cgroup.procs").write_text(str(pid))
-    _enable(own)
-    return _made(own / _PARENT)
+    _enable_controllers(own)
+    return _create_parent(own / _PARENT)
 
 
 def _own_path() -> str:
@@ -113,15 +113,15 @@ def _own_path() -> str:
     return next(line for line in lines if line.startswith("0::")).removeprefix("0::/")
 
 
-def _made(parent: Path) -> Path:
+def _create_parent(parent: Path) -> Path:
     parent.mkdir(exist_ok=True)
-    _enable(parent)
+    _enable_controllers(parent)
     return parent
 
 
-def _enable(parent: Path) -> None:
-    """Let the children of a cgroup have limits. Raises `OSError`."""
+def _enable_controllers(parent: Path) -> None:
+    """Enable the CPU and memory controllers for a cgroup's children. Raises `OSError`."""
     missing = _CONTROLLERS - {*(parent / "cgroup.subtree_control").read_text().split()}
     if missing:
-        wanted = " ".join(f"+{name}" for name in sorted(missing))
-        (parent / "cgroup.subtree_control").write_text(wanted)
+        request = " ".join(f"+{name}" for name in sorted(missing))
+        (parent / "cgroup.subtree_control").write_text(request)

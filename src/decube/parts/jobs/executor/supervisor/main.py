@@ -1,4 +1,8 @@
-"""The entry point of the guard, which `guard_process` starts."""
+"""The entry point and event loop of the supervisor for the runtime `process`.
+
+One thread waits for child processes, their output, the executor and deadlines. Deadlines also count
+while the machine is suspended, and are noticed within a second after it resumes.
+"""
 
 from __future__ import annotations
 
@@ -13,64 +17,66 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.boot_clock import boot_s, timestamp
-from decube.parts.jobs.executor.supervisor.job import Lease
-from decube.parts.jobs.executor.supervisor.processes import Jobs, adopt_orphans, leftovers, marked
-from decube.parts.jobs.executor.supervisor.protocol import Connection
-from decube.parts.jobs.executor.supervisor.slots import Slots
-from decube.parts.jobs.executor.supervisor.spawn import Identity
+from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines
+from decube.parts.jobs.executor.supervisor.processes import (
+    ProcessTable,
+    become_subreaper,
+    find_attempt_processes,
+    find_orphans,
+)
+from decube.parts.jobs.executor.supervisor.protocol import ExecutorConnection
+from decube.parts.jobs.executor.supervisor.slots import AttemptSlots
+from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.supervisor.job import Job
+    from decube.parts.jobs.executor.supervisor.job import SupervisedJob
     from decube.parts.jobs.executor.supervisor.protocol import Message
 _WAIT_S_MAX: Final = 1.0
 _SWEEP_FACTOR: Final = 20
-"""Looking for what jobs left takes at most a twentieth of the time."""
+"""Scanning for orphaned processes takes at most a twentieth of the time."""
 
 
 def main() -> None:
-    """Run the guard: `LISTENER DIRECTORY [UID GID GROUP...]`."""
-    descriptor, directory, *user = sys.argv[1:]
+    """Run the supervisor. Arguments: `LISTENER DIRECTORY [UID GID GROUP...]`."""
+    descriptor, directory, *ids = sys.argv[1:]
     # The executor decides when jobs end; a service manager sends SIGTERM to both.
     for number in (signal.SIGTERM, signal.SIGINT, signal.SIGHUP):
         signal.signal(number, signal.SIG_IGN)
-    identity = None
-    if user:
-        uid, gid, *groups = map(int, user)
-        identity = Identity(uid, gid, tuple(groups))
-    slots = Slots(Path(directory), None if identity is None else identity[:2])
-    settle(slots)
+    user = None
+    if ids:
+        uid, gid, *groups = map(int, ids)
+        user = JobUser(uid, gid, tuple(groups))
+    slots = AttemptSlots(Path(directory), None if user is None else user[:2])
+    _finish_vanished(slots)
     listener = socket.socket(fileno=int(descriptor))
     listener.set_inheritable(False)
-    Guard(listener, Jobs(slots, identity)).run()
+    ProcessSupervisor(listener, ProcessTable(slots, user)).run()
     slots.close()
 
 
-def settle(slots: Slots) -> None:
-    """End what still runs after another guard was killed."""
-    found = [(slot, slot.read()) for slot in slots.all]
-    vanished = [(slot, end) for slot, end in found if end and end["cause"] == "vanished"]
+def _finish_vanished(slots: AttemptSlots) -> None:
+    """Kill the jobs that a killed supervisor left behind, and record their end."""
+    stored = [(slot, slot.read()) for slot in slots.all]
+    vanished = [
+        (slot, result) for slot, result in stored if result and result["cause"] == "vanished"
+    ]
     if vanished:
-        for pid in marked({end["id"] for _, end in vanished}):
+        for pid in find_attempt_processes({result["id"] for _, result in vanished}):
             os.kill(pid, signal.SIGKILL)
-        for slot, end in vanished:
-            end["finished_at"] = timestamp()
-            slot.write(end)
+        for slot, result in vanished:
+            result["finished_at"] = timestamp()
+            slot.write(result)
 
 
-# MERGED The loop of the guard: one thread that waits for jobs, their output, the executor and the time.
-# MERGED
-# MERGED Its timeouts also count while the machine is suspended, within a second after it continues.
+class ProcessSupervisor:
+    """The event loop that supervises one executor's jobs. It exits without executor and jobs."""
 
-
-class Guard:
-    """Watches the jobs of one executor. It ends when there is neither an executor nor a job."""
-
-    def __init__(self, listener: socket.socket, jobs: Jobs) -> None:
-        adopt_orphans()
+    def __init__(self, listener: socket.socket, jobs: ProcessTable) -> None:
+        become_subreaper()
         self._listener = listener
         self._jobs = jobs
-        self._connection: Connection | None = None
-        self._outputs: dict[int, Job] = {}
+        self._connection: ExecutorConnection | None = None
+        self._outputs: dict[int, SupervisedJob] = {}
         self._sweep_at_s = math.inf
         self._next_sweep_s = 0.0
         self._has_children = False
@@ -85,13 +91,13 @@ class Guard:
         self._poll.register(self._wakeup, select.EPOLLIN)
 
     def run(self) -> None:
-        """Run until there is nothing to watch."""
+        """Run until no executor is connected and no child process is left."""
         self._accept()
         while self._connection is not None or self._jobs.running or self._has_children:
             for descriptor, _ in self._poll.poll(self._wait_s()):
                 self._handle(descriptor)
             now_s = boot_s()
-            self._jobs.check(now_s)
+            self._jobs.enforce_deadlines(now_s)
             if now_s >= self._sweep_at_s:
                 self._sweep(now_s)
             self._send()
@@ -109,7 +115,7 @@ class Guard:
                 job.close_output()
             self._jobs.changed.add(job.result["id"])
         elif descriptor == self._wakeup:
-            while _has_bytes(self._wakeup):
+            while _drain_pipe(self._wakeup):
                 pass
             self._reap()
         elif descriptor == self._listener.fileno():
@@ -119,16 +125,16 @@ class Guard:
             if messages is None:
                 self._disconnect()
             for message in messages or ():
-                self._obey(message)
+                self._handle_command(message)
 
     def _accept(self) -> None:
-        """Talk to a new executor process; the earlier one has ended."""
+        """Accept the connection of a new executor process, replacing the previous one."""
         accepted, _ = self._listener.accept()
         if self._connection is not None:
             self._disconnect()
-        self._connection, self._is_sent = Connection(accepted), True
+        self._connection, self._is_sent = ExecutorConnection(accepted), True
         self._poll.register(accepted, select.EPOLLIN)
-        self._connection.send([*self._jobs.found(), {"event": "ready"}])
+        self._connection.send([*self._jobs.replay_events(), {"event": "ready"}])
 
     def _disconnect(self) -> None:
         if self._connection is not None:
@@ -136,54 +142,54 @@ class Guard:
             self._connection.close()
             self._connection = None
 
-    def _obey(self, message: Message) -> None:
-        do = message["do"]
-        if do == "lease":
-            self._jobs.renew(Lease(message["stop_at"], message["kill_at"]))
-        elif do == "start":
+    def _handle_command(self, message: Message) -> None:
+        command = message["do"]
+        if command == "lease":
+            self._jobs.renew(LeaseDeadlines(message["stop_at"], message["kill_at"]))
+        elif command == "start":
             job = self._jobs.start(message["with"], boot_s())
             if job is not None:
                 self._has_children = True
                 self._outputs[job.output] = job
                 self._poll.register(job.output, select.EPOLLIN)
-        elif do == "stop":
+        elif command == "stop":
             self._jobs.stop(message["id"], message["cause"], boot_s(), message["grace_s"])
-        elif do == "forget":
+        elif command == "forget":
             self._jobs.forget(message["id"])
 
     def _reap(self) -> None:
-        """Take all children that have ended."""
+        """Reap all exited children, and kill the rest of each job's process group."""
         while True:
             try:
                 # A process that is not reaped keeps its pid, so its group can still be killed.
-                ended = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
+                status = os.waitid(os.P_ALL, 0, os.WEXITED | os.WNOHANG | os.WNOWAIT)
             except ChildProcessError:
                 self._has_children = False
                 self._sweep_at_s = math.inf
                 return
-            if ended is None:
+            if status is None:
                 return
-            job = self._jobs.running.get(ended.si_pid)
+            job = self._jobs.running.get(status.si_pid)
             if job is not None:
-                job.send(signal.SIGKILL)
+                job.send_signal(signal.SIGKILL)
                 self._forget_output(job)
-            os.waitpid(ended.si_pid, 0)
-            self._jobs.reaped(ended.si_pid, ended)
+            os.waitpid(status.si_pid, 0)
+            self._jobs.reaped(status.si_pid, status)
             self._sweep_at_s = self._next_sweep_s
 
-    def _forget_output(self, job: Job) -> None:
+    def _forget_output(self, job: SupervisedJob) -> None:
         if self._outputs.pop(job.output, None) is not None:
             self._poll.unregister(job.output)
 
     def _sweep(self, now_s: float) -> None:
-        """Kill what jobs left. The end of each process causes another sweep."""
+        """Kill the orphaned processes of ended jobs. Each exit triggers another sweep."""
         self._sweep_at_s = math.inf
-        for pid in leftovers(self._jobs.own_processes()):
+        for pid in find_orphans(self._jobs.own_processes()):
             _kill(pid)
         self._next_sweep_s = now_s + (boot_s() - now_s) * _SWEEP_FACTOR
 
     def _send(self) -> None:
-        """Report events, unless the executor has not read the earlier ones."""
+        """Send pending events to the executor, unless it has not read the previous ones."""
         if self._connection is None:
             self._jobs.take_events()
             return
@@ -196,7 +202,7 @@ class Guard:
             self._poll.modify(self._connection.fileno(), events)
 
 
-def _has_bytes(descriptor: int) -> bool:
+def _drain_pipe(descriptor: int) -> bool:
     try:
         return bool(os.read(descriptor, 4096))
     except OSError as error:

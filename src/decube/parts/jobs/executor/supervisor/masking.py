@@ -1,6 +1,6 @@
-r"""Replaces secrets in a stream of bytes, however it is cut into pieces.
+r"""Masks secrets in a byte stream, wherever the boundaries of its chunks fall.
 
-    mask = Mask([b"hunter2"])
+    mask = SecretMasker([b"hunter2"])
     mask.feed(b"password: hun")   # b"password: ": the rest can be the start of the secret
     mask.feed(b"ter2\n")          # b"***\n"
 
@@ -19,8 +19,8 @@ MASK: Final = b"***"
 _NOT_MASKED: Final = -1
 
 
-class Mask:
-    """Masks one stream."""
+class SecretMasker:
+    """Replaces secrets with `***` in one byte stream."""
 
     def __init__(self, secrets: Iterable[bytes]) -> None:
         self._secrets = tuple({secret for secret in secrets if secret})
@@ -30,51 +30,53 @@ class Mask:
         self._masked_to = _NOT_MASKED
 
     def feed(self, data: bytes) -> bytes:
-        """Return the masked bytes that are certain after these."""
+        """Add a chunk, and return the masked bytes that later chunks can no longer affect."""
         if not self._secrets:
             return data
-        text = self._held + data
-        return self._cut(text, min(self._open_start(text, secret) for secret in self._secrets))
+        buffer = self._held + data
+        return self._mask_until(
+            buffer, min(self._partial_match_start(buffer, secret) for secret in self._secrets)
+        )
 
     def finish(self) -> bytes:
-        """Return the rest at the end of the stream."""
-        return self._cut(self._held, len(self._held))
+        """Return the bytes that were held back, at the end of the stream."""
+        return self._mask_until(self._held, len(self._held))
 
-    def _cut(self, text: bytes, end: int) -> bytes:
-        """Mask the text up to `end` and hold the rest."""
-        pieces: list[bytes] = []
+    def _mask_until(self, buffer: bytes, end: int) -> bytes:
+        """Return `buffer` masked up to `end`, and hold back the rest."""
+        output: list[bytes] = []
         masked_to, done = self._masked_to, max(0, self._masked_to)
-        spans = sorted(span for secret in self._secrets for span in _spans(text, secret))
+        spans = sorted(span for secret in self._secrets for span in _spans(buffer, secret))
         for first, last in spans:
             if first >= end:
                 break
             if first > masked_to:
-                pieces += (text[done:first], MASK)
+                output += (buffer[done:first], MASK)
             masked_to = done = max(masked_to, last)
         if done < end:
-            pieces.append(text[done:end])
+            output.append(buffer[done:end])
             masked_to = _NOT_MASKED
         self._masked_to = masked_to - end if masked_to != _NOT_MASKED else _NOT_MASKED
-        self._held = text[end:]
-        return b"".join(pieces)
+        self._held = buffer[end:]
+        return b"".join(output)
 
     @staticmethod
-    def _open_start(text: bytes, secret: bytes) -> int:
-        """Return where the text ends with an incomplete secret, else its length."""
-        start = text.find(secret[:1], max(0, len(text) - len(secret) + 1))
+    def _partial_match_start(buffer: bytes, secret: bytes) -> int:
+        """Return where a prefix of the secret begins at the buffer's end, or else its length."""
+        start = buffer.find(secret[:1], max(0, len(buffer) - len(secret) + 1))
         while start >= 0:
-            if secret.startswith(text[start:]):
+            if secret.startswith(buffer[start:]):
                 return start
-            start = text.find(secret[:1], start + 1)
-        return len(text)
+            start = buffer.find(secret[:1], start + 1)
+        return len(buffer)
 
 
-def _spans(text: bytes, secret: bytes) -> Iterator[tuple[int, int]]:
-    """Return where the secret is; the spans of overlapping ones cover all of them."""
+def _spans(buffer: bytes, secret: bytes) -> Iterator[tuple[int, int]]:
+    """Yield byte ranges that together cover every occurrence of a secret."""
     size = len(secret)
-    start = text.find(secret)
+    start = buffer.find(secret)
     while start >= 0:
         yield start, start + size
         # The last one that overlaps this one covers those between them.
-        overlapping = text.rfind(secret, start + 1, start + 2 * size - 1)
-        start = overlapping if overlapping >= 0 else text.find(secret, start + size)
+        overlapping = buffer.rfind(secret, start + 1, start + 2 * size - 1)
+        start = overlapping if overlapping >= 0 else buffer.find(secret, start + size)

@@ -1,4 +1,8 @@
-"""The processes that the guard starts for jobs."""
+"""Starts and reaps the processes of jobs, and finds the orphans that they leave.
+
+An orphan left its job's session and outlived the job. The supervisor is a subreaper, so orphans
+become its children. Each carries the key of its attempt in its environment, unless it removed that.
+"""
 
 from __future__ import annotations
 
@@ -7,144 +11,138 @@ import math
 import os
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.jobs.executor.supervisor.attempts import Attempts
-from decube.parts.jobs.executor.supervisor.cgroups import Limits
-from decube.parts.jobs.executor.supervisor.job import Job
-from decube.parts.jobs.executor.supervisor.spawn import Place, start, start_to_empty
+from decube.parts.jobs.executor.supervisor.attempts import AttemptTable
+from decube.parts.jobs.executor.supervisor.cgroups import JobCgroups
+from decube.parts.jobs.executor.supervisor.job import SupervisedJob
+from decube.parts.jobs.executor.supervisor.spawn import SpawnOptions, spawn, spawn_cleaner
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
-    from decube.parts.jobs.executor.supervisor.protocol import StartFields
-    from decube.parts.jobs.executor.supervisor.slots import Slot, Slots
-    from decube.parts.jobs.executor.supervisor.spawn import Identity
+    from decube.parts.jobs.executor.supervisor.protocol import StartRequest
+    from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, AttemptSlots
+    from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
 _NOT_FOUND: Final = 127  # as in shells
 _NOT_EXECUTABLE: Final = 126
-MARK: Final = "DECUBE_ATTEMPT"
-"""The environment variable with the id of the attempt."""
+ATTEMPT_VARIABLE: Final = "DECUBE_ATTEMPT"
+"""The environment variable that holds the key of the attempt."""
 _PR_SET_CHILD_SUBREAPER: Final = 36
 
 
-class Jobs(Attempts[Job]):
-    """Starts processes, and cleans up after them. `running` has the jobs by their first process."""
+class ProcessTable(AttemptTable[SupervisedJob]):
+    """Starts jobs as processes and cleans up after them. `running` is keyed by the main pid."""
 
-    def __init__(self, slots: Slots, identity: Identity | None) -> None:
-        """Find the results that an earlier guard left, and clean up after it."""
-        super().__init__(slots, Job)
-        self._identity = identity
-        self._cleaners: dict[int, Slot] = {}
-        self._limits = Limits()
+    def __init__(self, slots: AttemptSlots, user: JobUser | None) -> None:
+        """Load the results that an earlier supervisor left, and clean its working directories."""
+        super().__init__(slots, SupervisedJob)
+        self._user = user
+        self._cleaners: dict[int, AttemptSlot] = {}
+        self._cgroups = JobCgroups()
         for slot in slots.all:
             self._clean(slot)
 
-    def start(self, fields: StartFields, now_s: float) -> Job | None:
-        """Start a job; return None if that failed, which is then its result."""
-        job = self.begin(fields, now_s)
+    def start(self, request: StartRequest, now_s: float) -> SupervisedJob | None:
+        """Start a job and return it, or record its failure and return None."""
+        job = self.begin(request, now_s)
         if job is None:
             return None
-        if not self._run(job, fields, now_s):
+        if not self._spawn(job, request, now_s):
             job.finish(None)
             self._finish(job)
             return None
         self.began(job.pid, job)
         return job
 
-    def _run(self, job: Job, fields: StartFields, now_s: float) -> bool:
+    def _spawn(self, job: SupervisedJob, request: StartRequest, now_s: float) -> bool:
         """Start the process of a job; return False if its command cannot run."""
-        directory, end = str(job.slot.work), job.result
-        environment = fields["environment"] | {"PWD": directory, MARK: end["id"]}
-        if fields["memory_bytes"] or fields["cpus"]:
-            self._limit(job, fields["memory_bytes"], fields["cpus"])
+        directory, result = str(job.slot.work), job.result
+        environment = request["environment"] | {"PWD": directory, ATTEMPT_VARIABLE: result["id"]}
+        if request["memory_bytes"] or request["cpus"]:
+            self._apply_limits(job, request["memory_bytes"], request["cpus"])
         cgroup = "" if job.cgroup is None else str(job.cgroup.path)
         output, job_output = os.pipe()
         try:
-            place = Place(directory, job_output, self._identity, cgroup)
-            pid = start(fields["command"], environment, place)
+            options = SpawnOptions(directory, job_output, self._user, cgroup)
+            pid = spawn(request["command"], environment, options)
         except (OSError, ValueError) as error:
             os.close(output)
             is_absent = isinstance(error, FileNotFoundError)
-            end["exit_code"] = _NOT_FOUND if is_absent else _NOT_EXECUTABLE
+            result["exit_code"] = _NOT_FOUND if is_absent else _NOT_EXECUTABLE
             reason = (getattr(error, "strerror", None) or str(error)).lower()
-            end["reason"] = f"cannot run {fields['command'][0]}: {reason}"
+            result["reason"] = f"cannot run {request['command'][0]}: {reason}"
             return False
         finally:
             os.close(job_output)
-        job.began(pid, output, now_s + (fields["timeout_s"] or math.inf))
+        job.began(pid, output, now_s + (request["timeout_s"] or math.inf))
         return True
 
-    def _limit(self, job: Job, memory_bytes: int, cpus: float) -> None:
-        """Give a job its cgroup, or say in its log that there is none."""
+    def _apply_limits(self, job: SupervisedJob, memory_bytes: int, cpus: float) -> None:
+        """Create a job's cgroup, or note in its log that its limits are not enforced."""
         own = {os.getpid(), os.getppid(), *self.own_processes()}
         try:
-            job.cgroup = self._limits.create(job.result["id"], memory_bytes, cpus, own)
+            job.cgroup = self._cgroups.create(job.result["id"], memory_bytes, cpus, own)
         except OSError as error:
             reason = error.strerror or str(error)
             job.note(f"the limits memory_bytes and cpus are not enforced: {reason}")
 
     def own_processes(self) -> dict[int, str]:
-        """Return the first process of each job with its attempt, and those that clean up."""
+        """Map the pids of the direct children to their attempt keys, "" for cleanup processes."""
         running = {pid: job.result["id"] for pid, job in self.running.items()}
         return running | dict.fromkeys(self._cleaners, "")
 
-    def reaped(self, pid: int, ended: os.waitid_result) -> None:
-        """Take the end of a child."""
-        self._limits.clean()
+    def reaped(self, pid: int, status: os.waitid_result) -> None:
+        """Handle the exit of a child process."""
+        self._cgroups.clean()
         if (job := self.running.pop(pid, None)) is not None:
-            job.finish(ended)
+            job.finish(status)
             self._finish(job)
         elif (slot := self._cleaners.pop(pid, None)) is not None:
             slot.check_work()
 
-    def _finish(self, job: Job) -> None:
-        end = job.result
+    def _finish(self, job: SupervisedJob) -> None:
+        result = job.result
         if job.cgroup is not None:
-            end["reason"] = job.cgroup.death() or end["reason"]
-            self._limits.end(job.cgroup)
+            result["reason"] = job.cgroup.oom_reason() or result["reason"]
+            self._cgroups.end(job.cgroup)
         self.finished(job)
         self._clean(job.slot)
 
-    def _clean(self, slot: Slot) -> None:
+    def _clean(self, slot: AttemptSlot) -> None:
         if not slot.check_work():
-            self._cleaners[start_to_empty(slot.work, self._identity)] = slot
+            self._cleaners[spawn_cleaner(slot.work, self._user)] = slot
 
 
-# MERGED Finds processes that a job left: those that changed their session and outlived it.
-# MERGED
-# MERGED The guard is the subreaper of all jobs, so a process becomes its child when the parent ends. Each
-# MERGED carries the id of its attempt in its environment, unless it removed that.
-
-
-def adopt_orphans() -> None:
-    """Make this process the parent of all processes below it whose parent ends."""
+def become_subreaper() -> None:
+    """Make this process inherit its orphaned descendants (`PR_SET_CHILD_SUBREAPER`)."""
     ctypes.CDLL(None).prctl(_PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
 
 
-def leftovers(own: Mapping[int, str]) -> list[int]:
-    """Return children of this process that belong to no running job.
+def find_orphans(own: Mapping[int, str]) -> list[int]:
+    """Return the pids of this process's children that belong to no running job.
 
-    `own` has the children that this process started, with their attempts. A child without a mark is
-    returned when there are no others.
+    `own` maps the children that this process started to their attempt keys. A child without an
+    attempt key in its environment is returned only once `own` is empty.
     """
-    this = str(os.getpid())
-    found = []
+    own_pid = str(os.getpid())
+    orphans = []
     for pid, fields in _processes():
         state, parent, _, session = fields[:4]
-        if parent != this or state == "Z" or pid in own or int(session) in own:
+        if parent != own_pid or state == "Z" or pid in own or int(session) in own:
             continue
-        mark = _mark_of(pid)
-        if not own or (mark and mark not in own.values()):
-            found.append(pid)
-    return found
+        attempt = _attempt_of(pid)
+        if not own or (attempt and attempt not in own.values()):
+            orphans.append(pid)
+    return orphans
 
 
-def marked(attempts: Collection[str]) -> list[int]:
-    """Return all processes of these attempts, which an earlier guard started."""
-    return [pid for pid, _ in _processes() if _mark_of(pid) in attempts]
+def find_attempt_processes(attempts: Collection[str]) -> list[int]:
+    """Return the pids of all processes that carry one of these attempt keys."""
+    return [pid for pid, _ in _processes() if _attempt_of(pid) in attempts]
 
 
 def _processes() -> Iterator[tuple[int, list[str]]]:
-    """Return the pid of each process and the fields of its `stat` after the name."""
+    """Yield each pid, with the fields of `/proc/PID/stat` that follow the command name."""
     for name in os.listdir("/proc"):  # noqa: PTH208 - there are many
         if name.isdigit():
             stat = _read_proc_file(f"/proc/{name}/stat")
@@ -152,9 +150,9 @@ def _processes() -> Iterator[tuple[int, list[str]]]:
                 yield int(name), stat.rpartition(b")")[2].decode().split()
 
 
-def _mark_of(pid: int) -> str:
-    """Return the attempt in a process' environment, "" if there is none or it is not readable."""
-    start = f"{MARK}=".encode()
+def _attempt_of(pid: int) -> str:
+    """Return the attempt key in a process's environment, or "" if it is absent or unreadable."""
+    start = f"{ATTEMPT_VARIABLE}=".encode()
     for variable in _read_proc_file(f"/proc/{pid}/environ").split(b"\0"):
         if variable.startswith(start):
             return variable[len(start) :].decode(errors="replace")

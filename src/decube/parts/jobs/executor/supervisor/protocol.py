@@ -1,18 +1,20 @@
-"""What the executor and its guard say to each other: JSON lines over a Unix socket.
+"""The protocol between an executor and its supervisor: JSON lines over a Unix socket.
 
-The executor sends, with the `id` of an attempt:
+The executor sends commands, with the `id` of an attempt:
 
 | `do` | with | effect |
 |---|---|---|
-| `lease` | `stop_at`, `kill_at` | moves the end of the lease, in seconds since the boot |
-| `start` | `StartFields` | starts a job |
-| `stop` | `cause`, `grace_s` | ends a job: SIGTERM, after the grace SIGKILL |
+| `lease` | `stop_at`, `kill_at` | sets the deadlines of the lease, in seconds since boot |
+| `start` | `StartRequest` | starts a job |
+| `stop` | `cause`, `grace_s` | stops a job: SIGTERM, then SIGKILL after the grace period |
 | `forget` | | deletes the files of an ended attempt |
 
-The guard answers a new connection with one `found` for each attempt that it knows, and then
-`ready`. After that it reports events: `started`, `log` with the size of the log in `bytes`, and
-`ended` with the fields of `End`. A guard that cannot run jobs answers `refused` with a `message`
-and a `hint`, and ends.
+On a new connection, the supervisor sends one `found` event for each attempt that it knows, and then
+`ready`. Later events are `started`, `log` with the log's size in `bytes`, and `ended` with an
+`AttemptResult`. A supervisor that cannot run jobs sends `refused` with a `message` and a `hint`,
+and exits.
+
+The two sides can be of different releases, so no name in a message may change.
 """
 
 from __future__ import annotations
@@ -25,18 +27,18 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 Message = dict[str, Any]
-Cause = Literal[
+EndCause = Literal[
     "exit", "timeout", "cancelled", "replaced", "lease", "stopped", "not_started", "vanished"
 ]
-"""Why an attempt ended. `lease`: it was stopped with the lease. `stopped`: its executor stops.
-`vanished`: the guard was killed or the machine restarted, and the result is not known."""
+"""Why an attempt ended. `lease`: the executor's lease expired. `stopped`: the executor shut down.
+`vanished`: the supervisor was killed or the machine rebooted, so the result is unknown."""
 READ_BYTES: Final = 1 << 16
 
 
-class StartFields(TypedDict):
-    """A job to start. `secrets` are the bytes to mask, as Latin-1; 0 means no limit.
+class StartRequest(TypedDict):
+    """The command to start a job. `secrets` are the bytes to mask, as Latin-1; 0 means no limit.
 
-    The guard of processes ignores `image`.
+    The runtime `process` ignores `image`.
     """
 
     id: str
@@ -51,11 +53,11 @@ class StartFields(TypedDict):
     cpus: float
 
 
-class End(TypedDict):
+class AttemptResult(TypedDict):
     """The result of an attempt. `exit_code` is None if its command did not start or vanished."""
 
     id: str
-    cause: Cause
+    cause: EndCause
     exit_code: int | None
     reason: str
     started_at: str
@@ -64,33 +66,30 @@ class End(TypedDict):
     keep: bool
 
 
-def encode(messages: Iterable[Message]) -> bytes:
-    """Return messages as lines."""
+def encode_messages(messages: Iterable[Message]) -> bytes:
+    """Encode messages as JSON lines."""
     return b"".join(json.dumps(message).encode() + b"\n" for message in messages)
 
 
-class Lines:
-    """Decodes messages from pieces of a stream."""
+class MessageDecoder:
+    """Decodes JSON lines from the chunks of a byte stream."""
 
     def __init__(self) -> None:
         self._partial = b""
 
     def feed(self, data: bytes) -> list[Message]:
-        """Return the messages that are complete now."""
+        """Add a chunk, and return the messages that it completes."""
         *lines, self._partial = (self._partial + data).split(b"\n")
         return [json.loads(line) for line in lines]
 
 
-# MERGED The guard's end of the connection to its executor. It never waits for the executor.
-
-
-class Connection:
-    """Sends and receives messages. What the executor does not read yet is kept."""
+class ExecutorConnection:
+    """The supervisor's non-blocking end of the socket, with a buffer for unsent messages."""
 
     def __init__(self, accepted: socket.socket) -> None:
         accepted.settimeout(0)
         self._socket = accepted
-        self._lines = Lines()
+        self._lines = MessageDecoder()
         self._unsent = b""
 
     def fileno(self) -> int:
@@ -98,7 +97,7 @@ class Connection:
         return self._socket.fileno()
 
     def receive(self) -> list[Message] | None:
-        """Return messages, None if the executor has ended."""
+        """Return the available messages, or None if the executor has disconnected."""
         try:
             data = self._socket.recv(READ_BYTES)
         except BlockingIOError:
@@ -108,8 +107,8 @@ class Connection:
         return self._lines.feed(data) if data else None
 
     def send(self, messages: Iterable[Message] = ()) -> bool:
-        """Send messages, and return whether everything is sent. Otherwise call it again."""
-        self._unsent += encode(messages)
+        """Buffer and send messages. Return False if some are left, for a later call to send."""
+        self._unsent += encode_messages(messages)
         if self._unsent:
             try:
                 self._unsent = self._unsent[self._socket.send(self._unsent) :]

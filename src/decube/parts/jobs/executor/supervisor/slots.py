@@ -1,11 +1,12 @@
-"""The files of attempts, which a restarted executor settles.
+"""The files in which the supervisor keeps each attempt, so that a restart loses nothing.
 
-    attempts/N.result    what became of the attempt; `vanished` until it ends
-    attempts/N.log       its masked log, until the server has it
+    attempts/N.result    the attempt's result; its cause is `vanished` until it ends
+    attempts/N.log       its masked log, spooled until the server has it
     work/N/              the job's working directory, emptied when it ends
 
-A slot is used again, because some file systems take milliseconds to delete a file, but microseconds
-to write one. Nothing is synced: after a power loss, an attempt has vanished like its process.
+A *slot* is the set of files with one number N. Slots are reused, because some file systems take
+milliseconds to delete a file, but microseconds to rewrite one. Nothing is fsynced: after a power
+loss, an attempt has vanished along with its process.
 """
 
 from __future__ import annotations
@@ -18,14 +19,14 @@ from typing import TYPE_CHECKING, cast
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.parts.jobs.executor.supervisor.protocol import End
+    from decube.parts.jobs.executor.supervisor.protocol import AttemptResult
 
 
-class Slot:
-    """The files of one attempt at a time."""
+class AttemptSlot:
+    """A reusable result file, log file and working directory, for one attempt at a time."""
 
     def __init__(self, directory: Path, number: int, owner: tuple[int, int] | None) -> None:
-        """Find or create the files. Raises `OSError`."""
+        """Open a slot, creating its working directory if necessary. Raises `OSError`."""
         self.log = directory / "attempts" / f"{number}.log"
         self.work = directory / "work" / str(number)
         self.is_clean = False
@@ -40,31 +41,31 @@ class Slot:
         if self._owner is not None:
             os.chown(self.work, *self._owner, follow_symlinks=False)
 
-    def write(self, end: End) -> None:
-        """Store what became of the attempt. Raises `OSError`."""
-        self.attempt = end["id"]
-        self._write(json.dumps(end))
+    def write(self, result: AttemptResult) -> None:
+        """Write the attempt's result file. Raises `OSError`."""
+        self.attempt = result["id"]
+        self._write(json.dumps(result))
 
-    def read(self) -> End | None:
-        """Return what became of the attempt, None if the slot is free."""
+    def read(self) -> AttemptResult | None:
+        """Read the attempt's result file, or return None if the slot is free."""
         try:
-            # Later lines are the rest of longer results.
+            # The file is not truncated, so later lines are remnants of longer results.
             line = self._result.read_bytes().partition(b"\n")[0]
-            end = cast("End", json.loads(line)) if line else None
+            result = cast("AttemptResult", json.loads(line)) if line else None
         except (FileNotFoundError, ValueError):
-            end = None
-        self.attempt = end["id"] if end else ""
-        return end
+            result = None
+        self.attempt = result["id"] if result else ""
+        return result
 
     def release(self) -> None:
-        """Make the slot free."""
+        """Empty the slot's files for reuse."""
         self.attempt = ""
         with contextlib.suppress(OSError):
             self._write("")
             os.truncate(self.log, 0)
 
     def check_work(self) -> bool:
-        """Return whether the working directory is as for a new job."""
+        """Check whether the working directory is empty, and record that in `is_clean`."""
         try:
             self.is_clean = not os.listdir(self.work)  # noqa: PTH208 - for each job
         except FileNotFoundError:
@@ -82,15 +83,15 @@ class Slot:
             os.close(file)
 
     def delete(self) -> None:
-        """Delete the files, when the guard ends."""
+        """Delete the slot's files, when the supervisor exits."""
         for file in (self.log, self._result):
             file.unlink(missing_ok=True)
         with contextlib.suppress(OSError):
             self.work.rmdir()
 
 
-class Slots:
-    """All slots of one executor, in its data directory."""
+class AttemptSlots:
+    """The pool of attempt slots in an executor's data directory."""
 
     def __init__(self, directory: Path, owner: tuple[int, int] | None) -> None:
         """Create the directories, and find existing slots. Raises `OSError`."""
@@ -102,15 +103,15 @@ class Slots:
         names = [*(directory / "attempts").iterdir(), *(directory / "work").iterdir()]
         numbers = {int(path.stem) for path in names if path.stem.isdigit()}
         self.all = [
-            Slot(directory, number, owner) for number in range(max(numbers, default=-1) + 1)
+            AttemptSlot(directory, number, owner) for number in range(max(numbers, default=-1) + 1)
         ]
 
-    def take(self) -> Slot:
-        """Return a free slot. Raises `OSError`."""
+    def take(self) -> AttemptSlot:
+        """Return a free, clean slot, creating one if necessary. Raises `OSError`."""
         for slot in self.all:
             if not slot.attempt and slot.is_clean:
                 return slot
-        slot = Slot(self._directory, len(self.all), self._owner)
+        slot = AttemptSlot(self._directory, len(self.all), self._owner)
         slot.check_work()
         self.all.append(slot)
         return slot
@@ -122,21 +123,18 @@ class Slots:
                 slot.delete()
 
 
-# MERGED The masked log of one attempt on disk, until the server has it.
-
-
-class Budget:
-    """The disk space that all spools of an executor share."""
+class DiskBudget:
+    """The disk space that remains for all log spools of an executor."""
 
     def __init__(self, size_bytes: int) -> None:
         self.left = size_bytes
 
 
-class Spool:
-    """A file that is written up to a limit. The last line then says that the rest is missing."""
+class LogSpool:
+    """A job's size-limited log file. When it is full, its last line reports the truncation."""
 
-    def __init__(self, path: Path, bytes_max: int, budget: Budget) -> None:
-        """Open the empty file. Raises `OSError`."""
+    def __init__(self, path: Path, bytes_max: int, budget: DiskBudget) -> None:
+        """Open the empty log file. Raises `OSError`."""
         flags = os.O_WRONLY | os.O_CREAT | os.O_APPEND | os.O_CLOEXEC
         self._file = os.open(path, flags, 0o600)
         self._note = f"\n[decube: the log ends at its limit of {bytes_max} bytes]\n".encode()
@@ -146,20 +144,20 @@ class Spool:
         self.is_full = False
 
     def write(self, data: bytes) -> None:
-        """Append the data, or what there is space for."""
+        """Append as much of the data as the size limit and the disk budget allow."""
         if self.is_full or not data:
             return
         room = self._bytes_max - len(self._note) - self.size
         if self._budget.left < len(data):
-            self._end(
+            self._truncate(
                 data, 0, b"\n[decube: the log ends here: the executor's disk space is used]\n"
             )
         elif len(data) > room:
-            self._end(data, room, self._note)
+            self._truncate(data, room, self._note)
         else:
             self._append(data)
 
-    def _end(self, data: bytes, room: int, note: bytes) -> None:
+    def _truncate(self, data: bytes, room: int, note: bytes) -> None:
         self._append(data[:room] + note)
         self.is_full = True
 

@@ -1,7 +1,7 @@
-"""Starts a command in a session of its own, with its own directory, user and cgroup.
+"""Spawns a command in its own session, with its own directory, user and cgroup.
 
-`posix_spawn` does not copy the guard's memory, so it takes a third of the time of a fork. Only a
-fork can change the user or the cgroup.
+`posix_spawn` does not copy the supervisor's memory, so it takes a third of the time of a fork. Only
+a fork can change the user or the cgroup.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 PATH_DEFAULT: Final = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 # Python and shells ignore some of them, and children inherit that.
-_RESET: Final = (
+_RESET_SIGNALS: Final = (
     signal.SIGPIPE,
     signal.SIGXFSZ,
     signal.SIGINT,
@@ -28,35 +28,35 @@ _RESET: Final = (
 )
 
 
-class Identity(NamedTuple):
-    """The user of the jobs."""
+class JobUser(NamedTuple):
+    """The Unix user and groups under which jobs run."""
 
     uid: int
     gid: int
     groups: tuple[int, ...]
 
     def assume(self) -> None:
-        """Change the user of this process for good. Raises `OSError`."""
+        """Switch this process to the user, irreversibly. Raises `OSError`."""
         os.setgroups(self.groups)
         os.setgid(self.gid)
         os.setuid(self.uid)
 
 
-class Place(NamedTuple):
-    """Where a command runs. `output` gets stdout and stderr; `cgroup` is the path of one or ""."""
+class SpawnOptions(NamedTuple):
+    """The directory, user and cgroup path of a command. `output` receives stdout and stderr."""
 
     directory: str
     output: int
-    identity: Identity | None = None
+    user: JobUser | None = None
     cgroup: str = ""
 
 
-def start(command: list[str], environment: Mapping[str, str], place: Place) -> int:
+def spawn(command: list[str], environment: Mapping[str, str], options: SpawnOptions) -> int:
     """Start a command and return its pid. Raises `OSError` and `ValueError` if it cannot run."""
-    program = _find(command[0], environment.get("PATH", PATH_DEFAULT), place.directory)
-    if place.identity is not None or place.cgroup:
-        return _fork(program, command, environment, place)
-    os.chdir(place.directory)
+    program = _find_program(command[0], environment.get("PATH", PATH_DEFAULT), options.directory)
+    if options.user is not None or options.cgroup:
+        return _fork_and_exec(program, command, environment, options)
+    os.chdir(options.directory)
     try:
         return os.posix_spawn(
             program,
@@ -64,19 +64,19 @@ def start(command: list[str], environment: Mapping[str, str], place: Place) -> i
             environment,
             file_actions=[
                 (os.POSIX_SPAWN_OPEN, 0, os.devnull, os.O_RDONLY, 0),
-                (os.POSIX_SPAWN_DUP2, place.output, 1),
-                (os.POSIX_SPAWN_DUP2, place.output, 2),
+                (os.POSIX_SPAWN_DUP2, options.output, 1),
+                (os.POSIX_SPAWN_DUP2, options.output, 2),
             ],
             setsid=True,
             setsigmask=[],
-            setsigdef=_RESET,
+            setsigdef=_RESET_SIGNALS,
         )
     finally:
         os.chdir("/")
 
 
-def _find(name: str, path: str, directory: str) -> str:
-    """Return the program that a shell would run."""
+def _find_program(name: str, path: str, directory: str) -> str:
+    """Look up a program in `PATH`, as a shell does."""
     if "/" in name:
         return name
     for folder in path.split(":"):
@@ -86,45 +86,47 @@ def _find(name: str, path: str, directory: str) -> str:
     raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))
 
 
-def _fork(program: str, command: list[str], environment: Mapping[str, str], place: Place) -> int:
-    failed, failure = os.pipe()
+def _fork_and_exec(
+    program: str, command: list[str], environment: Mapping[str, str], options: SpawnOptions
+) -> int:
+    error_reader, error_pipe = os.pipe()
     pid = os.fork()
     if pid == 0:
-        _become(program, command, environment, place, failure)
-    os.close(failure)
+        _exec_in_child(program, command, environment, options, error_pipe)
+    os.close(error_pipe)
     try:
-        number = os.read(failed, 16)  # ends when the command runs
+        error_number = os.read(error_reader, 16)  # ends when the command runs
     finally:
-        os.close(failed)
-    if number:
+        os.close(error_reader)
+    if error_number:
         os.waitpid(pid, 0)
-        raise OSError(int(number), os.strerror(int(number)))
+        raise OSError(int(error_number), os.strerror(int(error_number)))
     return pid
 
 
-def _become(
+def _exec_in_child(
     program: str,
     command: list[str],
     environment: Mapping[str, str],
-    place: Place,
-    failure: int,
+    options: SpawnOptions,
+    error_pipe: int,
 ) -> NoReturn:
-    """Replace the new process by the command, or end it."""
+    """Set up a forked child and exec the command. On failure, write the errno to `error_pipe`."""
     try:
         os.setsid()
-        if place.cgroup:
-            _write(f"{place.cgroup}/cgroup.procs", b"0")
+        if options.cgroup:
+            _write(f"{options.cgroup}/cgroup.procs", b"0")
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
-        os.dup2(place.output, 1)
-        os.dup2(place.output, 2)
-        if place.identity is not None:
-            place.identity.assume()
-        os.chdir(place.directory)
-        for number in _RESET:
+        os.dup2(options.output, 1)
+        os.dup2(options.output, 2)
+        if options.user is not None:
+            options.user.assume()
+        os.chdir(options.directory)
+        for number in _RESET_SIGNALS:
             signal.signal(number, signal.SIG_DFL)
         os.execve(program, command, environment)  # noqa: S606 - the job's command
     except (OSError, ValueError) as error:
-        os.write(failure, str(getattr(error, "errno", errno.EINVAL)).encode())
+        os.write(error_pipe, str(getattr(error, "errno", errno.EINVAL)).encode())
     finally:
         os._exit(127)
 
@@ -135,30 +137,28 @@ def _write(path: str, data: bytes) -> None:
     os.close(file)
 
 
-# MERGED Deletes what a job left in its working directory.
-# MERGED
-# MERGED A process of its own does that, because it can take long, and with the rights of the job's user,
-# MERGED because a link there can lead elsewhere.
+def spawn_cleaner(directory: Path, user: JobUser | None) -> int:
+    """Fork a process that empties a job's working directory, and return its pid.
 
-
-def start_to_empty(directory: Path, identity: Identity | None) -> int:
-    """Start a process that empties a directory, and return its pid."""
+    It is a separate process because that can take long, and it runs as the job's user because a
+    symbolic link there can point anywhere.
+    """
     pid = os.fork()
     if pid == 0:
         try:
-            # The guard itself does not need it, and the user may not be able to read it.
+            # The supervisor itself does not need it, and the user may not be able to read it.
             import shutil  # noqa: PLC0415
 
-            if identity is not None:
-                identity.assume()
-            _empty(directory, shutil.rmtree)
+            if user is not None:
+                user.assume()
+            _empty_directory(directory, shutil.rmtree)
         finally:
             os._exit(0)
     return pid
 
 
-def _empty(directory: Path, remove: Callable[..., None]) -> None:
-    """Delete what can be deleted. The next start of the guard tries the rest again."""
+def _empty_directory(directory: Path, remove: Callable[..., None]) -> None:
+    """Delete as much of a directory's content as possible. The next supervisor retries the rest."""
     for folder, folders, _ in os.walk(directory):
         for name in folders:
             path = os.path.join(folder, name)  # noqa: PTH118 - there can be many

@@ -1,4 +1,8 @@
-"""What executors ask of a server: sessions, work, and what became of it."""
+"""The server side of the executor protocol: registration, long polls and status reports.
+
+Every server dispatches, from its own watch cache of unfinished runs; transactions in the store
+decide races. Only the leader handles lost executors.
+"""
 
 from __future__ import annotations
 
@@ -14,29 +18,29 @@ from decube.model.names import Name
 from decube.objects.cache import Cache
 from decube.parts.jobs.protocol import Session, Verdicts, Work
 from decube.parts.jobs.runs.dispatch.assigner import Assigner
-from decube.parts.jobs.runs.dispatch.long_poll import Waiter
-from decube.parts.jobs.runs.dispatch.pending_reasons import explained
+from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
+from decube.parts.jobs.runs.dispatch.pending_reasons import with_pending_reason
 from decube.parts.jobs.runs.dispatch.queue import (
-    Queue,
+    RunQueue,
     blocked_jobs_of,
+    cached_row,
     decode_summary,
-    id_of,
-    key_of,
-    row_of,
+    run_id_of,
+    run_key,
     schedules_of,
     sessions_of,
 )
-from decube.parts.jobs.runs.dispatch.rollback import Reconciler
+from decube.parts.jobs.runs.dispatch.rollback import RollbackReconciler
 from decube.parts.jobs.runs.states import (
-    Stale,
+    StaleAttempt,
+    apply_executor_lost,
+    apply_executor_shutdown,
+    apply_report,
     is_finished,
-    left,
-    lost,
-    reported,
-    returned,
-    unblocked,
+    resume,
+    unblock,
 )
-from decube.parts.jobs.runs.storage import RUNS, Change
+from decube.parts.jobs.runs.storage import RUNS, RunUpdate
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -55,38 +59,38 @@ if TYPE_CHECKING:
     )
     from decube.parts.jobs.runs.dispatch.assigner import Environment
     from decube.parts.jobs.runs.dispatch.queue import RunSummary
-    from decube.parts.jobs.runs.dispatch.sessions import Executor, Sessions
-    from decube.parts.jobs.runs.storage import RunRows
+    from decube.parts.jobs.runs.dispatch.sessions import Executor, ExecutorSessions
+    from decube.parts.jobs.runs.storage import RunStorage
     from decube.parts.jobs.runs.types import Run
 
-_WAIT_SHARE: Final = 0.6
-"""Requests wait for this share of the lease at most, so that they renew the session in time."""
-_PROGRESS_S_MAX: Final = 5.0
+_LONG_POLL_LEASE_FRACTION: Final = 0.6
+"""A long poll is also the heartbeat, so it waits at most this fraction of the lease."""
+_CACHE_SYNC_S_MAX: Final = 5.0
 _log = structlog.get_logger("decube.jobs")
 
 
-def _are_refused(results: Sequence[Run | DecubeError]) -> list[bool]:
-    """Return which attempts belong to others. Raises `Unavailable` if that is not known."""
+def _stale_flags(results: Sequence[Run | DecubeError]) -> list[bool]:
+    """Return for each update whether its attempt is stale. Raises `Unavailable` if unknown."""
     for result in results:
         if isinstance(result, Unavailable):
             raise result
     return [isinstance(result, DecubeError) for result in results]
 
 
-async def _allowed() -> None:
-    """Let an executor continue, as without access control."""
+async def _always_authorized() -> None:
+    """Skip the re-authorization of a long poll."""
 
 
 class Dispatcher:
-    """Assigns runs and takes reports.
+    """Hands pending runs to polling executors, and applies their status reports.
 
-    `environment` returns what a run's job gets, and `server` is the name of this server.
+    `environment` builds a run's environment variables. `server` is this server's `node.id`.
     """
 
     def __init__(
         self,
-        rows: RunRows,
-        sessions: Sessions,
+        rows: RunStorage,
+        sessions: ExecutorSessions,
         environment: Environment,
         clock: Clock,
         server: str,
@@ -102,68 +106,68 @@ class Dispatcher:
                 "blocked": blocked_jobs_of,
             },
         )
-        self.queue = Queue(self.runs, clock)
+        self.queue = RunQueue(self.runs, clock)
         self._rows = rows
         self.sessions = sessions
         self._assigner = Assigner(rows, self.queue, environment, clock, server)
-        self.reconciler = Reconciler(rows, self.queue, clock, server)
+        self.reconciler = RollbackReconciler(rows, self.queue, clock, server)
         self._clock = clock
-        # When the runs of each session that a rollback has ended count as lost.
+        # For each session that a rollback ended: when its runs count as lost.
         self._lost_at_s: dict[str, float] = {}
 
     async def run(self) -> None:
-        """Follow runs and executors until cancelled."""
+        """Keep the caches of runs and executors, and the queue, up to date until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.runs.run())
             tasks.create_task(self.sessions.cache.run())
             tasks.create_task(self.queue.run())
 
     def executors(self) -> list[tuple[Executor, int]]:
-        """Return the connected executors by name, each with the number of its runs."""
+        """Return the connected executors sorted by name, each with its number of active runs."""
         return [
             (entry.view, sum(1 for _ in self.runs.select("session", entry.view.status.session)))
             for entry in sorted(self.sessions.cache.entries(), key=lambda entry: entry.row.key)
         ]
 
-    def explained(self, run: Run) -> Run:
-        """Return a run that waits with the reason for that."""
+    def with_pending_reason(self, run: Run) -> Run:
+        """Return a run with `status.reason` saying why it is still pending, if it is."""
         if not self.sessions.cache.revision:  # the server has just started
             return run
-        executors = (one.view.metadata.labels for one in self.sessions.cache.entries())
-        return explained(run, executors, self.queue.is_full, self._clock.now())
+        executors = (entry.view.metadata.labels for entry in self.sessions.cache.entries())
+        return with_pending_reason(run, executors, self.queue.is_full, self._clock.now())
 
     async def unfinished(self, schedule: str, seen: ResourceVersion) -> list[Name]:
-        """Return the unfinished runs of a schedule, with all that were queued up to a version.
+        """Return the ids of a schedule's unfinished runs, oldest first.
 
-        The oldest is the first.
+        The result includes every run that was queued up to the resource version `seen`.
         """
         # An old etcd reports progress only every 10 minutes.
         with suppress(TimeoutError):
-            async with asyncio.timeout(_PROGRESS_S_MAX):
+            async with asyncio.timeout(_CACHE_SYNC_S_MAX):
                 await self.runs.wait_until_loaded()
                 await self.runs.wait_until(Revision(seen))
-        known = sorted(Name(id_of(entry)) for entry in self.runs.select("schedule", schedule))
-        # This server's copy can still have runs that have just finished.
-        return await self._rows.unfinished(known)
+        cached = sorted(Name(run_id_of(entry)) for entry in self.runs.select("schedule", schedule))
+        # The cache can still hold runs that have just finished.
+        return await self._rows.unfinished(cached)
 
     async def wait_until_finished(self, run_id: str, seconds: float) -> None:
-        """Return when a run has finished, or after some seconds.
+        """Wait until a run has finished, or for at most `seconds`.
 
         Raises `Invalid` and `NotFound`.
         """
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
-                if self.runs.get(key_of(run_id)) is None:
+                if self.runs.get(run_key(run_id)) is None:
                     run = await self._rows.get(run_id)
                     if is_finished(run):
                         return
-                    # The run is newer than this server's copy, or the server has just started.
+                    # The run is newer than the cache, or the server has just started.
                     await self.runs.wait_until_loaded()
                     await self.runs.wait_until(Revision(run.metadata.resource_version))
                 await self.queue.wait_until_finished(run_id)
 
     async def register(self, name: str, registration: Registration) -> Session:
-        """Begin a session. The executor keeps the attempts that still belong to it."""
+        """Open a session for an executor, and move its still valid attempts to that session."""
         executor = await self.sessions.open(name, registration)
         session = executor.status.session
         await self.reconciler.reconcile(executor, registration)
@@ -176,68 +180,77 @@ class Dispatcher:
     async def _resume(
         self, name: str, session: str, resumed: Sequence[AttemptId]
     ) -> tuple[AttemptId, ...]:
-        """Return the attempts that belong to others now."""
+        """Move attempts to a new session, and return the stale ones, which must be stopped."""
         latest: dict[str, int] = {}
-        for one in resumed:
-            latest[one.run] = max(one.attempt, latest.get(one.run, 0))
+        for attempt in resumed:
+            latest[attempt.run] = max(attempt.attempt, latest.get(attempt.run, 0))
 
-        def resume(run: Run) -> Run:
+        def resume_latest(run: Run) -> Run:
             status = run.status
             if status.executor != name or status.attempt != latest[run.metadata.name]:
-                raise Stale("it belongs to another attempt")
-            return returned(run, session)
+                raise StaleAttempt("it belongs to another attempt")
+            return resume(run, session)
 
-        results = await self._rows.change_all([(Change(run, resume), None) for run in latest])
-        refused = dict(zip(latest, _are_refused(results), strict=True))
-        return tuple(one for one in resumed if refused[one.run] or one.attempt != latest[one.run])
+        results = await self._rows.update_all(
+            [(RunUpdate(run, resume_latest), None) for run in latest]
+        )
+        is_stale = dict(zip(latest, _stale_flags(results), strict=True))
+        return tuple(
+            attempt
+            for attempt in resumed
+            if is_stale[attempt.run] or attempt.attempt != latest[attempt.run]
+        )
 
     async def work(
-        self, name: str, request: WorkRequest, recheck: Callable[[], Awaitable[None]] = _allowed
+        self,
+        name: str,
+        request: WorkRequest,
+        recheck: Callable[[], Awaitable[None]] = _always_authorized,
     ) -> Work:
-        """Return runs to start and to stop; wait if there are none.
+        """Serve an executor's long poll: wait for attempts to start or to stop, and return them.
 
-        `recheck` raises if the executor's token ended while it waited. Raises `Conflict` if the
-        session is over.
+        `recheck` raises if the executor's credentials were revoked during the wait. Raises
+        `Conflict` if the session has expired.
         """
         executor = await self.sessions.renew(name, request.session)
-        verdicts = await self._verdicts(name, request.session, request.reports)
+        verdicts = await self._apply_reports(name, request.session, request.reports)
         free = min(request.free, executor.spec.capacity)
-        waiter = Waiter(executor.metadata.labels, request.session, free)
-        wait_s_max = executor.status.lease_seconds * _WAIT_SHARE
+        poll = LongPoll(executor.metadata.labels, request.session, free)
+        wait_s_max = executor.status.lease_seconds * _LONG_POLL_LEASE_FRACTION
         if "stale" in verdicts:
             wait_s_max = 0.0
-        until_s = self._clock.monotonic_s() + min(request.wait_seconds, wait_s_max)
-        self.queue.join(waiter)
+        deadline_s = self._clock.monotonic_s() + min(request.wait_seconds, wait_s_max)
+        self.queue.join(poll)
         try:
-            while not waiter.is_replaced:
-                self.queue.rest(waiter)
-                assignments = [*await self._assigner.repeated(request.session)]
+            while not poll.is_replaced:
+                self.queue.mark_idle(poll)
+                assignments = [*await self._assigner.unacknowledged(request.session)]
                 if free > len(assignments):
-                    picks = self.queue.take(waiter, free - len(assignments))
-                    assignments += await self._assigner.assign(executor, picks)
+                    claims = self.queue.take(poll, free - len(assignments))
+                    assignments += await self._assigner.assign(executor, claims)
                 stops = tuple(self._assigner.stops(request.session))
-                left_s = until_s - self._clock.monotonic_s()
-                if assignments or stops or left_s <= 0:
+                remaining_s = deadline_s - self._clock.monotonic_s()
+                if assignments or stops or remaining_s <= 0:
                     return Work(tuple(assignments), stops, verdicts)
                 with suppress(TimeoutError):
-                    async with asyncio.timeout(left_s):
-                        await waiter.woken.wait()
+                    async with asyncio.timeout(remaining_s):
+                        await poll.woken.wait()
                 await recheck()
             return Work(verdicts=verdicts)
         finally:
-            self.queue.leave(waiter)
+            self.queue.leave(poll)
 
     async def report(self, name: str, request: Reports) -> Verdicts:
-        """Store what became of attempts. Raises `Conflict` if the session is over."""
+        """Apply an executor's status reports. Raises `Conflict` if its session has expired."""
         await self.sessions.renew(name, request.session)
-        return Verdicts(await self._verdicts(name, request.session, request.reports))
+        return Verdicts(await self._apply_reports(name, request.session, request.reports))
 
-    async def _verdicts(
+    async def _apply_reports(
         self, name: str, session: str, reports: Sequence[Report]
     ) -> tuple[Verdict, ...]:
         if not reports:
             return ()
-        # A later report about an attempt has all that an earlier one has.
+        # The latest report on an attempt supersedes the earlier ones.
         latest = {(report.run, report.attempt): report for report in reports}
         is_stale = dict(
             zip(latest, await self._store_reports(session, list(latest.values())), strict=True)
@@ -250,62 +263,69 @@ class Dispatcher:
         )
 
     async def _store_reports(self, session: str, reports: Sequence[Report]) -> list[bool]:
-        """Apply reports; return which ones are stale."""
+        """Apply status reports, and return for each whether it is stale."""
         now = self._clock.now()
-        changes = [
+        updates = [
             (
-                Change(
-                    one.run,
-                    partial(reported, report=one, session=session, now=now, server=self._server),
+                RunUpdate(
+                    report.run,
+                    partial(
+                        apply_report, report=report, session=session, now=now, server=self._server
+                    ),
                 ),
-                row_of(self.runs, one.run),
+                cached_row(self.runs, report.run),
             )
-            for one in reports
+            for report in reports
         ]
-        results = await self._rows.change_all(changes)
-        return _are_refused(results)
+        results = await self._rows.update_all(updates)
+        return _stale_flags(results)
 
     async def end(self, name: str, session: str) -> None:
-        """End the session of an executor that stops in order. Raises `Conflict` if it is over."""
+        """Close the session of an executor that shuts down. Raises `Conflict` if it expired."""
         await self.sessions.renew(name, session)
-        change = partial(left, session=session, now=self._clock.now())
-        await self._change_held(list(self.runs.select("session", session)), change)
+        transition = partial(apply_executor_shutdown, session=session, now=self._clock.now())
+        await self._update_runs(list(self.runs.select("session", session)), transition)
         await self.sessions.end(name, session)
 
     async def unblock(self, job: str) -> None:
-        """Let the runs of a job try again that wait for something, such as a secret."""
-        await self._change_held(list(self.runs.select("blocked", job)), unblocked)
+        """Retry the runs of a job that are blocked on a prerequisite, such as a secret."""
+        await self._update_runs(list(self.runs.select("blocked", job)), unblock)
 
-    async def end_lost(self) -> None:
-        """Apply the policies of runs whose executors are lost. Only for the leader."""
+    async def handle_lost_executors(self) -> None:
+        """Apply `on_lost` to the runs of executors whose sessions expired. Leader only."""
         sessions = self.queue.sessions()
         self._lost_at_s = {key: self._lost_at_s[key] for key in self._lost_at_s.keys() & sessions}
         for session in sessions:
-            held = list(self.runs.select("session", session))
-            if not held or self.sessions.find(session) is not None:
+            entries = list(self.runs.select("session", session))
+            if not entries or self.sessions.find(session) is not None:
                 continue
-            if any(run.view.status.is_restored for run in held) and self._may_return(session):
+            if any(run.view.status.is_restored for run in entries) and self._may_reconnect(session):
                 continue
-            name = held[0].view.status.executor
+            name = entries[0].view.status.executor
             if not await self.sessions.is_lost(name, session):
                 continue
-            change = partial(
-                lost, session=session, now=self._clock.now(), reason=f"executor {name} was lost"
+            transition = partial(
+                apply_executor_lost,
+                session=session,
+                now=self._clock.now(),
+                reason=f"executor {name} was lost",
             )
-            await self._change_held(held, change)
-            _log.warning("an executor was lost", executor=name, runs=len(held))
+            await self._update_runs(entries, transition)
+            _log.warning("an executor was lost", executor=name, runs=len(entries))
 
-    def _may_return(self, session: str) -> bool:
-        """Return whether the executor of a session that a rollback ended still has time."""
+    def _may_reconnect(self, session: str) -> bool:
+        """Return whether an executor still has time to reconnect after a store rollback."""
         now_s = self._clock.monotonic_s()
         return now_s < self._lost_at_s.setdefault(session, now_s + self.sessions.lease_s)
 
-    async def _change_held(
-        self, held: Sequence[Entry[RunSummary]], change: Callable[[Run], Run]
+    async def _update_runs(
+        self, entries: Sequence[Entry[RunSummary]], transition: Callable[[Run], Run]
     ) -> None:
-        await self._rows.change_all([(Change(id_of(one), change), one.row) for one in held])
+        await self._rows.update_all(
+            [(RunUpdate(run_id_of(entry), transition), entry.row) for entry in entries]
+        )
 
     def forget(self) -> None:
-        """Forget what was kept about runs and sessions that have ended."""
+        """Drop the in-memory state of finished runs and expired sessions."""
         self._assigner.forget()
         self.sessions.forget_ended()

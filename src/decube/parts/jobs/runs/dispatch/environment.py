@@ -1,6 +1,6 @@
-"""The environment variables of a job: parameters, secrets, and facts of the run.
+"""Builds the environment variables of a run: its arguments, secrets and metadata.
 
-The facts have Proctor's names. They replace parameters and secrets of the same name.
+The metadata variables have Proctor's names, and override arguments and secrets of the same name.
 """
 
 from __future__ import annotations
@@ -12,63 +12,63 @@ from decube.kit.errors import NotFound, Unavailable
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.jobs.definitions.catalog import Catalogue
+    from decube.parts.jobs.definitions.catalog import JobCatalog
     from decube.parts.jobs.runs.types import Run
 
 _TAG_DEFAULT: Final = "latest"
 
 
-class Environments:
-    """Composes environments with the secrets of a store."""
+class EnvironmentBuilder:
+    """Builds the environment variables of runs, decrypting their secrets."""
 
-    def __init__(self, catalogue: Catalogue) -> None:
-        self._catalogue = catalogue
+    def __init__(self, catalog: JobCatalog) -> None:
+        self._catalog = catalog
 
-    async def of(self, run: Run) -> dict[str, str]:
-        """Return the variables of a run. Raises a `DecubeError` if its secrets cannot be read.
+    async def build(self, run: Run) -> dict[str, str]:
+        """Return a run's environment variables. Raises `DecubeError` if secrets are unreadable.
 
-        For a run that waits, also raises `Unavailable` while a secret has no value, and `NotFound`
-        if nobody can set it, because the job was deleted or changed.
+        For a pending run, also raises `Unavailable` while a secret is unset, and `NotFound` if it
+        can never be set, because the job was deleted or no longer declares it.
         """
         spec = run.spec
         variables = dict(spec.arguments)
         if spec.secret_names:
-            values = await self._catalogue.secrets(spec.job, spec.secret_arguments)
-            # A job keeps the values of secrets that it declares no more. Nothing would mask them.
+            values = await self._catalog.secrets(spec.job, spec.secret_arguments)
+            # Leave out the values of secrets that are no longer declared: nothing would mask them.
             variables |= {name: values[name] for name in spec.secret_names if name in values}
         if run.status.state == "PENDING":
-            await self._check_secrets(run, variables)
+            await self._require_secrets(run, variables)
         return variables | {
             "EXECUTION_ID": run.metadata.name,
             "JOB_NAME": spec.job,
             "EXECUTION_NAME": f"{spec.job}-{run.metadata.name}",
             "USER_EMAIL": spec.user,
-            "IMAGE_TAG": tag_of(spec.task.image_name),
+            "IMAGE_TAG": image_tag(spec.task.image_name),
         }
 
-    async def _check_secrets(self, run: Run, variables: Mapping[str, str]) -> None:
+    async def _require_secrets(self, run: Run, variables: Mapping[str, str]) -> None:
         job = run.spec.job
         name = next((name for name in run.spec.secret_names if name not in variables), "")
         if not name:
             return
-        again = f"`decube jobs retry {run.metadata.name}` starts the run again"
+        retry_hint = f"`decube jobs retry {run.metadata.name}` starts the run again"
         try:
-            found = await self._catalogue.get(job)
+            definition = await self._catalog.get(job)
         except NotFound as error:
             raise NotFound(
-                f"job {job} was deleted, and its secret {name} with it: {again} after you have "
-                "published the job and set the secret"
+                f"job {job} was deleted, and its secret {name} with it: {retry_hint} after you "
+                "have published the job and set the secret"
             ) from error
-        if name not in (declared.name for declared in found.spec.env_vars.secrets):
-            raise NotFound(f"job {job} has no secret {name} any more: {again} without it")
+        if name not in (declared.name for declared in definition.spec.env_vars.secrets):
+            raise NotFound(f"job {job} has no secret {name} any more: {retry_hint} without it")
         raise Unavailable(
             f"secret {name} of job {job} has no value: set it with "
             f"`decube jobs secrets set {job} {name}`, or cancel the run"
         )
 
 
-def tag_of(image: str) -> str:
-    """Return the tag in the name of an image."""
+def image_tag(image: str) -> str:
+    """Return the tag of an image reference, `latest` if it has none."""
     if not image:
         return ""
     _, colon, tag = image.rpartition("/")[2].partition("@")[0].partition(":")

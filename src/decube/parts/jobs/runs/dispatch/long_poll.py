@@ -1,8 +1,7 @@
-"""The executors that wait for work on this server.
+"""Tracks the long polls of executors on this server, and wakes one for each new run.
 
-An executor is woken for a run that it can have, one for each run. So runs are spread over all idle
-executors, and many of them do not compete for one run. Quick runs share an executor, as long as it
-has room: more requests would cost more than the runs.
+Waking one poll per run spreads runs over all idle executors, and avoids a thundering herd. Short
+runs share an executor while it has capacity, because more requests would cost more than the runs.
 """
 
 from __future__ import annotations
@@ -14,10 +13,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 
-class Waiter:
-    """An executor that waits, until it is woken or asks again.
+class LongPoll:
+    """An executor's waiting request for up to `free` runs, and for runs to stop.
 
-    It wants up to `free` runs, and those to stop.
+    A newer poll of the same session replaces it.
     """
 
     def __init__(self, labels: Mapping[str, str], session: str, free: int) -> None:
@@ -28,67 +27,67 @@ class Waiter:
         self.is_replaced = False
 
 
-class Waiters:
-    """All that wait; the one that has waited longest is woken first."""
+class LongPolls:
+    """All waiting long polls. The longest-waiting executor is woken first."""
 
     def __init__(self) -> None:
-        self._idle: dict[Waiter, None] = {}
-        self._woken: set[Waiter] = set()
-        self._newest: dict[str, Waiter] = {}
-        # The executor that was woken last, and for how many more runs it has room.
-        self._latest: tuple[Waiter, int] | None = None
+        self._idle: dict[LongPoll, None] = {}
+        self._woken: set[LongPoll] = set()
+        self._newest: dict[str, LongPoll] = {}
+        # The poll that was woken last, and its remaining capacity.
+        self._latest: tuple[LongPoll, int] | None = None
 
     @property
-    def are_idle(self) -> bool:
-        """Whether one of them can be woken for a run."""
+    def has_idle(self) -> bool:
+        """Whether any poll with free capacity is waiting."""
         return bool(self._idle)
 
-    def join(self, waiter: Waiter) -> None:
-        """Add an executor. Its earlier request ends."""
-        if (earlier := self._newest.get(waiter.session)) is not None:
-            earlier.is_replaced = True
-            earlier.woken.set()
-        self._newest[waiter.session] = waiter
+    def join(self, poll: LongPoll) -> None:
+        """Add a poll, and end the previous poll of its session."""
+        if (previous := self._newest.get(poll.session)) is not None:
+            previous.is_replaced = True
+            previous.woken.set()
+        self._newest[poll.session] = poll
 
-    def rest(self, waiter: Waiter) -> None:
-        """Let an executor be woken from now on; it looks for runs after this."""
-        waiter.woken.clear()
-        self._woken.discard(waiter)
-        if waiter.free:
-            self._idle[waiter] = None
+    def mark_idle(self, poll: LongPoll) -> None:
+        """Make a poll wakeable. The caller must check the queue afterwards, to miss no run."""
+        poll.woken.clear()
+        self._woken.discard(poll)
+        if poll.free:
+            self._idle[poll] = None
 
-    def leave(self, waiter: Waiter) -> None:
-        """Remove an executor."""
-        self._idle.pop(waiter, None)
-        self._woken.discard(waiter)
-        if not waiter.is_replaced:
-            self._newest.pop(waiter.session, None)
+    def leave(self, poll: LongPoll) -> None:
+        """Remove a poll that has ended."""
+        self._idle.pop(poll, None)
+        self._woken.discard(poll)
+        if not poll.is_replaced:
+            self._newest.pop(poll.session, None)
 
-    def share_of(self, waiter: Waiter, runs: int) -> int:
-        """Return how many runs are left for an executor if all that were woken get as many."""
-        others = len(self._woken) - (waiter in self._woken)
+    def share_of(self, poll: LongPoll, runs: int) -> int:
+        """Return a poll's fair share of the queued runs, among all polls that were woken."""
+        others = len(self._woken) - (poll in self._woken)
         return -(-runs // (others + 1))
 
-    def wake(self, labels: Iterable[tuple[str, str]], *, is_quick: bool = False) -> None:
-        """Wake an executor that has these labels for a run."""
-        if is_quick and self._latest is not None:
-            waiter, room = self._latest
-            if room and waiter in self._woken and _has(waiter, labels):
-                self._latest = waiter, room - 1
+    def wake(self, labels: Iterable[tuple[str, str]], *, is_short: bool = False) -> None:
+        """Wake one poll whose executor has the labels that a run requires."""
+        if is_short and self._latest is not None:
+            poll, capacity = self._latest
+            if capacity and poll in self._woken and _has_labels(poll, labels):
+                self._latest = poll, capacity - 1
                 return
-        for waiter in self._idle:
-            if _has(waiter, labels):
-                del self._idle[waiter]
-                self._woken.add(waiter)
-                waiter.woken.set()
-                self._latest = waiter, waiter.free - 1
+        for poll in self._idle:
+            if _has_labels(poll, labels):
+                del self._idle[poll]
+                self._woken.add(poll)
+                poll.woken.set()
+                self._latest = poll, poll.free - 1
                 return
 
     def wake_session(self, session: str) -> None:
-        """Wake the executor of a session, which has a run to stop."""
-        if (waiter := self._newest.get(session)) is not None:
-            waiter.woken.set()
+        """Wake the poll of a session, because one of its runs must be stopped."""
+        if (poll := self._newest.get(session)) is not None:
+            poll.woken.set()
 
 
-def _has(waiter: Waiter, labels: Iterable[tuple[str, str]]) -> bool:
-    return all(waiter.labels.get(name) == value for name, value in labels)
+def _has_labels(poll: LongPoll, labels: Iterable[tuple[str, str]]) -> bool:
+    return all(poll.labels.get(name) == value for name, value in labels)

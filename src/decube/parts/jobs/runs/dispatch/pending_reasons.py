@@ -1,4 +1,4 @@
-"""Says why a run waits: no connected executor can take it, or a limit is reached. Pure."""
+"""Explains why a run is still pending: no matching executor, or a full concurrency limit."""
 
 from __future__ import annotations
 
@@ -15,44 +15,44 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.types import Run
 
 
-def explained(
+def with_pending_reason(
     run: Run,
     executors: Iterable[Mapping[str, str]],
     is_full: Callable[[str, int], bool],
     now: datetime,
 ) -> Run:
-    """Return a run with the reason why it waits.
+    """Return a pending run with `status.reason` saying why it is not dispatched.
 
-    `executors` are the labels of the connected ones. `is_full` returns whether a limit with this
-    name and number has no place left. During a delay, the stored reason counts.
+    `executors` holds the labels of each connected executor. `is_full` takes the name and size of a
+    concurrency limit. A run in backoff keeps its stored reason.
     """
     status = run.status
     if status.state != "PENDING" or status.is_in_doubt:
         return run
     if status.not_before > rfc3339_micro(now):
-        moment = rfc3339(datetime.fromisoformat(status.not_before))
-        reason = "; ".join(filter(None, (status.reason, f"it tries again at {moment}")))
+        retry_at = rfc3339(datetime.fromisoformat(status.not_before))
+        reason = "; ".join(filter(None, (status.reason, f"it tries again at {retry_at}")))
         return replace(run, status=replace(status, reason=reason))
-    reason = _missing_executor(run.spec.task.requires, executors) or next(
-        (_full_limit(*limit) for limit in run.spec.limits.items() if is_full(*limit)), ""
+    reason = _no_executor_reason(run.spec.task.requires, executors) or next(
+        (_full_limit_reason(*limit) for limit in run.spec.limits.items() if is_full(*limit)), ""
     )
     return replace(run, status=replace(status, reason=reason)) if reason else run
 
 
-def _missing_executor(wanted: Mapping[str, str], executors: Iterable[Mapping[str, str]]) -> str:
+def _no_executor_reason(required: Mapping[str, str], executors: Iterable[Mapping[str, str]]) -> str:
     reason = "no executor is connected: start one with `decube executor start`"
     for labels in executors:
-        if wanted.items() <= labels.items():
+        if required.items() <= labels.items():
             return ""
-        missing = ", ".join(f"{name}={value}" for name, value in sorted(wanted.items()))
+        missing = ", ".join(f"{name}={value}" for name, value in sorted(required.items()))
         reason = f"no connected executor has the labels {missing}"
     return reason
 
 
-def _full_limit(limit: str, number: int) -> str:
+def _full_limit_reason(limit: str, size: int) -> str:
     kind, _, name = limit.partition("/")
     if kind == "schedule":
         return f"an earlier run of schedule {name} is unfinished"
     if kind == "job":
-        return f"job {name} has its max_running of {number} already"
-    return f"jobs with the label {name} have their max_running_by_label of {number} already"
+        return f"job {name} has its max_running of {size} already"
+    return f"jobs with the label {name} have their max_running_by_label of {size} already"

@@ -1,6 +1,12 @@
-"""The queue of this server: which runs wait, which slots are taken, and who waits for work.
+"""This server's in-memory queue of pending runs, derived from the watch cache of runs.
 
-It follows the shared cache of runs.
+`RunQueue` tracks pending runs, backoff delays and taken concurrency slots, and wakes the long polls
+of executors. `FairQueue` orders the runs: higher priority first, then the user who was served
+least, then each user's runs by age. Runs with the same constraints share a *lane*, so a full limit
+or a missing executor blocks no other runs, and each step takes the same time however many runs
+wait.
+
+To save memory and CPU, the cache decodes only a `RunSummary` of each run.
 """
 
 from __future__ import annotations
@@ -17,7 +23,7 @@ import msgspec
 from decube.kit.errors import Compacted, Corrupt
 from decube.kit.escaping import escaped
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.jobs.runs.dispatch.long_poll import Waiters
+from decube.parts.jobs.runs.dispatch.long_poll import LongPolls
 from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.runs.types import State
 from decube.parts.jobs.types import PRIORITY_DEFAULT
@@ -28,119 +34,120 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
-    from decube.parts.jobs.runs.dispatch.long_poll import Waiter
+    from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
     from decube.store.types import KeyValue
 
-_BLOCKED: Final = timedelta(seconds=0.1)
-_QUICK: Final = timedelta(seconds=1)
-"""The time from the assignment to the end of a run that needs no executor for itself."""
+_SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)
+_SHORT_RUN: Final = timedelta(seconds=1)
+"""Runs that finish within this time of their assignment are batched onto one executor."""
 _USERS_KEPT_MAX: Final = 10_000
 
 
-class Pick(NamedTuple):
-    """A run that this server wants to assign, and the slots that it takes."""
+class RunClaim(NamedTuple):
+    """A run that this server has dequeued to assign it, and the slots reserved for it."""
 
     run_id: str
     slots: tuple[str, ...]
 
 
-class Queue:
-    """The waiting runs of all servers, as this one sees them. `run` keeps it current."""
+class RunQueue:
+    """The pending runs of the whole cluster, as this server sees them. `run` keeps it current."""
 
     def __init__(self, runs: Cache[RunSummary], clock: Clock) -> None:
         self.runs = runs
         self._clock = clock
-        self._waiting = WaitingRuns()
+        self._pending = FairQueue()
         self._delayed: list[tuple[str, str]] = []
         self._slots: set[str] = set()
         self._taken: Counter[str] = Counter()
-        # Slots of runs that are being assigned, which others can be faster to take.
+        # Slots reserved for assignments in flight. Another server may still take them first.
         self._reserved: dict[str, str] = {}
         self._sessions: Counter[str] = Counter()
-        self._endings: dict[str, asyncio.Event] = {}
-        # Jobs whose latest run was quick.
-        self._quick: set[str] = set()
-        self._waiters = Waiters()
+        self._finish_events: dict[str, asyncio.Event] = {}
+        # Jobs whose latest run was short.
+        self._short_jobs: set[str] = set()
+        self._polls = LongPolls()
         self._delay_changed = asyncio.Event()
 
     def __len__(self) -> int:
-        return len(self._waiting)
+        return len(self._pending)
 
-    def take(self, waiter: Waiter, number: int) -> list[Pick]:
-        """Take up to `number` runs for an executor. `give_back` those that are not assigned."""
-        picks = []
-        number = min(number, self._waiters.share_of(waiter, len(self._waiting)))
-        for run_id, place in self._waiting.take(waiter.labels, number, self._has_room):
-            slots = tuple(self._free_slot(*limit) for limit in place.needs.limits)
+    def take(self, poll: LongPoll, count: int) -> list[RunClaim]:
+        """Claim up to `count` runs for a long poll. `release` the claims that are not assigned."""
+        claims = []
+        count = min(count, self._polls.share_of(poll, len(self._pending)))
+        for run_id, position in self._pending.take(poll.labels, count, self._has_room):
+            slots = tuple(self._free_slot(*limit) for limit in position.constraints.limits)
             self._reserved.update(dict.fromkeys(slots, run_id))
-            picks.append(Pick(run_id, slots))
-        return picks
+            claims.append(RunClaim(run_id, slots))
+        return claims
 
     def reserve(self, run_id: str, limits: Mapping[str, int]) -> tuple[str, ...]:
-        """Take the free slots of limits for a run that does not wait. `give_back` frees them."""
+        """Reserve free concurrency slots for a run that is not queued. `release` frees them."""
         slots = tuple(filter(None, (self._free_slot(*limit) for limit in limits.items())))
         self._reserved.update(dict.fromkeys(slots, run_id))
         return slots
 
-    def give_back(self, pick: Pick, *, is_blocked: bool = False) -> None:
-        """Let a run wait again, unless somebody else has it now.
+    def release(self, claim: RunClaim, *, is_blocked: bool = False) -> None:
+        """Free the slots of a claim, and requeue its run if that is still pending.
 
-        One that `is_blocked` by a slot which looked free here waits a moment before the next try.
+        With `is_blocked`, another server took a slot first, and the run is requeued after a short
+        delay.
         """
-        for slot in pick.slots:
-            if self._reserved.get(slot) == pick.run_id:
+        for slot in claim.slots:
+            if self._reserved.get(slot) == claim.run_id:
                 del self._reserved[slot]
-        entry = self.runs.get(key_of(pick.run_id))
+        entry = self.runs.get(run_key(claim.run_id))
         if entry is not None and is_blocked:
-            self._delay(rfc3339_micro(self._clock.now() + _BLOCKED), pick.run_id)
+            self._delay(rfc3339_micro(self._clock.now() + _SLOT_CONFLICT_DELAY), claim.run_id)
         elif entry is not None:
             self._add(entry)
 
-    def is_full(self, limit: str, number: int) -> bool:
-        """Return whether as many runs as a limit allows have been assigned."""
-        return self._taken[limit] >= number
+    def is_full(self, limit: str, size: int) -> bool:
+        """Return whether all slots of a concurrency limit are taken."""
+        return self._taken[limit] >= size
 
     async def wait_until_finished(self, run_id: str) -> None:
-        """Return when a run that this server knows has finished."""
-        if self.runs.get(key_of(run_id)) is not None:
-            await self._endings.setdefault(run_id, asyncio.Event()).wait()
+        """Wait until a run has left the cache of unfinished runs."""
+        if self.runs.get(run_key(run_id)) is not None:
+            await self._finish_events.setdefault(run_id, asyncio.Event()).wait()
 
     def sessions(self) -> list[str]:
-        """Return the sessions that have runs."""
+        """Return the ids of the executor sessions that have active runs."""
         self._sessions = +self._sessions
         return list(self._sessions)
 
-    def join(self, waiter: Waiter) -> None:
-        """Let an executor wait until it leaves. Its earlier request ends."""
-        self._waiters.join(waiter)
+    def join(self, poll: LongPoll) -> None:
+        """Register a long poll, and end the previous poll of its session."""
+        self._polls.join(poll)
 
-    def rest(self, waiter: Waiter) -> None:
-        """Wake this executor for all news from now on; it looks for runs after this."""
-        self._waiters.rest(waiter)
+    def mark_idle(self, poll: LongPoll) -> None:
+        """Make a long poll wakeable. The caller must `take` afterwards, to miss no run."""
+        self._polls.mark_idle(poll)
 
-    def leave(self, waiter: Waiter) -> None:
-        """Wake this executor no more. Others take their turn, if it was woken for one of them."""
-        self._waiters.leave(waiter)
-        self.wake_others()
+    def leave(self, poll: LongPoll) -> None:
+        """Unregister a long poll, and pass on a wake-up that it may have consumed."""
+        self._polls.leave(poll)
+        self.wake_for_queued_runs()
 
-    def wake_others(self) -> None:
-        """Wake an executor for each kind of runs that wait and can be assigned."""
-        if not self._waiters.are_idle:
+    def wake_for_queued_runs(self) -> None:
+        """Wake one matching executor for each lane of runs that has free concurrency slots."""
+        if not self._polls.has_idle:
             return
-        for needs in self._waiting.needs():
-            if self._has_room(needs):
-                self._waiters.wake(needs.labels)
+        for constraints in self._pending.constraints():
+            if self._has_room(constraints):
+                self._polls.wake(constraints.labels)
 
     async def run(self) -> None:
-        """Follow the runs until cancelled."""
+        """Apply the events of the run cache, and end backoff delays, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._follow())
+            tasks.create_task(self._watch())
             tasks.create_task(self._end_delays())
 
-    async def _follow(self) -> None:
+    async def _watch(self) -> None:
         while True:
             await self.runs.wait_until_loaded()
-            self._restart()
+            self._rebuild()
             try:
                 async for changes in self.runs.watch(self.runs.revision):
                     for change in changes:
@@ -148,83 +155,85 @@ class Queue:
             except Compacted:
                 continue
 
-    def _restart(self) -> None:
-        self._waiting, self._delayed, self._slots = WaitingRuns(), [], set()
+    def _rebuild(self) -> None:
+        self._pending, self._delayed, self._slots = FairQueue(), [], set()
         self._reserved.clear()
         self._taken.clear()
         self._sessions.clear()
         for entry in sorted(self.runs.entries(), key=lambda entry: entry.row.key):
             self._apply(None, entry)
-        for run_id in [one for one in self._endings if self.runs.get(key_of(one)) is None]:
-            self._endings.pop(run_id).set()
+        for run_id in [
+            run_id for run_id in self._finish_events if self.runs.get(run_key(run_id)) is None
+        ]:
+            self._finish_events.pop(run_id).set()
 
-    def _apply(self, before: Entry[RunSummary] | None, after: Entry[RunSummary] | None) -> None:
-        freed = before.view.status.slots if before is not None else ()
+    def _apply(self, old: Entry[RunSummary] | None, new: Entry[RunSummary] | None) -> None:
+        freed = old.view.status.slots if old is not None else ()
         self._slots.difference_update(freed)
         self._taken.subtract(map(_limit_of, freed))
-        for entry, change in ((before, -1), (after, 1)):
+        for entry, delta in ((old, -1), (new, 1)):
             if entry is not None and entry.view.status.state in ("ASSIGNED", "RUNNING"):
-                self._sessions[entry.view.status.session] += change
-        if after is None:
-            if before is not None:
-                self._waiting.remove(id_of(before))
-                self._note_duration(before.view)
-                if ending := self._endings.pop(id_of(before), None):
-                    ending.set()
+                self._sessions[entry.view.status.session] += delta
+        if new is None:
+            if old is not None:
+                self._pending.remove(run_id_of(old))
+                self._record_duration(old.view)
+                if finished := self._finish_events.pop(run_id_of(old), None):
+                    finished.set()
         else:
-            self._taken.update(map(_limit_of, after.view.status.slots))
-            for slot in after.view.status.slots:
+            self._taken.update(map(_limit_of, new.view.status.slots))
+            for slot in new.view.status.slots:
                 self._slots.add(slot)
                 self._reserved.pop(slot, None)
-            self._add(after)
-            if after.view.status.cancelled_by:
-                self._waiters.wake_session(after.view.status.session)
+            self._add(new)
+            if new.view.status.cancelled_by:
+                self._polls.wake_session(new.view.status.session)
         if freed:
-            self.wake_others()
+            self.wake_for_queued_runs()
 
     def _add(self, entry: Entry[RunSummary]) -> None:
-        """Let a run wait if it is its turn."""
-        run_id, spec, status = id_of(entry), entry.view.spec, entry.view.status
+        """Queue a pending run, or delay it until its `not_before`; dequeue any other."""
+        run_id, spec, status = run_id_of(entry), entry.view.spec, entry.view.status
         if status.state != "PENDING" or status.is_in_doubt:
-            self._waiting.remove(run_id)
+            self._pending.remove(run_id)
             return
         if status.not_before and status.not_before > rfc3339_micro(self._clock.now()):
             self._delay(status.not_before, run_id)
             return
         labels = tuple(sorted(spec.task.requires.items()))
-        needs = Needs(labels, tuple(sorted(spec.limits.items())))
-        place = Place(needs, spec.priority, spec.user)
-        self._waiting.add(run_id, place, is_first=status.attempt > 0)
-        self._waiters.wake(labels, is_quick=spec.job in self._quick)
+        constraints = RunConstraints(labels, tuple(sorted(spec.limits.items())))
+        position = QueuePosition(constraints, spec.priority, spec.user)
+        self._pending.add(run_id, position, is_first=status.attempt > 0)
+        self._polls.wake(labels, is_short=spec.job in self._short_jobs)
 
-    def _note_duration(self, run: RunSummary) -> None:
-        """Note whether a run that has finished was quick."""
-        if run.status.assigned_at > rfc3339_micro(self._clock.now() - _QUICK):
-            self._quick.add(run.spec.job)
+    def _record_duration(self, run: RunSummary) -> None:
+        """Record whether the latest run of a job was short."""
+        if run.status.assigned_at > rfc3339_micro(self._clock.now() - _SHORT_RUN):
+            self._short_jobs.add(run.spec.job)
         else:
-            self._quick.discard(run.spec.job)
+            self._short_jobs.discard(run.spec.job)
 
     def _delay(self, until: str, run_id: str) -> None:
         heapq.heappush(self._delayed, (until, run_id))
         self._delay_changed.set()
 
-    def _has_room(self, needs: Needs) -> bool:
-        return all(self._free_slot(*limit) for limit in needs.limits)
+    def _has_room(self, constraints: RunConstraints) -> bool:
+        return all(self._free_slot(*limit) for limit in constraints.limits)
 
-    def _free_slot(self, limit: str, number: int) -> str:
-        """Return a free slot below a limit, "" if all are taken."""
-        names = (f"{limit}/{place}" for place in range(number))
+    def _free_slot(self, limit: str, size: int) -> str:
+        """Return the name of a free slot of a concurrency limit, or "" if it is full."""
+        names = (f"{limit}/{index}" for index in range(size))
         taken = (self._slots, self._reserved)
-        return next((name for name in names if not any(name in one for one in taken)), "")
+        return next((name for name in names if not any(name in slots for slots in taken)), "")
 
     async def _end_delays(self) -> None:
-        """Let runs wait whose delay is over."""
+        """Requeue delayed runs when their time has come."""
         while True:
             self._delay_changed.clear()
             now = self._clock.now()
             while self._delayed and self._delayed[0][0] <= rfc3339_micro(now):
                 _, run_id = heapq.heappop(self._delayed)
-                entry = self.runs.get(key_of(run_id))
+                entry = self.runs.get(run_key(run_id))
                 if entry is not None:
                     self._add(entry)
             pause_s = None
@@ -239,169 +248,168 @@ def _limit_of(slot: str) -> str:
     return slot.rpartition("/")[0]
 
 
-def key_of(run_id: str) -> bytes:
-    """Return the key of an unfinished run."""
+def run_key(run_id: str) -> bytes:
+    """Return the store key of an unfinished run."""
     return f"{RUNS.root}{run_id}".encode()
 
 
-def id_of(entry: Entry[RunSummary]) -> str:
-    """Return the id of a run."""
+def run_id_of(entry: Entry[RunSummary]) -> str:
+    """Return the run id of a cache entry."""
     return entry.row.key[len(RUNS.root) :].decode()
 
 
-def row_of(runs: Cache[RunSummary], run_id: str) -> KeyValue | None:
-    """Return the row of an unfinished run as this server knows it."""
-    entry = runs.get(key_of(run_id))
+def cached_row(runs: Cache[RunSummary], run_id: str) -> KeyValue | None:
+    """Return the cached row of an unfinished run, or None."""
+    entry = runs.get(run_key(run_id))
     return None if entry is None else entry.row
 
 
-# MERGED The waiting runs in the order of their assignment, in memory.
-# MERGED
-# MERGED Higher priorities come first. Among equal ones, the user goes first who was served least lately, and
-# MERGED each user's runs keep their order. Runs that need the same labels and limits share a lane, so that a
-# MERGED full limit or a missing executor delays no others, and each step takes the same time however many
-# MERGED runs wait.
-
-
-class Needs(NamedTuple):
-    """The labels that an executor must have, and the limits that the run counts for."""
+class RunConstraints(NamedTuple):
+    """The executor labels that a run requires, and the concurrency limits that apply to it."""
 
     labels: tuple[tuple[str, str], ...] = ()
     limits: tuple[tuple[str, int], ...] = ()
 
 
-class Place(NamedTuple):
-    """Where a run waits."""
+class QueuePosition(NamedTuple):
+    """The lane, priority and user under which a run is queued."""
 
-    needs: Needs
+    constraints: RunConstraints
     priority: int
     user: str
 
 
 class _Lane:
-    """Runs with the same needs. The heap has each queue once, with its user's service then."""
+    """The runs with equal constraints: a FIFO queue per priority and user, and a heap of these."""
 
     def __init__(self) -> None:
         self.queues: dict[tuple[int, str], OrderedDict[str, None]] = {}
         self.heap: list[tuple[int, float, str]] = []
 
 
-class WaitingRuns:
-    """Runs by their place. Ids sort by age."""
+class FairQueue:
+    """A priority queue of run ids that is fair between users (start-time fair queueing)."""
 
     def __init__(self) -> None:
-        self._places: dict[str, Place] = {}
-        self._lanes: dict[Needs, _Lane] = {}
-        self._served: dict[str, float] = {}
+        self._positions: dict[str, QueuePosition] = {}
+        self._lanes: dict[RunConstraints, _Lane] = {}
+        self._virtual_times: dict[str, float] = {}
         self._floor = 0.0
 
     def __len__(self) -> int:
-        return len(self._places)
+        return len(self._positions)
 
-    def add(self, run_id: str, place: Place, *, is_first: bool = False) -> None:
-        """Add a run, as the first one of its user if it waited before."""
-        if run_id in self._places:
-            if self._places[run_id] == place:
+    def add(self, run_id: str, position: QueuePosition, *, is_first: bool = False) -> None:
+        """Queue a run. `is_first` puts a retried run ahead of its user's other runs."""
+        if run_id in self._positions:
+            if self._positions[run_id] == position:
                 return
             self.remove(run_id)
-        self._places[run_id] = place
-        lane = self._lanes.setdefault(place.needs, _Lane())
-        name = (-place.priority, place.user)
-        queue = lane.queues.get(name)
+        self._positions[run_id] = position
+        lane = self._lanes.setdefault(position.constraints, _Lane())
+        queue_key = (-position.priority, position.user)
+        queue = lane.queues.get(queue_key)
         if queue is None:
-            queue = lane.queues[name] = OrderedDict()
-            heapq.heappush(lane.heap, (name[0], self._service(place.user), place.user))
+            queue = lane.queues[queue_key] = OrderedDict()
+            heapq.heappush(
+                lane.heap, (queue_key[0], self._virtual_time(position.user), position.user)
+            )
         queue[run_id] = None
         if is_first:
             queue.move_to_end(run_id, last=False)
 
-    def remove(self, run_id: str) -> Place | None:
-        """Remove a run and return where it waited; None if it did not."""
-        place = self._places.pop(run_id, None)
-        if place is not None:
-            del self._lanes[place.needs].queues[-place.priority, place.user][run_id]
-        return place
+    def remove(self, run_id: str) -> QueuePosition | None:
+        """Dequeue a run and return its position, or None if it was not queued."""
+        position = self._positions.pop(run_id, None)
+        if position is not None:
+            del self._lanes[position.constraints].queues[-position.priority, position.user][run_id]
+        return position
 
-    def needs(self) -> list[Needs]:
-        """Return the needs of all waiting runs."""
-        return [needs for needs, lane in self._lanes.items() if any(lane.queues.values())]
+    def constraints(self) -> list[RunConstraints]:
+        """Return the distinct constraints of all queued runs."""
+        return [
+            constraints for constraints, lane in self._lanes.items() if any(lane.queues.values())
+        ]
 
     def take(
-        self, labels: Mapping[str, str], number: int, has_room: Callable[[Needs], bool]
-    ) -> Iterator[tuple[str, Place]]:
-        """Remove up to `number` runs for an executor with these labels, and yield them in order.
+        self, labels: Mapping[str, str], count: int, has_room: Callable[[RunConstraints], bool]
+    ) -> Iterator[tuple[str, QueuePosition]]:
+        """Dequeue and yield up to `count` runs that an executor with these labels can take.
 
-        `has_room` is asked for the limits of each run before it is taken.
+        `has_room` is called before each run, to check its concurrency limits.
         """
         lanes = [
-            (needs, lane)
-            for needs, lane in self._lanes.items()
-            if all(labels.get(name) == value for name, value in needs.labels)
+            (constraints, lane)
+            for constraints, lane in self._lanes.items()
+            if all(labels.get(name) == value for name, value in constraints.labels)
         ]
-        while number > 0:
-            best: tuple[tuple[int, float, str], Needs, _Lane] | None = None
-            for needs, lane in lanes:
+        while count > 0:
+            best: tuple[tuple[int, float, str], RunConstraints, _Lane] | None = None
+            for constraints, lane in lanes:
                 head = self._head(lane)
                 if head is None or (best is not None and head >= best[0]):
                     continue
-                if not needs.limits or has_room(needs):
-                    best = (head, needs, lane)
+                if not constraints.limits or has_room(constraints):
+                    best = (head, constraints, lane)
             if best is None:
                 break
-            (priority, service, user), needs, lane = best
+            (priority, virtual_time, user), constraints, lane = best
             run_id = next(iter(lane.queues[priority, user]))
             self.remove(run_id)
-            self._floor = max(self._floor, service)
-            self._served[user] = service + 1
-            number -= 1
-            yield run_id, Place(needs, -priority, user)
-        self._forget()
+            self._floor = max(self._floor, virtual_time)
+            self._virtual_times[user] = virtual_time + 1
+            count -= 1
+            yield run_id, QueuePosition(constraints, -priority, user)
+        self._prune()
 
     def _head(self, lane: _Lane) -> tuple[int, float, str] | None:
-        """Return the priority, service and user of the lane's next run."""
+        """Return the heap key of a lane's next run: negated priority, virtual time, and user."""
         heap = lane.heap
         while heap:
-            priority, service, user = heap[0]
+            priority, virtual_time, user = heap[0]
             if not lane.queues[priority, user]:
                 heapq.heappop(heap)
                 del lane.queues[priority, user]
                 continue
-            now = self._service(user)
-            if now <= service:
+            current = self._virtual_time(user)
+            if current <= virtual_time:
                 return heap[0]
-            heapq.heapreplace(heap, (priority, now, user))
+            heapq.heapreplace(heap, (priority, current, user))
         return None
 
-    def _service(self, user: str) -> float:
-        """Return how much a user was served. New users start where the others are."""
-        return max(self._served.get(user, 0.0), self._floor)
+    def _virtual_time(self, user: str) -> float:
+        """Return a user's virtual time: the runs served so far, but at least the global floor."""
+        return max(self._virtual_times.get(user, 0.0), self._floor)
 
-    def _forget(self) -> None:
-        """Remove what has no effect any more."""
-        for needs in [needs for needs, lane in self._lanes.items() if not lane.heap]:
-            del self._lanes[needs]
-        if len(self._served) > _USERS_KEPT_MAX:
-            above = {user: one for user, one in self._served.items() if one > self._floor}
-            self._served = above
+    def _prune(self) -> None:
+        """Drop empty lanes, and the virtual times that no longer affect the order."""
+        for constraints in [
+            constraints for constraints, lane in self._lanes.items() if not lane.heap
+        ]:
+            del self._lanes[constraints]
+        if len(self._virtual_times) > _USERS_KEPT_MAX:
+            above = {
+                user: virtual_time
+                for user, virtual_time in self._virtual_times.items()
+                if virtual_time > self._floor
+            }
+            self._virtual_times = above
 
 
-# MERGED What this server keeps of each unfinished run: its JSON, and the few fields that decide.
-
-
-class _Task(msgspec.Struct, frozen=True):
+class _TaskSummary(msgspec.Struct, frozen=True):
     requires: dict[str, str] = {}
 
 
-class _Spec(msgspec.Struct, frozen=True):
+class _SpecSummary(msgspec.Struct, frozen=True):
     job: str = ""
     user: str = ""
     schedule: str = ""
     priority: int = PRIORITY_DEFAULT
     limits: dict[str, int] = {}
-    task: _Task = _Task()
+    task: _TaskSummary = _TaskSummary()
 
 
-class _Status(msgspec.Struct, frozen=True, gc=False):
+class _StatusSummary(msgspec.Struct, frozen=True, gc=False):
     state: State = "PENDING"
     attempt: int = 0
     executor: str = ""
@@ -416,36 +424,38 @@ class _Status(msgspec.Struct, frozen=True, gc=False):
 
 
 class RunSummary(msgspec.Struct, frozen=True):
-    """The fields of a run that its assignment depends on."""
+    """The fields of a run that dispatch depends on."""
 
-    spec: _Spec = _Spec()
-    status: _Status = _Status()
+    spec: _SpecSummary = _SpecSummary()
+    status: _StatusSummary = _StatusSummary()
 
 
-_DECODER: Final = msgspec.json.Decoder(RunSummary)
+_SUMMARY_DECODER: Final = msgspec.json.Decoder(RunSummary)
 
 
 def decode_summary(row: KeyValue) -> RunSummary:
-    """Read a row. Raises `Corrupt`."""
+    """Decode the summary of a stored run. Raises `Corrupt`."""
     try:
-        return _DECODER.decode(row.value)
+        return _SUMMARY_DECODER.decode(row.value)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"the stored run {escaped(row.key)} cannot be read: {error}") from error
 
 
-def schedules_of(view: RunSummary) -> Iterator[str]:
-    """Return the schedule of a run that has one. A queued run in doubt blocks no later times."""
-    if view.spec.schedule and not (view.status.is_in_doubt and view.status.state == "PENDING"):
-        yield view.spec.schedule
+def schedules_of(summary: RunSummary) -> Iterator[str]:
+    """Index a run by its schedule. A pending run in doubt is left out, so it blocks no launch."""
+    if summary.spec.schedule and not (
+        summary.status.is_in_doubt and summary.status.state == "PENDING"
+    ):
+        yield summary.spec.schedule
 
 
-def blocked_jobs_of(view: RunSummary) -> Iterator[str]:
-    """Return the job of a run that waits for something that is missing."""
-    if view.status.is_blocked:
-        yield view.spec.job
+def blocked_jobs_of(summary: RunSummary) -> Iterator[str]:
+    """Index a blocked run by its job."""
+    if summary.status.is_blocked:
+        yield summary.spec.job
 
 
-def sessions_of(view: RunSummary) -> Iterator[str]:
-    """Return the session of a run that an executor has."""
-    if view.status.session and view.status.state != "PENDING":
-        yield view.status.session
+def sessions_of(summary: RunSummary) -> Iterator[str]:
+    """Index a dispatched run by its executor's session."""
+    if summary.status.session and summary.status.state != "PENDING":
+        yield summary.status.session

@@ -1,4 +1,9 @@
-"""Executors as they are stored, at `/decube/executors/NAME` on a store lease."""
+"""Executor sessions: each is the key `/decube/executors/NAME`, attached to a store lease.
+
+Every request of an executor is a heartbeat, and any server can renew the lease. To keep busy
+executors cheap, a server renews it only every sixth of its TTL; the store lease is longer by that
+interval than the TTL that executors are told.
+"""
 
 from __future__ import annotations
 
@@ -33,12 +38,12 @@ if TYPE_CHECKING:
 CAPACITY_MAX: Final = 10_000
 LEASE_S_DEFAULT: Final = 30
 SESSION_OVER: Final = "session_over"
-_RENEWAL_SHARE: Final = 6
+_RENEWALS_PER_LEASE: Final = 6
 _log = structlog.get_logger("decube.jobs")
 
 
 class ExecutorSpec(msgspec.Struct, frozen=True, omit_defaults=True):
-    """What a process of the executor said about itself."""
+    """The capacity, runtime and identity that an executor declared when it registered."""
 
     capacity: int = 1
     runtime: Runtime = "process"
@@ -47,9 +52,9 @@ class ExecutorSpec(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class ExecutorStatus(msgspec.Struct, frozen=True, omit_defaults=True):
-    """Its session, which ends with the key, and the time that it lasts after each request.
+    """An executor's session id, and the TTL that each heartbeat renews.
 
-    While `is_resuming`, its server has not found out yet which runs of earlier sessions go on.
+    `is_resuming` is set until the runs of its earlier sessions have been moved to this one.
     """
 
     session: str = ""
@@ -58,14 +63,14 @@ class ExecutorStatus(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 class Executor(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """An executor that is connected. `metadata.labels` are those that jobs can require."""
+    """A connected executor. Jobs select it by `metadata.labels`, through their `requires`."""
 
     spec: ExecutorSpec = ExecutorSpec()
     status: ExecutorStatus = ExecutorStatus()
 
 
-def check_executor(executor: Executor) -> None:
-    """Raise `Invalid` if an executor breaks a rule."""
+def validate_executor(executor: Executor) -> None:
+    """Validate an executor's labels, capacity and instance id. Raises `Invalid`."""
     check_labels(executor.metadata.labels)
     if not 1 <= executor.spec.capacity <= CAPACITY_MAX:
         raise Invalid(
@@ -76,19 +81,13 @@ def check_executor(executor: Executor) -> None:
         raise Invalid("instance is empty", field="instance")
 
 
-EXECUTORS: Final = Kind("executors", "executor", Executor, check_executor, is_namespaced=False)
+EXECUTORS: Final = Kind("executors", "executor", Executor, validate_executor, is_namespaced=False)
 
 
-# MERGED The sessions of executors: each is a key on a store lease, which every server can renew.
-# MERGED
-# MERGED A session is renewed in the store only after a share of its time, so that busy executors cost
-# MERGED little. The store lease is longer by this share than what executors are told.
+class ExecutorSessions:
+    """Opens, renews and ends the sessions of all executors in the cluster.
 
-
-class Sessions:
-    """The executors that are connected to any server of the store.
-
-    A new session lasts `lease_s` after each request.
+    `lease_s` is the TTL of new sessions.
     """
 
     def __init__(
@@ -107,17 +106,20 @@ class Sessions:
         self._objects = Objects(store, EXECUTORS, unreadable, clock=clock, ids=ids)
         codec = Codec(EXECUTORS, unreadable)
         self.cache: Cache[Executor] = Cache(
-            store, EXECUTORS.scope(), view=codec.decode, indexes={"session": _session}
+            store, EXECUTORS.scope(), view=codec.decode, indexes={"session": _session_index}
         )
         self._renewed_at: dict[str, float] = {}
 
     async def open(self, name: str, registration: Registration) -> Executor:
-        """Begin a session.
+        """Open a session for an executor.
 
-        Raises `Invalid`, and `AlreadyExists` while another process has the name.
+        Raises `Invalid`, and `AlreadyExists` while another machine is connected under the same
+        name.
         """
         granted_s = self._clock.monotonic_s()
-        lease = await self._store.lease_grant(self.lease_s + math.ceil(_renewal_s(self.lease_s)))
+        lease = await self._store.lease_grant(
+            self.lease_s + math.ceil(_renewal_interval_s(self.lease_s))
+        )
         metadata = ObjectMeta(name=EXECUTORS.check_name(name), labels=registration.labels)
         spec = ExecutorSpec(
             capacity=registration.capacity,
@@ -127,12 +129,12 @@ class Sessions:
         )
         session = self._ids.request_id()
         status = ExecutorStatus(session, self.lease_s, is_resuming=bool(registration.resumed))
-        wanted = Executor(metadata, spec, status)
+        desired = Executor(metadata, spec, status)
         companions = Companions(lease=lease.id)
         try:
-            executor = await self._objects.create(wanted, companions=companions)
+            executor = await self._objects.create(desired, companions=companions)
         except AlreadyExists:
-            executor = await self._take_over(wanted, companions)
+            executor = await self._take_over(desired, companions)
         except BaseException:
             await self._store.lease_revoke(lease.id)
             raise
@@ -140,33 +142,33 @@ class Sessions:
         _log.info("an executor is connected", executor=name, capacity=registration.capacity)
         return executor
 
-    async def _take_over(self, wanted: Executor, companions: Companions) -> Executor:
-        """Replace the session of an earlier process with the same instance."""
-        before = LeaseId(0)
+    async def _take_over(self, desired: Executor, companions: Companions) -> Executor:
+        """Replace the session of an executor's previous process, if it has the same instance id."""
+        old_lease = LeaseId(0)
 
         def change(current: Executor) -> Executor:
-            nonlocal before
-            if current.spec.instance != wanted.spec.instance:
+            nonlocal old_lease
+            if current.spec.instance != desired.spec.instance:
                 raise AlreadyExists(
-                    f"another machine is connected as executor {wanted.metadata.name}",
+                    f"another machine is connected as executor {desired.metadata.name}",
                     hint="choose another one with --name, or wait until it is gone",
                 )
-            before = LeaseId(current.metadata.store_lease)
-            return wanted
+            old_lease = LeaseId(current.metadata.store_lease)
+            return desired
 
         try:
             executor = await self._objects.update(
-                "", wanted.metadata.name, change, companions=companions
+                "", desired.metadata.name, change, companions=companions
             )
         except BaseException:
             await self._store.lease_revoke(companions.lease)
             raise
         with contextlib.suppress(NotFound):
-            await self._store.lease_revoke(before)
+            await self._store.lease_revoke(old_lease)
         return executor
 
     async def resumed(self, executor: Executor) -> None:
-        """Record that the runs of earlier sessions which do not go on are lost."""
+        """Clear `is_resuming`, so that runs left in the executor's old sessions count as lost."""
         session = executor.status.session
 
         def change(current: Executor) -> Executor:
@@ -178,7 +180,7 @@ class Sessions:
             await self._objects.update("", executor.metadata.name, change)
 
     async def is_lost(self, name: str, session: str) -> bool:
-        """Return whether the runs of a session have no executor any more, as the store has it."""
+        """Return whether a session has ended and is not being resumed, according to the store."""
         try:
             executor = await self._objects.get("", name)
         except (NotFound, Corrupt):
@@ -186,7 +188,7 @@ class Sessions:
         return executor.status.session != session and not executor.status.is_resuming
 
     async def renew(self, name: str, session: str) -> Executor:
-        """Return the executor of a session, and renew it.
+        """Record a heartbeat of a session, and return its executor.
 
         Raises `Conflict` with the reason `session_over` if it has ended.
         """
@@ -194,7 +196,7 @@ class Sessions:
         if executor.metadata.name != name:
             raise session_over(name)
         now = self._clock.monotonic_s()
-        interval_s = _renewal_s(executor.status.lease_seconds)
+        interval_s = _renewal_interval_s(executor.status.lease_seconds)
         if now - self._renewed_at.get(session, -math.inf) >= interval_s:
             try:
                 await self._store.lease_keep_alive(LeaseId(executor.metadata.store_lease))
@@ -205,26 +207,26 @@ class Sessions:
 
     @staticmethod
     def is_open(executor: Executor) -> Compare:
-        """Return the condition that a session has not ended, for a transaction."""
+        """Return a transaction condition that holds while an executor's session is open."""
         key = KeyRange(EXECUTORS.key(executor.metadata.namespace, executor.metadata.name))
         lease = executor.metadata.store_lease
         return Compare(key, CompareTarget.LEASE, CompareOperator.EQUAL, lease)
 
     def find(self, session: str) -> Executor | None:
-        """Return the executor of a session as this server knows it."""
+        """Return the executor of a session from the cache, or None."""
         for entry in self.cache.select("session", session):
             return entry.view
         return None
 
     async def end(self, name: str, session: str) -> None:
-        """End a session whose executor stops in order."""
+        """End the session of an executor that shuts down gracefully."""
         executor = await self.renew(name, session)
         self._renewed_at.pop(session, None)
         await self._store.lease_revoke(LeaseId(executor.metadata.store_lease))
 
     def forget_ended(self) -> None:
-        """Forget the times of sessions that are over."""
-        for session in [one for one in self._renewed_at if self.find(one) is None]:
+        """Drop the heartbeat timestamps of ended sessions."""
+        for session in [session for session in self._renewed_at if self.find(session) is None]:
             del self._renewed_at[session]
 
     async def read(self, name: str, session: str) -> Executor:
@@ -238,15 +240,15 @@ class Sessions:
         return executor
 
 
-def _renewal_s(lease_s: int) -> float:
-    """Return the interval at which a server renews a session in the store."""
-    return lease_s / _RENEWAL_SHARE
+def _renewal_interval_s(lease_s: int) -> float:
+    """Return the minimum interval between renewals of a session's store lease."""
+    return lease_s / _RENEWALS_PER_LEASE
 
 
-def _session(executor: Executor) -> Iterator[str]:
+def _session_index(executor: Executor) -> Iterator[str]:
     yield executor.status.session
 
 
 def session_over(name: str) -> Conflict:
-    """Return the error after which an executor registers again."""
+    """Return the 409 error that tells an executor to register again."""
     return Conflict(f"the session of executor {name} is over: register again", reason=SESSION_OVER)

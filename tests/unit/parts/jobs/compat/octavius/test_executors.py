@@ -13,10 +13,10 @@ from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors, job_id_of, read_job_id
+from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors, job_id_of, parse_job_id
 from decube.parts.jobs.protocol import Assignment, AttemptId
-from decube.parts.jobs.runs.ids import RunIds
-from decube.parts.jobs.runs.storage import RUNS, RunRows
+from decube.parts.jobs.runs.ids import RunIdGenerator
+from decube.parts.jobs.runs.storage import RUNS, RunStorage
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.types import Task
 from decube.store.types import Put, RangeRequest, Txn
@@ -31,11 +31,11 @@ EXECUTOR = Name("e1")
 async def queued(store: Store) -> str:
     """Queue a run of an image."""
     run = Run(
-        ObjectMeta(name=RunIds(SystemClock()).new()),
+        ObjectMeta(name=RunIdGenerator(SystemClock()).new()),
         RunSpec(job="a", task=Task(image_name="a", timeout_seconds=60)),
     )
     key = RUNS.key(run.metadata.namespace, run.metadata.name)
-    value = RunRows(store, UnreadableRows()).codec.encode(run)
+    value = RunStorage(store, UnreadableRows()).codec.encode(run)
     await store.txn(Txn(success=(Put(key, value),)))
     return run.metadata.name
 
@@ -51,7 +51,7 @@ async def test_a_run_without_an_end_is_over_after_its_timeout() -> None:
     """A restarted executor of Octavius reports nothing about its earlier jobs."""
     async with embedded() as store, dispatching(store) as dispatcher:
         run_id = await queued(store)
-        rows = RunRows(store, UnreadableRows())
+        rows = RunStorage(store, UnreadableRows())
         clock = ManualClock(SystemClock().now())
         executors = OctaviusExecutors(dispatcher, UnreadableRows(), clock)
         found: Assignment | None = None
@@ -81,10 +81,10 @@ async def test_a_session_that_is_over_is_replaced() -> None:
 @pytest.mark.parametrize("attempt", [1, 2, 31])
 def test_an_id_of_octavius_has_the_attempt(attempt: int) -> None:
     run = Assignment(run="1" * 19, attempt=attempt, job="a", task=Task())
-    assert read_job_id(job_id_of(run)) == AttemptId("1" * 19, attempt)
+    assert parse_job_id(job_id_of(run)) == AttemptId("1" * 19, attempt)
 
 
 @pytest.mark.parametrize("text", ["", "1", "x" * 19, "1" * 19 + "-", "1" * 19 + "-x", "-2"])
 def test_other_ids_are_invalid(text: str) -> None:
     with pytest.raises(Invalid):
-        read_job_id(text)
+        parse_job_id(text)

@@ -11,8 +11,8 @@ from tests.support.queued_runs import queue
 
 from decube.kit.clock import SystemClock
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.runs.states import cancelled
-from decube.parts.jobs.runs.storage import Change, RunRows
+from decube.parts.jobs.runs.states import cancel
+from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
 from decube.parts.jobs.types import Retries, Task
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 from decube.store.types import KeyRange, RangeRequest
@@ -71,7 +71,7 @@ async def lose(scene: Scene) -> None:
     await dispatcher.sessions.cache.wait_until(revision)
     await dispatcher.runs.wait_until(revision)
     await asyncio.sleep(0)
-    await dispatcher.end_lost()
+    await dispatcher.handle_lost_executors()
 
 
 @pytest.mark.parametrize(
@@ -89,7 +89,7 @@ async def lose(scene: Scene) -> None:
 async def test_a_cancelled_run_ends_and_leaves_its_place(
     store: EmbeddedStore, policy: str, before: Steps, state: str, after: Steps
 ) -> None:
-    rows = RunRows(store, UnreadableRows())
+    rows = RunStorage(store, UnreadableRows())
 
     async def status() -> RunStatus:
         return (await rows.get(run.run)).status
@@ -103,7 +103,7 @@ async def test_a_cancelled_run_ends_and_leaves_its_place(
         scene = Scene(store, dispatcher, executor, run)
         await before(scene)
         assert (await status()).state == state
-        await rows.change(Change(run.run, lambda run: cancelled(run, "ada", SystemClock().now())))
+        await rows.update(RunUpdate(run.run, lambda run: cancel(run, "ada", SystemClock().now())))
         await after(scene)
         assert (await status()).state == "CANCELLED"
         assert not (await store.range(RangeRequest(range=SLOTS))).kvs

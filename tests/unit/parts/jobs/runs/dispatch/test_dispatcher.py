@@ -14,8 +14,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.protocol import AttemptId, Work
-from decube.parts.jobs.runs.states import cancelled
-from decube.parts.jobs.runs.storage import Change, RunRows
+from decube.parts.jobs.runs.states import cancel
+from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
 from decube.parts.jobs.types import Task
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 
@@ -45,7 +45,7 @@ async def test_a_waiting_executor_gets_a_run_at_once(store: EmbeddedStore) -> No
         assert await executor.report(assignment, "SUCCEEDED", 0) == "accepted"
         assert await executor.report(assignment, "SUCCEEDED", 0) == "accepted"
         assert await executor.report(assignment, "FAILED", 1) == "stale"
-        run = await RunRows(store, UnreadableRows()).get(run_id)
+        run = await RunStorage(store, UnreadableRows()).get(run_id)
         assert (run.status.state, run.status.exit_code) == ("SUCCEEDED", 0)
         await dispatcher.runs.wait_until((await store.status()).revision)
         assert len(dispatcher.runs) == 0
@@ -82,7 +82,7 @@ async def test_a_request_for_work_can_have_reports(store: EmbeddedStore) -> None
         (done,) = (await executor.work(free=1, wait_s=20)).assignments
         work = await executor.work(wait_s=20, reports=reports_of([done], "SUCCEEDED", 0))
         assert ([one.run for one in work.assignments], work.verdicts) == ([second], ("accepted",))
-        run = await RunRows(store, UnreadableRows()).get(first)
+        run = await RunStorage(store, UnreadableRows()).get(first)
         assert run.status.state == "SUCCEEDED"
 
 
@@ -145,12 +145,12 @@ async def test_the_runs_of_a_lost_executor_start_again_elsewhere(store: Embedded
         first = await FakeExecutor.connect(dispatcher, "e1")
         await queue(store)
         (lost,) = (await first.work(wait_s=5)).assignments
-        await dispatcher.end_lost()
+        await dispatcher.handle_lost_executors()
         second = await FakeExecutor.connect(dispatcher, "e2")
         assert (await second.work()).assignments == ()
         await dispatcher.sessions.end("e1", first.session)
         await dispatcher.sessions.cache.wait_until((await store.status()).revision)
-        await dispatcher.end_lost()
+        await dispatcher.handle_lost_executors()
         (again,) = (await second.work(wait_s=5)).assignments
         assert (again.run, again.attempt) == (lost.run, 2)
         with pytest.raises(Conflict) as refused:
@@ -169,7 +169,7 @@ async def test_a_restarted_executor_keeps_what_still_runs(store: EmbeddedStore) 
         back = await FakeExecutor.connect(dispatcher, resumed=resumed)
         assert await back.report(kept, "SUCCEEDED", 0) == "accepted"
         await dispatcher.sessions.cache.wait_until((await store.status()).revision)
-        await dispatcher.end_lost()
+        await dispatcher.handle_lost_executors()
         (again,) = (await back.work(wait_s=5)).assignments
         assert (again.run, again.attempt) == (left.run, 2)
 
@@ -180,8 +180,8 @@ async def test_a_cancelled_run_is_stopped_at_once(store: EmbeddedStore) -> None:
         (run_id,) = await queue(store)
         await executor.work(wait_s=5)
         waiting = asyncio.create_task(executor.work(wait_s=20))
-        rows = RunRows(store, UnreadableRows())
-        await rows.change(Change(run_id, lambda run: cancelled(run, "ada", SystemClock().now())))
+        rows = RunStorage(store, UnreadableRows())
+        await rows.update(RunUpdate(run_id, lambda run: cancel(run, "ada", SystemClock().now())))
         (stop,) = (await waiting).stop
         assert (stop.run, stop.reason) == (run_id, "cancelled")
 

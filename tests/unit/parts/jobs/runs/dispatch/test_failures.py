@@ -13,8 +13,8 @@ from decube.kit.errors import Conflict, Unavailable
 from decube.model.metadata import NOT_STORED
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.protocol import AttemptId, Registration
-from decube.parts.jobs.runs.dispatch.long_poll import Waiter
-from decube.parts.jobs.runs.storage import RunRows
+from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
+from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.runs.types import Run, RunSpec, RunStatus
 from decube.parts.jobs.types import Task
 from decube.store.delegating import DelegatingStore
@@ -48,7 +48,7 @@ class BusyStore(DelegatingStore):
 
 
 async def status_of(store: EmbeddedStore, run_id: str) -> RunStatus:
-    return (await RunRows(store, UnreadableRows()).get(run_id)).status
+    return (await RunStorage(store, UnreadableRows()).get(run_id)).status
 
 
 async def test_a_session_that_is_over_gets_no_runs(store: EmbeddedStore) -> None:
@@ -79,7 +79,7 @@ async def test_runs_are_not_lost_while_their_executor_registers_again(
         # What remains of a registration whose server was killed.
         await dispatcher.sessions.open("e1", Registration(instance="e1", resumed=resumed))
         await dispatcher.sessions.cache.wait_until((await store.status()).revision)
-        await dispatcher.end_lost()
+        await dispatcher.handle_lost_executors()
         assert (await status_of(store, run_id)).state == "ASSIGNED"
         back = await FakeExecutor.connect(dispatcher, resumed=resumed)
         assert await back.report(assignment, "SUCCEEDED", 0) == "accepted"
@@ -148,11 +148,11 @@ async def test_a_slot_that_another_server_took_does_not_hide_the_free_ones(
         await queue(store, limits={"job/a": 2})
         await two.runs.wait_until((await store.status()).revision)
         await asyncio.sleep(0)
-        (pick,) = two.queue.take(Waiter({"gpu": "yes"}, "", 1), 1)
+        (pick,) = two.queue.take(LongPoll({"gpu": "yes"}, "", 1), 1)
         assert len((await plain.work(wait_s=20)).assignments) == 1
         await two.runs.wait_until((await store.status()).revision)
         await asyncio.sleep(0)
-        two.queue.give_back(pick)
+        two.queue.release(pick)
         assert len((await special.work(wait_s=1)).assignments) == 1
 
 
@@ -211,10 +211,10 @@ async def test_a_slot_without_a_run_is_freed(store: EmbeddedStore) -> None:
         tries = 0
         assert (await executor.work(wait_s=0.5)).assignments == ()
         assert 1 <= tries < 10
-        await RunRows(store, UnreadableRows()).free_slots()
+        await RunStorage(store, UnreadableRows()).free_slots()
         (assignment,) = (await executor.work(wait_s=20)).assignments
         assert assignment.run == waiting
-        await RunRows(store, UnreadableRows()).free_slots()
+        await RunStorage(store, UnreadableRows()).free_slots()
         assert (await status_of(store, waiting)).slots == ("job/a/0",)
         assert (await store.range(RangeRequest(range=KeyRange(b"/decube/run-slots/job/a/0")))).kvs
 

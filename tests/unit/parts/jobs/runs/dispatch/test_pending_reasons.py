@@ -10,7 +10,7 @@ from tests.support.queued_runs import queue
 from tests.support.stores import embedded
 
 from decube.objects.unreadable import UnreadableRows
-from decube.parts.jobs.runs.storage import RunRows
+from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.types import Retries, Task
 
 if TYPE_CHECKING:
@@ -22,8 +22,8 @@ async def reason_of(store: Store, dispatcher: Dispatcher, run_id: str) -> str:
     revision = (await store.status()).revision
     await dispatcher.runs.wait_until(revision)
     await dispatcher.sessions.cache.wait_until(revision)
-    run = await RunRows(store, UnreadableRows()).get(run_id)
-    return dispatcher.explained(run).status.reason
+    run = await RunStorage(store, UnreadableRows()).get(run_id)
+    return dispatcher.with_pending_reason(run).status.reason
 
 
 @pytest.mark.parametrize(

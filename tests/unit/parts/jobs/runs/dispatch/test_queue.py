@@ -4,21 +4,21 @@ from __future__ import annotations
 
 from random import Random  # noqa: TID251 - with a seed
 
-from decube.parts.jobs.runs.dispatch.queue import Needs, Place, WaitingRuns
+from decube.parts.jobs.runs.dispatch.queue import FairQueue, QueuePosition, RunConstraints
 
-NO_NEEDS = Needs()
-
-
-def place(user: str = "ada", priority: int = 50, needs: Needs = NO_NEEDS) -> Place:
-    return Place(needs, priority, user)
+NO_NEEDS = RunConstraints()
 
 
-def taken(runs: WaitingRuns, number: int = 100, **labels: str) -> list[str]:
+def place(user: str = "ada", priority: int = 50, needs: RunConstraints = NO_NEEDS) -> QueuePosition:
+    return QueuePosition(needs, priority, user)
+
+
+def taken(runs: FairQueue, number: int = 100, **labels: str) -> list[str]:
     return [run_id for run_id, _ in runs.take(labels, number, lambda _: True)]
 
 
 def test_higher_priorities_come_first_and_then_the_older_run() -> None:
-    runs = WaitingRuns()
+    runs = FairQueue()
     for run_id, priority in (("1", 50), ("2", 90), ("3", 50), ("4", 10)):
         runs.add(run_id, place(priority=priority))
     assert taken(runs) == ["2", "1", "3", "4"]
@@ -27,7 +27,7 @@ def test_higher_priorities_come_first_and_then_the_older_run() -> None:
 
 def test_users_take_turns() -> None:
     """A user with thousands of runs made others wait for all of them."""
-    runs = WaitingRuns()
+    runs = FairQueue()
     for number in range(1000):
         runs.add(f"a{number}", place("ada"))
     assert len(taken(runs, 500)) == 500
@@ -37,8 +37,8 @@ def test_users_take_turns() -> None:
 
 
 def test_an_executor_gets_only_runs_whose_labels_it_has() -> None:
-    runs = WaitingRuns()
-    runs.add("1", place(needs=Needs((("gpu", "yes"),))))
+    runs = FairQueue()
+    runs.add("1", place(needs=RunConstraints((("gpu", "yes"),))))
     runs.add("2", place())
     assert taken(runs) == ["2"]
     assert taken(runs, gpu="no") == []
@@ -46,8 +46,8 @@ def test_an_executor_gets_only_runs_whose_labels_it_has() -> None:
 
 
 def test_a_full_limit_delays_no_others() -> None:
-    runs = WaitingRuns()
-    limited = Needs(limits=(("job/a", 1),))
+    runs = FairQueue()
+    limited = RunConstraints(limits=(("job/a", 1),))
     for number in range(10):
         runs.add(f"a{number}", place(needs=limited, priority=90))
     runs.add("b", place())
@@ -56,7 +56,7 @@ def test_a_full_limit_delays_no_others() -> None:
 
 
 def test_a_run_that_waits_again_is_the_first_of_its_user() -> None:
-    runs = WaitingRuns()
+    runs = FairQueue()
     runs.add("2", place())
     runs.add("1", place(), is_first=True)
     assert taken(runs) == ["1", "2"]
@@ -64,7 +64,7 @@ def test_a_run_that_waits_again_is_the_first_of_its_user() -> None:
 
 def test_removed_runs_are_not_taken_and_all_others_once() -> None:
     generator = Random(1)  # noqa: S311 - not for secrets
-    runs = WaitingRuns()
+    runs = FairQueue()
     expected = set()
     for number in range(2000):
         user, priority = generator.choice("abcdef"), generator.choice((10, 50))
