@@ -15,7 +15,6 @@ from tests.support.waiting import WAIT_S_MAX
 from tests.support.websocket import ACCEPT, CLOSE, PING, PONG, TEXT, WebSocketClient, handshake
 
 from decube.archives.location.directory import DirectoryLocation
-from decube.parts.jobs.api.rest.log_operations import LOG_ROUTES
 from decube.parts.jobs.api.rest.logs import LogRoutes
 from decube.parts.jobs.logs.run_lookup import RunState
 from decube.serving.part import Part
@@ -59,8 +58,7 @@ class OnlyLogs(Part):
         self._logs, self._cors = logs, cors
 
     def rest(self, streams: RestStreams) -> RestRoutes:
-        routes = LogRoutes(self._logs, streams, self._cors, lambda _: None)
-        return RestRoutes(handlers=routes.handlers(), description=LOG_ROUTES)
+        return RestRoutes(LogRoutes(self._logs, streams, self._cors))
 
 
 @pytest.fixture

@@ -10,17 +10,13 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.objects.objects import Objects
 from decube.parts.jobs.api.local_access import LocalAccess
-from decube.parts.jobs.api.rest.executor_operations import EXECUTOR_ROUTES
+from decube.parts.jobs.api.rest.authentication import authenticated
 from decube.parts.jobs.api.rest.executors import ExecutorRoutes
-from decube.parts.jobs.api.rest.job_operations import JOB_DEFINITION_ROUTES
-from decube.parts.jobs.api.rest.jobs import JobRoutes
-from decube.parts.jobs.api.rest.log_operations import LOG_ROUTES
+from decube.parts.jobs.api.rest.jobs import JobRoutes, refine_job_schemas
 from decube.parts.jobs.api.rest.logs import LogRoutes
-from decube.parts.jobs.api.rest.run_operations import RUN_ROUTES
-from decube.parts.jobs.api.rest.runs import RunRoutes, Waiting
-from decube.parts.jobs.api.rest.schedule_operations import SCHEDULE_ROUTES
+from decube.parts.jobs.api.rest.runs import RunRoutes
 from decube.parts.jobs.api.rest.schedules import ScheduleRoutes
-from decube.parts.jobs.api.rest.secrets import SECRET_ROUTES, SecretRoutes
+from decube.parts.jobs.api.rest.secrets import SecretRoutes
 from decube.parts.jobs.api.services import JobServices
 from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
 from decube.parts.jobs.definitions.catalog import JobCatalog
@@ -42,7 +38,7 @@ from decube.parts.jobs.schedules.service import ScheduleService
 from decube.parts.jobs.schedules.types import SCHEDULES
 from decube.serving.part import Part, Task
 from decube.serving.rest.cors import Cors
-from decube.serving.rest.routes import RestRoutes, RestStreams, joined
+from decube.serving.rest.routes import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -132,28 +128,16 @@ class JobsPart(Part):
     def rest(self, streams: RestStreams) -> RestRoutes:
         """Return the REST routes of jobs, secrets, logs, runs, executors and schedules."""
         services = self.services
-        dispatcher, user_of = services.dispatcher, services.access.user_of
-        waiting = Waiting(
-            dispatcher.wait_until_finished, streams.recheck, dispatcher.with_pending_reason
+        endpoints = authenticated(
+            services.access.user_of,
+            JobRoutes(services.jobs, services.dispatcher.unblock),
+            SecretRoutes(services),
+            LogRoutes(services.logs, streams, self.cors),
+            RunRoutes(services, streams.recheck),
+            ExecutorRoutes(services.dispatcher, streams.recheck),
+            ScheduleRoutes(services.schedules),
         )
-        return RestRoutes(
-            handlers=[
-                *JobRoutes(services.jobs, services.access, dispatcher.unblock).handlers(),
-                *SecretRoutes(services).handlers(),
-                *LogRoutes(services.logs, streams, self.cors, user_of).handlers(),
-                *RunRoutes(services.runs, services.history, waiting, user_of).handlers(),
-                *ExecutorRoutes(dispatcher, user_of, streams.recheck).handlers(),
-                *ScheduleRoutes(services.schedules, user_of).handlers(),
-            ],
-            description=joined(
-                JOB_DEFINITION_ROUTES,
-                SECRET_ROUTES,
-                LOG_ROUTES,
-                RUN_ROUTES,
-                EXECUTOR_ROUTES,
-                SCHEDULE_ROUTES,
-            ),
-        )
+        return RestRoutes(*endpoints, refine_schemas=refine_job_schemas)
 
     def grpc(self) -> Mapping[str, GrpcCall]:
         """Return DeCube's and Octavius' RPCs. Their modules import protobuf, which is slow."""

@@ -41,12 +41,9 @@ _HINT_FOR_OWNER: Final = (
 class LocalAccess:
     """Authenticates requests about jobs, whether access control is on or off.
 
-    Every REST handler for jobs, runs, executors and schedules, including reads, begins with:
-
-        user = self._access.user_of(scope)
-
-    The result is the user for `may_run`, for the run and for the audit log. gRPC handlers begin
-    with `caller_of`.
+    `api.rest.authentication` calls `user_of` before every REST handler, including reads; gRPC
+    handlers begin with `caller_of`. The result is the user for `may_run`, for the run and for the
+    audit log.
     """
 
     def __init__(self, guard: Guard, settings: Settings, data_directory: Path) -> None:

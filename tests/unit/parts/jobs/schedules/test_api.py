@@ -12,9 +12,10 @@ from tests.support.stores import embedded
 from tests.support.waiting import WAIT_S_MAX
 from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 
-from decube.parts.jobs.api.rest.schedule_operations import SCHEDULE_ROUTES
+from decube.parts.jobs.api.rest.authentication import authenticated
 from decube.parts.jobs.api.rest.schedules import ScheduleRoutes
 from decube.serving.part import Part
+from decube.serving.rest.access import set_user
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
 from decube.serving.rest.routes import RestRoutes, RestStreams
 from decube.serving.rest.server import RestServer
@@ -30,11 +31,11 @@ class OnlySchedules(Part):
     """The routes of schedules, for one user."""
 
     def __init__(self, scene: Scene) -> None:
-        self._routes = ScheduleRoutes(scene.schedules, lambda _: ADA)
+        self._routes = ScheduleRoutes(scene.schedules)
 
     def rest(self, streams: RestStreams) -> RestRoutes:
         assert streams
-        return RestRoutes(handlers=self._routes.handlers(), description=SCHEDULE_ROUTES)
+        return RestRoutes(*authenticated(lambda scope: set_user(scope, ADA), self._routes))
 
 
 @asynccontextmanager

@@ -2,35 +2,41 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from litestar import delete, get, post
-from litestar.params import RawBody
-from litestar.types import ASGIApp, Scope
+from litestar.types import Scope
 
 from decube.kit.errors import Unavailable
-from decube.parts.jobs.protocol import Registration, Reports, Runtime, WorkRequest
-from decube.serving.rest.app import IS_DIRECT
-from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.parameters import read_query
+from decube.parts.jobs.protocol import (
+    Registration,
+    Reports,
+    Runtime,
+    Session,
+    Verdicts,
+    Work,
+    WorkRequest,
+)
+from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
+from decube.serving.rest.parameters import (
+    Path,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.responses import Deleted
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, post
 from decube.serving.rest.transport.connection import is_disconnected
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from litestar.handlers import HTTPRouteHandler
-
-    from decube.access.users import User
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.dispatch.sessions import Executor
-EXECUTORS_PATH: Final = "/api/v1/executors"
-EXECUTOR_PATH: Final = f"{EXECUTORS_PATH}/{{name:str}}"
-_registrations = BodyReader(Registration)
-_work_requests = BodyReader(WorkRequest)
-_reports = BodyReader(Reports)
+EXECUTOR_WORK: Final = needs("update", "executors/work", name="name")
+"""The permission of all requests that an executor sends."""
+_EXAMPLE_SESSION: Final = "0123456789abcdef01234567"
+
+ExecutorName = Annotated[str, Path("The executor's name.", schema=NON_EMPTY_STRING)]
+SessionId = Annotated[str, Path("The id of its session.", schema=NON_EMPTY_STRING)]
 
 
 class ExecutorView(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,78 +72,71 @@ def executor_view_of(executor: Executor, running: int) -> ExecutorView:
     )
 
 
-# MERGED The routes of executors; `decube.parts.jobs.protocol` describes them.
-
-_OK, _CREATED = 200, 201
-
-
 class ExecutorRoutes:
-    """Request handlers. `user_of` returns the user of a request, or refuses it.
+    """The handlers of the executor routes. `recheck` authorizes a long poll again after a wait."""
 
-    `recheck` does the same again, for a request that waited.
-    """
-
-    def __init__(
-        self,
-        dispatcher: Dispatcher,
-        user_of: Callable[[Scope], User],
-        recheck: Callable[[Scope], Awaitable[None]],
-    ) -> None:
-        self._recheck = recheck
-        self._user_of = user_of
+    def __init__(self, dispatcher: Dispatcher, recheck: Callable[[Scope], Awaitable[None]]) -> None:
         self._dispatcher = dispatcher
+        self._recheck = recheck
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        work = needs("update", "executors/work", name="name")
-        return [
-            get(EXECUTORS_PATH, opt=needs("list", "executors"))(self.list_executors),
-            post(f"{EXECUTOR_PATH}/sessions", opt=work)(self.open_session),
-            delete(f"{EXECUTOR_PATH}/sessions/{{session:str}}", status_code=_OK, opt=work)(
-                self.end_session
-            ),
-            post(f"{EXECUTOR_PATH}/work", status_code=_OK, opt=work | IS_DIRECT)(self.get_work),
-            post(f"{EXECUTOR_PATH}/reports", status_code=_OK, opt=work | IS_DIRECT)(self.report),
+    @get("/api/v1/executors", needs("list", "executors"), errors=STORE_ERRORS)
+    async def list_executors(self) -> ExecutorList:
+        """List the connected executors."""
+        views = [
+            executor_view_of(executor, running)
+            for executor, running in self._dispatcher.executors()
         ]
+        return ExecutorList(views, len(views))
 
-    async def list_executors(self, scope: Scope) -> ASGIApp:
-        """Read the executors that are connected."""
-        self._user_of(scope)
-        read_query(scope, ())
-        executors = [executor_view_of(*one) for one in self._dispatcher.executors()]
-        return json_response(_OK, ExecutorList(executors, len(executors)))
-
-    async def open_session(self, scope: Scope, body: RawBody) -> ASGIApp:
+    @post(
+        "/api/v1/executors/{name}/sessions",
+        EXECUTOR_WORK,
+        example={"instance": "6f1c2a", "capacity": 4},
+        status=201,
+        errors=(409, *STORE_ERRORS),
+        ignores_query=True,
+    )
+    async def open_executor_session(self, name: ExecutorName, body: Registration) -> Session:
         """Register a process of an executor."""
-        self._user_of(scope)
-        registration = _registrations.read(scope, body)
-        session = await self._dispatcher.register(scope["path_params"]["name"], registration)
-        return json_response(_CREATED, session)
+        return await self._dispatcher.register(name, body)
 
-    async def end_session(self, scope: Scope) -> ASGIApp:
-        """End a session at once, so that its name is free."""
-        self._user_of(scope)
-        names = scope["path_params"]
-        await self._dispatcher.end(names["name"], names["session"])
-        return json_response(_OK, Deleted(deleted=True))
+    @delete(
+        "/api/v1/executors/{name}/sessions/{session}",
+        EXECUTOR_WORK,
+        errors=(409, *STORE_ERRORS),
+        ignores_query=True,
+    )
+    async def end_executor_session(self, name: ExecutorName, session: SessionId) -> Deleted:
+        """End the session of an executor."""
+        await self._dispatcher.end(name, session)
+        return Deleted(deleted=True)
 
-    async def get_work(self, scope: Scope, body: RawBody) -> ASGIApp:
+    @post(
+        "/api/v1/executors/{name}/work",
+        EXECUTOR_WORK,
+        example={"session": _EXAMPLE_SESSION, "free": 1, "wait_seconds": 0},
+        errors=(409, *STORE_ERRORS),
+        fast_path=True,
+        ignores_query=True,
+    )
+    async def get_work(self, scope: Scope, name: ExecutorName, body: WorkRequest) -> Work:
         """Wait for runs to start or to stop."""
-        self._user_of(scope)
-        request = _work_requests.read(scope, body)
-        name = scope["path_params"]["name"]
 
         async def recheck() -> None:
             if is_disconnected(scope):
                 raise Unavailable(f"executor {name} has disconnected")
             await self._recheck(scope)
 
-        return json_response(_OK, await self._dispatcher.work(name, request, recheck))
+        return await self._dispatcher.work(name, body, recheck)
 
-    async def report(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Take reports about attempts."""
-        self._user_of(scope)
-        reports = _reports.read(scope, body)
-        return json_response(
-            _OK, await self._dispatcher.report(scope["path_params"]["name"], reports)
-        )
+    @post(
+        "/api/v1/executors/{name}/reports",
+        EXECUTOR_WORK,
+        example={"session": _EXAMPLE_SESSION, "reports": []},
+        errors=(409, *STORE_ERRORS),
+        fast_path=True,
+        ignores_query=True,
+    )
+    async def report_attempts(self, name: ExecutorName, body: Reports) -> Verdicts:
+        """Report what became of attempts."""
+        return await self._dispatcher.report(name, body)

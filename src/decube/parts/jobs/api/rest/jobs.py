@@ -7,17 +7,17 @@ labels. Requests refuse unknown fields at every level. Stored jobs keep those of
 from __future__ import annotations
 
 from functools import partial
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Annotated, Final, Literal
 
 import msgspec
-from litestar import delete, get, post, put
-from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 from msgspec import UNSET, UnsetType
 
 from decube.kit.errors import Invalid
+from decube.model import labels
 from decube.model.names import shown
 from decube.model.selector_text import parse_selector
+from decube.parts.jobs.definitions.validation import VARIABLE_LENGTH_MAX
 from decube.parts.jobs.types import (
     EnvVars,
     Job,
@@ -28,16 +28,38 @@ from decube.parts.jobs.types import (
     SecretName,
 )
 from decube.serving.rest.access import set_object
-from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.parameters import read_query
+from decube.serving.rest.openapi.schemas import label_map
+from decube.serving.rest.parameters import (
+    ContinueToken,
+    ExpectedVersion,
+    LabelSelector,
+    Limit,
+    Path,
+    Schema,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.preconditions import CHECKS_CONDITIONS, read_condition
-from decube.serving.rest.queries import read_count
+from decube.serving.rest.preconditions import read_condition
 from decube.serving.rest.responses import Deleted, Header, json_response
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
 
-JOBS_PATH: Final = "/api/v1/jobs"
-JOB_PATH: Final = "/api/v1/jobs/{name:str}"
-_CONDITIONAL: Final = {CHECKS_CONDITIONS: True}
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.parts.jobs.definitions.service import DefinitionService
+
+_EXAMPLE_NAME: Final = "hello"
+"""The job in the OpenAPI examples, which work when they are sent one after another."""
+_EXAMPLE: Final = {
+    "name": _EXAMPLE_NAME,
+    "description": "Greets somebody",
+    "command": ["sh", "-c", 'echo "Hello $name"'],
+    "env_vars": {"args": [{"name": "name", "description": "Whom to greet", "required": True}]},
+}
+
+JobName = Annotated[
+    str,
+    Path("The job's name.", schema={"$ref": "#/components/schemas/JobName"}, example=_EXAMPLE_NAME),
+]
 
 
 class JobParameter(Parameter, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -143,129 +165,134 @@ def job_view_of(job: Job) -> JobView:
     )
 
 
-# MERGED The routes of jobs: `/api/v1/jobs` and `/api/v1/jobs/{name}`.
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from litestar.handlers import HTTPRouteHandler
-
-    from decube.access.permissions import Verb
-    from decube.parts.jobs.api.local_access import LocalAccess
-    from decube.parts.jobs.definitions.service import DefinitionService
-    from decube.parts.jobs.types import Job
-    from decube.serving.rest.permissions import RoutePermission
-
-    Unblock = Callable[[str], Awaitable[None]]
-
-
-_OK, _CREATED = 200, 201
-_bodies = BodyReader(JobBody)
-
-
 class JobRoutes:
-    """Request handlers. `unblock` lets the runs of a job try again that wait for its secrets."""
+    """The handlers of the job routes. `unblock` retries the runs that wait for a job's secrets."""
 
-    def __init__(self, jobs: DefinitionService, access: LocalAccess, unblock: Unblock) -> None:
+    def __init__(self, jobs: DefinitionService, unblock: Callable[[str], Awaitable[None]]) -> None:
         self._jobs = jobs
-        self._access = access
         self._unblock = unblock
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        return [
-            get(JOBS_PATH, opt=needs("list", "jobs"))(self.list_jobs),
-            post(JOBS_PATH, opt=needs("create", "jobs"))(self.create_job),
-            get(JOB_PATH, opt=_of_job("get"))(self.get_job),
-            put(JOB_PATH, opt={**_of_job("update"), **_CONDITIONAL})(self.update_job),
-            delete(JOB_PATH, status_code=_OK, opt={**_of_job("delete"), **_CONDITIONAL})(
-                self.delete_job
-            ),
-        ]
-
-    async def list_jobs(self, scope: Scope) -> ASGIApp:
-        """Read a page of jobs."""
-        self._access.user_of(scope)
-        parameters = read_query(scope, ("label_selector", "limit", "continue"))
+    @get("/api/v1/jobs", needs("list", "jobs"), errors=(410, *STORE_ERRORS))
+    async def list_jobs(
+        self,
+        label_selector: LabelSelector = "",
+        limit: Limit = 0,
+        continue_token: ContinueToken = "",
+    ) -> JobList:
+        """List jobs."""
         page = await self._jobs.list(
-            parse_selector(parameters.get("label_selector", "")),
-            limit=read_count(parameters, "limit"),
-            continue_token=parameters.get("continue", ""),
+            parse_selector(label_selector), limit=limit, continue_token=continue_token
         )
         jobs = [job_view_of(job) for job in page.items]
-        return json_response(
-            _OK,
-            JobList(
-                jobs,
-                len(jobs),
-                str(page.resource_version),
-                page.continue_token,
-                page.unreadable,
-                page.unreadable_names,
-            ),
+        return JobList(
+            jobs,
+            len(jobs),
+            str(page.resource_version),
+            page.continue_token,
+            page.unreadable,
+            page.unreadable_names,
         )
 
-    async def get_job(self, scope: Scope) -> ASGIApp:
-        """Read a job."""
-        self._access.user_of(scope)
-        read_query(scope, ())
-        view = job_view_of(await self._jobs.get(scope["path_params"]["name"]))
-        return json_response(_OK, JobFound(view), _etag(view))
+    @post(
+        "/api/v1/jobs",
+        needs("create", "jobs"),
+        example=_EXAMPLE,
+        status=201,
+        response=JobStored,
+        etag=True,
+        errors=(409, *STORE_ERRORS),
+    )
+    async def create_job(self, scope: Scope, body: JobBody) -> ASGIApp:
+        """Publish a job.
 
-    async def create_job(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Publish a job."""
-        self._access.user_of(scope)
-        read_query(scope, ())
-        job = await _bodies.read_large(scope, body)
-        set_object(scope, job.name)
-        if not job.name:
+        The body is Octavius' `metadata.json`, with more fields.
+        """
+        set_object(scope, body.name)
+        if not body.name:
             raise Invalid("name is required", field="name")
-        if job.resource_version not in ("", "0"):
+        if body.resource_version not in ("", "0"):
             raise Invalid(
                 "resource_version must be empty: a new job has none", field="resource_version"
             )
-        view = job_view_of(await self._jobs.create(job.name, job.spec(), job.labels))
-        return json_response(_CREATED, JobStored(view), _etag(view))
+        view = job_view_of(await self._jobs.create(body.name, body.spec(), body.labels))
+        return json_response(201, JobStored(view), _etag(view))
 
-    async def update_job(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Replace the definition of a job."""
-        self._access.user_of(scope)
-        parameters = read_query(scope, ("resource_version",))
-        name, job = scope["path_params"]["name"], await _bodies.read_large(scope, body)
-        if job.name not in ("", name):
+    @get(
+        "/api/v1/jobs/{name}",
+        needs("get", "jobs", name="name"),
+        response=JobFound,
+        etag=True,
+        errors=(404, *STORE_ERRORS),
+    )
+    async def get_job(self, name: JobName) -> ASGIApp:
+        """Read a job."""
+        view = job_view_of(await self._jobs.get(name))
+        return json_response(200, JobFound(view), _etag(view))
+
+    @put(
+        "/api/v1/jobs/{name}",
+        needs("update", "jobs", name="name"),
+        example={**_EXAMPLE, "max_running": 1},
+        response=JobStored,
+        etag=True,
+        conditional=True,
+        errors=(404, 409, *STORE_ERRORS),
+    )
+    async def update_job(
+        self, scope: Scope, name: JobName, body: JobBody, version: ExpectedVersion = ""
+    ) -> ASGIApp:
+        """Replace the definition of a job.
+
+        Absent fields get their defaults. Runs that exist keep the old definition. With
+        `resource_version` (in the body or the query) or `If-Match`, the update succeeds only at
+        that version.
+        """
+        if body.name not in ("", name):
             raise Invalid(
-                f"name {shown(job.name)} differs from {shown(name)} in the URL: it cannot change",
+                f"name {shown(body.name)} differs from {shown(name)} in the URL: it cannot change",
                 field="name",
             )
-        condition = read_condition(
-            scope, parameters.get("resource_version", ""), job.resource_version
-        )
-        spec = job.spec()
+        condition = read_condition(scope, version, body.resource_version)
+        spec = body.spec()
 
-        async def write(version: str) -> Job:
-            return await self._jobs.update(name, spec, job.labels, resource_version=version)
+        async def write(expected: str) -> Job:
+            return await self._jobs.update(name, spec, body.labels, resource_version=expected)
 
         view = job_view_of(await condition.write("job", partial(self._jobs.get, name), write))
-        return json_response(_OK, JobStored(view), _etag(view))
+        return json_response(200, JobStored(view), _etag(view))
 
-    async def delete_job(self, scope: Scope) -> ASGIApp:
-        """Delete a job with its secrets."""
-        self._access.user_of(scope)
-        name = scope["path_params"]["name"]
-        parameters = read_query(scope, ("resource_version",))
-        condition = read_condition(scope, parameters.get("resource_version", ""))
+    @delete(
+        "/api/v1/jobs/{name}",
+        needs("delete", "jobs", name="name"),
+        conditional=True,
+        errors=(409, *STORE_ERRORS),
+    )
+    async def delete_job(
+        self, scope: Scope, name: JobName, version: ExpectedVersion = ""
+    ) -> Deleted:
+        """Delete a job with its secrets.
 
-        async def write(version: str) -> bool:
-            return await self._jobs.delete(name, resource_version=version)
+        Runs that exist continue; one that still needs a secret of the job fails. `deleted` is false
+        if the job did not exist.
+        """
+        condition = read_condition(scope, version)
+
+        async def write(expected: str) -> bool:
+            return await self._jobs.delete(name, resource_version=expected)
 
         is_deleted = await condition.write("job", partial(self._jobs.get, name), write)
-        # Runs that wait for a secret end now.
-        await self._unblock(name)
-        return json_response(_OK, Deleted(is_deleted))
+        await self._unblock(name)  # fails the runs that wait for one of its secrets
+        return Deleted(is_deleted)
 
 
-def _of_job(verb: Verb) -> dict[str, RoutePermission]:
-    return needs(verb, "jobs", name="name")
+def refine_job_schemas(schemas: dict[str, Schema]) -> None:
+    """Add the patterns of job names, labels and variable names to the OpenAPI schemas."""
+    value = {"pattern": f"^{labels.VALUE_PATTERN}$", "maxLength": labels.NAME_LENGTH_MAX}
+    schemas["JobName"] = {"type": "string", "minLength": 1, **value}
+    schemas["JobBody"]["properties"]["labels"] |= label_map({"type": "string", **value})
+    variable = {"pattern": "^[A-Za-z_][A-Za-z0-9_]*$", "maxLength": VARIABLE_LENGTH_MAX}
+    for schema_name in ("JobParameter", "JobSecretName"):
+        schemas[schema_name]["properties"]["name"] |= variable
 
 
 def _etag(view: JobView) -> Header:

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import re
-from typing import TYPE_CHECKING, Final, NamedTuple, cast
+from functools import partial
+from typing import TYPE_CHECKING, Annotated, Final, NamedTuple, cast
 
 import msgspec
-from litestar import get, post, put
-from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.access.users import EXECUTORS
 from decube.kit.errors import DecubeError, Invalid
 from decube.model.names import shown
+from decube.parts.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
 from decube.parts.jobs.api.rest.log_responses import (
     AsgiExchange,
     ByteRange,
@@ -24,22 +24,23 @@ from decube.parts.jobs.api.rest.log_responses import (
     parse_range,
     send_log,
 )
+from decube.parts.jobs.api.rest.runs import RUN_ID_SCHEMA
 from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.protocol import LogAppends, LogOutcome, LogOutcomes
 from decube.parts.jobs.runs.ids import validate_run_id
 from decube.serving.rest.access import user_of
-from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.parameters import read_query
+from decube.serving.rest.openapi.schemas import BINARY, STRING
+from decube.serving.rest.parameters import (
+    Path,
+    Query,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_boolean
-from decube.serving.rest.responses import Response, json_response
+from decube.serving.rest.responses import Response
+from decube.serving.rest.routing import STORE_ERRORS, get, post, put
 from decube.serving.rest.websocket import is_websocket
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
-
-    from litestar.handlers import HTTPRouteHandler
     from litestar.types import Receive, Send
 
     from decube.parts.jobs.api.rest.log_responses import LogSink
@@ -49,15 +50,39 @@ if TYPE_CHECKING:
     from decube.serving.rest.cors import Cors
     from decube.serving.rest.responses import Header
     from decube.serving.rest.routes import RestStreams
-LOG_PATH: Final = "/api/v1/runs/{id:str}/log"
-BATCH_PATH: Final = "/api/v1/executors/{name:str}/logs"
-READ_PARAMETERS: Final = ("attempt", "offset", "limit", "tail", "follow")
-APPEND_PARAMETERS: Final = ("attempt", "offset", "end")
 ATTEMPT_MAX: Final = 1_000_000
 OFFSET_MAX: Final = 1 << 53
 _DIGITS_MAX: Final = 18
 _EVENT_ID: Final = re.compile(rb"([0-9]{1,7}):([0-9]{1,16})")
-_appends = BodyReader(LogAppends)
+
+
+def _parse_integer(name: str, value: str, *, minimum: int = 0, maximum: int = OFFSET_MAX) -> int:
+    if not (value.isascii() and value.isdigit() and len(value) < _DIGITS_MAX):
+        raise Invalid(f"{name} {shown(value)} is not a number", field=name)
+    _validate_range(name, int(value), minimum, maximum)
+    return int(value)
+
+
+LogRunId = Annotated[str, Path("The run's id.", name="id", schema=RUN_ID_SCHEMA)]
+ReadAttempt = Annotated[
+    int,
+    Query(
+        "The attempt, from 1. Without it, the latest one.",
+        parse=partial(_parse_integer, maximum=ATTEMPT_MAX),
+    ),
+]
+ReadOffset = Annotated[int, Query("The first byte, from 0.", parse=_parse_integer)]
+ReadLimit = Annotated[int, Query("The maximum number of bytes.", parse=_parse_integer)]
+TailLines = Annotated[int, Query("Only this number of last lines.", parse=_parse_integer)]
+AppendAttempt = Annotated[
+    int,
+    Query(
+        "The attempt, from 1.",
+        required=True,
+        parse=partial(_parse_integer, minimum=1, maximum=ATTEMPT_MAX),
+    ),
+]
+AppendOffset = Annotated[int, Query("The offset of these bytes in the log.", parse=_parse_integer)]
 
 
 class LogAppended(msgspec.Struct, frozen=True):
@@ -66,13 +91,8 @@ class LogAppended(msgspec.Struct, frozen=True):
     offset: int
 
 
-# MERGED The routes of logs: `/api/v1/runs/{id}/log`.
-
-_OK, _NO_CONTENT, _PARTIAL, _BEYOND = 200, 204, 206, 416
-
-
-class _Facts(NamedTuple):
-    """The length of a log, whether it is complete, and the headers that say so."""
+class _LogInfo(NamedTuple):
+    """The length of a log, whether it is complete, and the response headers that describe it."""
 
     size: int
     is_complete: bool
@@ -80,163 +100,173 @@ class _Facts(NamedTuple):
 
 
 class LogRoutes:
-    """Request handlers. `check_user` raises if a request may not use jobs at all."""
+    """The handlers of the routes that read and append to the logs of runs."""
 
-    def __init__(
-        self,
-        logs: LogService,
-        streams: RestStreams,
-        cors: Cors,
-        check_user: Callable[[Scope], object],
-    ) -> None:
-        self._logs = logs
+    def __init__(self, logs: LogService, streams: RestStreams, cors: Cors) -> None:
+        self._reader = logs.reader
+        self._writer = logs.writer
         self._streams = streams
         self._cors = cors
-        self._check_user = check_user
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        work = needs("update", "executors/work", name="name")
-        return [
-            get(LOG_PATH, opt=needs("get", "runs/log", name="id"))(self.get_log),
-            put(LOG_PATH, opt=needs("update", "runs/log", name="id"))(self.append_log),
-            post(BATCH_PATH, status_code=_OK, opt=work)(self.append_logs),
-        ]
+    @get(
+        "/api/v1/runs/{id}/log",
+        needs("get", "runs/log", name="id"),
+        other_statuses=(204, 206),
+        response={"text/plain": BINARY, "text/event-stream": STRING},
+        errors=(404, 416, *STORE_ERRORS),
+    )
+    async def get_run_log(
+        self,
+        scope: Scope,
+        run_id: LogRunId,
+        *,
+        attempt: ReadAttempt = 0,
+        offset: ReadOffset | None = None,
+        limit: ReadLimit | None = None,
+        tail: TailLines | None = None,
+        follow: Annotated[bool, Query("Whether to wait for more until the log ends.")] = False,
+    ) -> ASGIApp:
+        """Read or follow the log of a run.
 
-    async def append_log(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Append the next bytes."""
-        self._check_user(scope)
-        parameters = read_query(scope, APPEND_PARAMETERS)
-        log = LogId(_run(scope), _number(parameters, "attempt", ATTEMPT_MAX, least=1))
-        offset = _number(parameters, "offset", OFFSET_MAX)
-        is_end = read_boolean(parameters, "end")
-        following = await self._logs.writer.append(log, offset, body, is_end=is_end)
-        return json_response(_OK, LogAppended(following))
-
-    async def append_logs(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Append to many logs."""
-        self._check_user(scope)
-        read_query(scope, ())
-        appends = _appends.read(scope, body).appends
-        # Others were granted the work of all executors.
-        is_executor = EXECUTORS in user_of(scope).groups
-        executor = scope["path_params"]["name"] if is_executor else ""
-        outcomes = await asyncio.gather(*(self._append(one, executor) for one in appends))
-        return json_response(_OK, LogOutcomes(tuple(outcomes)))
-
-    async def _append(self, wanted: LogAppend, executor: str) -> LogOutcome:
-        """Append to one log; an error does not affect the others."""
-        try:
-            log = LogId(int(validate_run_id(wanted.run)), wanted.attempt)
-            _check_range("attempt", wanted.attempt, 1, ATTEMPT_MAX)
-            _check_range("offset", wanted.offset, 0, OFFSET_MAX)
-            following = await self._logs.writer.append(
-                log, wanted.offset, wanted.content, is_end=wanted.end, executor=executor
-            )
-        except DecubeError as error:
-            offset = error.details.get("offset", wanted.offset)
-            return LogOutcome(cast("int", offset), error.code, error.message)
-        return LogOutcome(following)
-
-    async def get_log(self, scope: Scope) -> ASGIApp:
-        """Read a log, or follow it."""
-        self._check_user(scope)
-        parameters = read_query(scope, READ_PARAMETERS)
-        run = str(_run(scope))
-        headers = headers_of(scope)
-        attempt = _number(parameters, "attempt", ATTEMPT_MAX)
-        offset = _number(parameters, "offset", OFFSET_MAX)
+        The bytes as the job wrote them. The headers `decube-log-attempt`, `decube-log-offset`,
+        `decube-log-size`, `decube-log-complete` and `decube-run-over` describe the log. With
+        `Accept: text/event-stream` the log is followed as events, whose ids let a browser continue;
+        the event `end` is the last one. A WebSocket gets text messages.
+        """
+        validate_run_id(run_id)
+        headers, start = headers_of(scope), offset or 0
         has_events = b"text/event-stream" in headers.get(b"accept", b"")
         last_event = headers.get(b"last-event-id", b"") if has_events else b""
         if last_event:
-            attempt, offset = _read_event_id(last_event)
-        selected = await self._logs.reader.select(run, attempt)
-        if "tail" in parameters and not last_event:
-            if "offset" in parameters:
+            attempt, start = _parse_event_id(last_event)
+        log = await self._reader.select(run_id, attempt)
+        if tail is not None and not last_event:
+            if offset is not None:
                 raise Invalid("offset cannot be combined with tail", field="tail")
-            lines = _number(parameters, "tail", OFFSET_MAX)
-            offset = await self._logs.reader.offset_of_tail(selected.id, lines)
-        if has_events or is_websocket(scope) or read_boolean(parameters, "follow"):
-            if "limit" in parameters:
+            start = await self._reader.offset_of_tail(log.id, tail)
+        if has_events or is_websocket(scope) or follow:
+            if limit is not None:
                 raise Invalid("limit cannot be combined with follow", field="limit")
-            return await self._following(selected, offset, has_events=has_events)
-        facts = await self._facts(selected, offset)
-        limit = _number(parameters, "limit", OFFSET_MAX) if "limit" in parameters else facts.size
-        part = ByteRange(min(offset, facts.size), min(offset + limit, facts.size))
-        if "offset" in parameters or "limit" in parameters or "tail" in parameters:
-            return self._answer(selected, part, _OK, facts.headers)
-        return self._range(selected, headers.get(b"range", b""), facts)
+            return await self._stream(log, start, has_events=has_events)
+        info = await self._describe(log, start)
+        if offset is None and limit is None and tail is None:
+            return self._serve_range_header(log, headers.get(b"range", b""), info)
+        end = info.size if limit is None else min(start + limit, info.size)
+        return self._response(log, ByteRange(min(start, info.size), end), 200, info.headers)
 
-    def _range(self, selected: SelectedLog, wanted: bytes, facts: _Facts) -> ASGIApp:
-        """Return the part that the header `Range` names, or everything."""
-        part = parse_range(wanted, facts.size)
-        if part is None:
-            return self._answer(selected, ByteRange(0, facts.size), _OK, facts.headers)
-        if part.start >= part.end:
-            return Response(_BEYOND, b"", ((b"content-range", b"bytes */%d" % facts.size),))
-        place = b"bytes %d-%d/%d" % (part.start, part.end - 1, facts.size)
-        return self._answer(selected, part, _PARTIAL, (*facts.headers, (b"content-range", place)))
+    @put(
+        "/api/v1/runs/{id}/log",
+        needs("update", "runs/log", name="id"),
+        binary_body=True,
+        errors=(404, 409, 413, *STORE_ERRORS),
+    )
+    async def append_run_log(
+        self,
+        run_id: LogRunId,
+        body: bytes,
+        *,
+        attempt: AppendAttempt = 0,
+        offset: AppendOffset = 0,
+        end: Annotated[bool, Query("Whether the log ends with these bytes.")] = False,
+    ) -> LogAppended:
+        """Append to the log of a run, as its executor.
 
-    def _answer(
-        self, selected: SelectedLog, part: ByteRange, status: int, headers: tuple[Header, ...]
+        Bytes before the end of the log are ignored, so that an append can be repeated. After a gap,
+        a 409 has the `offset` at which to continue in its details; it can be lower than before, if
+        the server has crashed or is another one. So keep the log until an append with `end=true`
+        has succeeded: only that waits until everything is saved.
+        """
+        log_id = _log_id(run_id, attempt)
+        return LogAppended(await self._writer.append(log_id, offset, body, is_end=end))
+
+    @post(
+        "/api/v1/executors/{name}/logs", EXECUTOR_WORK, example={"appends": []}, errors=STORE_ERRORS
+    )
+    async def append_run_logs(
+        self, scope: Scope, name: ExecutorName, body: LogAppends
+    ) -> LogOutcomes:
+        """Append to the logs of many runs, as their executor.
+
+        As `appendRunLog`, with at most one append for each log. Each has its own outcome.
+        """
+        # A user who is not an executor was granted this permission for all attempts.
+        executor = name if EXECUTORS in user_of(scope).groups else ""
+        outcomes = await asyncio.gather(*(self._append(chunk, executor) for chunk in body.appends))
+        return LogOutcomes(tuple(outcomes))
+
+    async def _append(self, chunk: LogAppend, executor: str) -> LogOutcome:
+        """Append one chunk of a batch. An error becomes its outcome, and affects no other chunk."""
+        try:
+            log_id = _log_id(chunk.run, chunk.attempt)
+            _validate_range("offset", chunk.offset, 0, OFFSET_MAX)
+            next_offset = await self._writer.append(
+                log_id, chunk.offset, chunk.content, is_end=chunk.end, executor=executor
+            )
+        except DecubeError as error:
+            offset = error.details.get("offset", chunk.offset)
+            return LogOutcome(cast("int", offset), error.code, error.message)
+        return LogOutcome(next_offset)
+
+    def _serve_range_header(self, log: SelectedLog, header: bytes, info: _LogInfo) -> ASGIApp:
+        """Respond with the bytes that a `Range` header selects, or with the whole log."""
+        byte_range = parse_range(header, info.size)
+        if byte_range is None:
+            return self._response(log, ByteRange(0, info.size), 200, info.headers)
+        if byte_range.start >= byte_range.end:
+            return Response(416, b"", ((b"content-range", b"bytes */%d" % info.size),))
+        content_range = b"bytes %d-%d/%d" % (byte_range.start, byte_range.end - 1, info.size)
+        headers = (*info.headers, (b"content-range", content_range))
+        return self._response(log, byte_range, 206, headers)
+
+    def _response(
+        self, log: SelectedLog, byte_range: ByteRange, status: int, headers: tuple[Header, ...]
     ) -> ASGIApp:
-        chunks = self._logs.reader.chunks(selected.id, *part)
-        return RangeResponse(chunks, part, status, headers)
+        return RangeResponse(self._reader.chunks(log.id, *byte_range), byte_range, status, headers)
 
-    async def _facts(self, selected: SelectedLog, offset: int) -> _Facts:
-        size, is_complete = await self._logs.reader.state(selected.id)
-        is_complete = is_complete or selected.is_attempt_over
-        return _Facts(
-            size,
-            is_complete,
-            (
-                (b"decube-log-attempt", b"%d" % selected.id.attempt),
-                (b"decube-log-offset", b"%d" % offset),
-                (b"decube-log-size", b"%d" % size),
-                (b"decube-log-complete", b"true" if is_complete else b"false"),
-                (b"decube-run-over", b"true" if selected.is_run_over else b"false"),
-            ),
+    async def _describe(self, log: SelectedLog, offset: int) -> _LogInfo:
+        size, is_complete = await self._reader.state(log.id)
+        is_complete = is_complete or log.is_attempt_over
+        headers = (
+            (b"decube-log-attempt", b"%d" % log.id.attempt),
+            (b"decube-log-offset", b"%d" % offset),
+            (b"decube-log-size", b"%d" % size),
+            (b"decube-log-complete", b"true" if is_complete else b"false"),
+            (b"decube-run-over", b"true" if log.is_run_over else b"false"),
         )
+        return _LogInfo(size, is_complete, headers)
 
-    async def _following(self, selected: SelectedLog, offset: int, *, has_events: bool) -> ASGIApp:
-        """Return a stream, or a 204, which ends the attempts of a browser to connect again."""
-        facts = await self._facts(selected, offset)
-        if has_events and facts.is_complete and offset >= facts.size:
-            return Response(_NO_CONTENT, b"", ())
+    async def _stream(self, log: SelectedLog, offset: int, *, has_events: bool) -> ASGIApp:
+        """Return a response that follows a log, or a 204 that stops a browser from reconnecting."""
+        info = await self._describe(log, offset)
+        if has_events and info.is_complete and offset >= info.size:
+            return Response(204, b"", ())
 
         async def stream(scope: Scope, receive: Receive, send: Send) -> None:
-            sink: LogSink = PlainTextSink(scope, send, facts.headers)
+            sink: LogSink = PlainTextSink(scope, send, info.headers)
             if is_websocket(scope):
                 sink = WebSocketSink(scope, send, self._cors, offset)
             elif has_events:
-                sink = ServerSentEventSink(send, selected.id, offset)
-            chunks = self._logs.reader.follow(selected.id, offset)
+                sink = ServerSentEventSink(send, log.id, offset)
+            chunks = self._reader.follow(log.id, offset)
             await send_log(chunks, sink, AsgiExchange(scope, receive, send), self._streams)
 
         return stream
 
 
-def _run(scope: Scope) -> int:
-    return int(validate_run_id(scope["path_params"]["id"]))
+def _log_id(run_id: str, attempt: int) -> LogId:
+    run = int(validate_run_id(run_id))
+    _validate_range("attempt", attempt, 1, ATTEMPT_MAX)
+    return LogId(run, attempt)
 
 
-def _number(parameters: Mapping[str, str], name: str, most: int, *, least: int = 0) -> int:
-    """Read a number; absent is 0."""
-    text = parameters.get(name, "0")
-    if not (text.isascii() and text.isdigit() and len(text) < _DIGITS_MAX):
-        raise Invalid(f"{name} {shown(text)} is not a number", field=name)
-    _check_range(name, int(text), least, most)
-    return int(text)
+def _validate_range(name: str, value: int, minimum: int, maximum: int) -> None:
+    if not minimum <= value <= maximum:
+        raise Invalid(f"{name} must be between {minimum} and {maximum}", field=name)
 
 
-def _check_range(name: str, value: int, least: int, most: int) -> None:
-    if not least <= value <= most:
-        raise Invalid(f"{name} must be between {least} and {most}", field=name)
-
-
-def _read_event_id(text: bytes) -> tuple[int, int]:
-    """Read the attempt and the offset from the id of an event."""
-    found = _EVENT_ID.fullmatch(text)
-    if found is None:
+def _parse_event_id(event_id: bytes) -> tuple[int, int]:
+    """Parse the attempt and the offset from a `Last-Event-ID` header."""
+    match = _EVENT_ID.fullmatch(event_id)
+    if match is None:
         raise Invalid("last-event-id is not one of this stream", field="last-event-id")
-    return int(found[1]), int(found[2])
+    return int(match[1]), int(match[2])

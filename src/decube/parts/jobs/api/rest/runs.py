@@ -2,30 +2,45 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from litestar import get, post
-from litestar.params import RawBody
-from litestar.types import ASGIApp, Scope
+from litestar.types import Scope
 
 from decube.kit.errors import Invalid
 from decube.model.names import shown
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.runs.types import Attempt, RunRequest, State
-from decube.serving.rest.access import set_object
-from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.parameters import read_query
+from decube.serving.rest.access import set_object, user_of
+from decube.serving.rest.parameters import (
+    ContinueToken,
+    Limit,
+    Path,
+    Query,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_count
-from decube.serving.rest.responses import json_response
+from decube.serving.rest.routing import STORE_ERRORS, get, post
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.runs.types import Run
-RUNS: Final = "/api/v1/runs"
-RUN: Final = f"{RUNS}/{{id:str}}"
-LIST_PARAMETERS: Final = ("job", "user", "state", "schedule", "limit", "continue")
 WAIT_S_MAX: Final = 60
+_EXAMPLE: Final = {"job": "hello", "arguments": {"name": "Ann"}}
+
+RUN_ID_SCHEMA: Final = {"type": "string", "pattern": "^[1-9][0-9]{18}$"}
+RunId = Annotated[str, Path("The run's id, 19 digits.", name="id", schema=RUN_ID_SCHEMA)]
+StateFilter = Annotated[
+    str,
+    Query(
+        "Only runs in this state, such as `RUNNING`. `IN_DOUBT`: those that wait for a decision."
+    ),
+]
+WaitSeconds = Annotated[
+    int,
+    Query("Answer when the run has finished, or after this number of seconds.", maximum=WAIT_S_MAX),
+]
 
 
 class RunCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -132,121 +147,110 @@ def run_view_of(run: Run) -> RunView:
     )
 
 
-# MERGED The routes of runs: `/api/v1/runs`, `/api/v1/runs/{id}`, and below it `cancel` and `retry`.
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    from litestar.handlers import HTTPRouteHandler
-
-    from decube.access.users import User
-    from decube.parts.jobs.runs.history import RunHistory
-    from decube.parts.jobs.runs.service import RunService
-    from decube.parts.jobs.runs.types import Run
-
-    UserOf = Callable[[Scope], User]
-
-_OK, _CREATED = 200, 201
-_creations = BodyReader(RunCreation)
-_batches = BodyReader(RunBatch)
-
-
-class Waiting(NamedTuple):
-    """How a request waits for a run, and a run for an executor.
-
-    `wait` returns when the run has finished, or after some seconds. After that `recheck` raises if
-    the user may not read it any more. `with_pending_reason` adds why the run has not started.
-    """
-
-    wait: Callable[[str, float], Awaitable[None]]
-    recheck: Callable[[Scope], Awaitable[None]]
-    with_pending_reason: Callable[[Run], Run]
-
-
 class RunRoutes:
-    """Request handlers. `user_of` returns the user of a request, or refuses it."""
+    """The handlers of the run routes. `recheck` authorizes a request again after it waited."""
 
-    def __init__(
-        self, runs: RunService, history: RunHistory, waiting: Waiting, user_of: UserOf
-    ) -> None:
-        self._user_of = user_of
-        self._runs = runs
-        self._history = history
-        self._waiting = waiting
+    def __init__(self, services: JobServices, recheck: Callable[[Scope], Awaitable[None]]) -> None:
+        self._runs = services.runs
+        self._history = services.history
+        self._dispatcher = services.dispatcher
+        self._recheck = recheck
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        one = needs("get", "runs", name="id")
-        change = needs("update", "runs", name="id")
-        return [
-            get(RUNS, opt=needs("list", "runs"))(self.list_runs),
-            post(RUNS, opt=needs("create", "runs"))(self.create_run),
-            post(f"{RUNS}/batch", opt=needs("create", "runs"))(self.create_runs),
-            get(RUN, opt=one)(self.get_run),
-            post(f"{RUN}/cancel", status_code=_OK, opt=change)(self.cancel_run),
-            post(f"{RUN}/retry", opt=needs("create", "runs"))(self.retry_run),
-        ]
+    @get("/api/v1/runs", needs("list", "runs"), errors=STORE_ERRORS)
+    async def list_runs(
+        self,
+        *,
+        job: Annotated[str, Query("Only runs of this job.")] = "",
+        user: Annotated[str, Query("Only runs of this user.")] = "",
+        state: StateFilter = "",
+        schedule: Annotated[str, Query("Only runs of this schedule.")] = "",
+        limit: Limit = 0,
+        continue_token: ContinueToken = "",
+    ) -> RunList:
+        """List runs.
 
-    async def list_runs(self, scope: Scope) -> ASGIApp:
-        """Read a page of runs."""
-        self._user_of(scope)
-        parameters = read_query(scope, LIST_PARAMETERS)
+        The newest first. A page can have fewer than `limit` and a successor.
+        """
         query = RunQuery(
-            job=parameters.get("job", ""),
-            user=parameters.get("user", ""),
-            state=parameters.get("state", "").upper(),
-            schedule=parameters.get("schedule", ""),
-            limit=read_count(parameters, "limit"),
-            before=parameters.get("continue", ""),
+            job=job,
+            user=user,
+            state=state.upper(),
+            schedule=schedule,
+            limit=limit,
+            before=continue_token,
         )
         page = await self._history.list(query)
-        runs = [run_view_of(self._waiting.with_pending_reason(run)) for run in page.runs]
-        return json_response(_OK, RunList(runs, len(runs), page.before))
+        return RunList([self._view(run) for run in page.runs], len(page.runs), page.before)
 
-    async def create_run(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Queue a run."""
-        user = self._user_of(scope)
-        read_query(scope, ())
-        run = await self._runs.queue(user, _creations.read(scope, body).request())
+    @post(
+        "/api/v1/runs",
+        needs("create", "runs"),
+        example=_EXAMPLE,
+        status=201,
+        errors=(404, 409, *STORE_ERRORS),
+    )
+    async def create_run(self, scope: Scope, body: RunCreation) -> RunFound:
+        """Run a job.
+
+        The run is queued durably before the response. All arguments are checked first.
+        """
+        run = await self._runs.queue(user_of(scope), body.request())
         set_object(scope, run.metadata.name)
-        return self._answer(run, _CREATED)
+        return RunFound(self._view(run))
 
-    async def create_runs(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Queue many runs."""
-        user = self._user_of(scope)
-        read_query(scope, ())
-        requests = [run.request() for run in (await _batches.read_large(scope, body)).runs]
-        runs = await self._runs.queue_all(user, requests)
-        return json_response(_CREATED, RunsQueued([run.metadata.name for run in runs]))
+    @post(
+        "/api/v1/runs/batch",
+        needs("create", "runs"),
+        example={"runs": [_EXAMPLE]},
+        status=201,
+        errors=(404, 409, *STORE_ERRORS),
+    )
+    async def create_runs(self, scope: Scope, body: RunBatch) -> RunsQueued:
+        """Run jobs many times.
 
-    async def get_run(self, scope: Scope) -> ASGIApp:
-        """Read a run; with `wait`, after it has finished or after some seconds."""
-        self._user_of(scope)
-        parameters = read_query(scope, ("wait",))
-        run_id = scope["path_params"]["id"]
-        if wait_s := read_count(parameters, "wait"):
-            if wait_s > WAIT_S_MAX:
-                raise Invalid(
-                    f"wait {shown(str(wait_s))} is longer than {WAIT_S_MAX} seconds", field="wait"
-                )
-            await self._waiting.wait(run_id, wait_s)
-            await self._waiting.recheck(scope)
-        return self._answer(await self._runs.get(run_id))
+        If one run is invalid, none is queued.
+        """
+        runs = await self._runs.queue_all(user_of(scope), [run.request() for run in body.runs])
+        return RunsQueued([run.metadata.name for run in runs])
 
-    async def cancel_run(self, scope: Scope) -> ASGIApp:
-        """Cancel a run."""
-        user = self._user_of(scope)
-        read_query(scope, ())
-        run = await self._runs.cancel(scope["path_params"]["id"], user)
-        return self._answer(run)
+    @get("/api/v1/runs/{id}", needs("get", "runs", name="id"), errors=(404, *STORE_ERRORS))
+    async def get_run(self, scope: Scope, run_id: RunId, wait: WaitSeconds = 0) -> RunFound:
+        """Read a run."""
+        if wait > WAIT_S_MAX:
+            raise Invalid(
+                f"wait {shown(str(wait))} is longer than {WAIT_S_MAX} seconds", field="wait"
+            )
+        if wait:
+            await self._dispatcher.wait_until_finished(run_id, wait)
+            await self._recheck(scope)
+        return RunFound(self._view(await self._runs.get(run_id)))
 
-    async def retry_run(self, scope: Scope) -> ASGIApp:
-        """Queue a finished run again."""
-        user = self._user_of(scope)
-        read_query(scope, ())
-        run = await self._runs.retry(scope["path_params"]["id"], user)
+    @post(
+        "/api/v1/runs/{id}/cancel",
+        needs("update", "runs", name="id"),
+        errors=(404, 409, *STORE_ERRORS),
+    )
+    async def cancel_run(self, scope: Scope, run_id: RunId) -> RunFound:
+        """Cancel a run.
+
+        If an executor has it, the run ends when the executor has stopped it.
+        """
+        return RunFound(self._view(await self._runs.cancel(run_id, user_of(scope))))
+
+    @post(
+        "/api/v1/runs/{id}/retry",
+        needs("create", "runs"),
+        status=201,
+        errors=(404, 409, *STORE_ERRORS),
+    )
+    async def retry_run(self, scope: Scope, run_id: RunId) -> RunFound:
+        """Run a finished run again.
+
+        A run in doubt that waits for a decision ends as `LOST` first.
+        """
+        run = await self._runs.retry(run_id, user_of(scope))
         set_object(scope, run.metadata.name)
-        return self._answer(run, _CREATED)
+        return RunFound(self._view(run))
 
-    def _answer(self, run: Run, status: int = _OK) -> ASGIApp:
-        return json_response(status, RunFound(run_view_of(self._waiting.with_pending_reason(run))))
+    def _view(self, run: Run) -> RunView:
+        return run_view_of(self._dispatcher.with_pending_reason(run))

@@ -3,40 +3,46 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import msgspec
-from litestar import delete, get, post, put
-from litestar.params import RawBody
-from litestar.types import ASGIApp, Scope
+from litestar.types import Scope
 
 from decube.kit.errors import Invalid
 from decube.parts.jobs.schedules.service import ScheduleChange
 from decube.parts.jobs.schedules.types import Overlap
-from decube.serving.rest.access import set_object
-from decube.serving.rest.bodies import BodyReader
-from decube.serving.rest.parameters import read_query
+from decube.serving.rest.access import set_object, user_of
+from decube.serving.rest.parameters import (
+    ContinueToken,
+    Limit,
+    Path,
+    Query,
+)
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.queries import read_count
-from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.responses import Deleted
+from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Sequence
     from datetime import datetime
 
-    from litestar.handlers import HTTPRouteHandler
-
-    from decube.access.users import User
     from decube.parts.jobs.schedules.service import ScheduleService
     from decube.parts.jobs.schedules.types import Schedule
-SCHEDULES: Final = "/api/v1/schedules"
-SCHEDULE: Final = f"{SCHEDULES}/{{name:str}}"
-LIST_PARAMETERS: Final = ("limit", "continue", "next")
 NEXT_TIMES: Final = 5
+"""The number of launch times in the response for a single schedule."""
 NEXT_TIMES_MAX: Final = 200
-_AT_ONCE: Final = 20
-"""Next times of a list that are computed before other requests get a turn."""
-_changes = BodyReader(ScheduleChange)
+_TIMES_PER_YIELD: Final = 20
+"""A list request yields to the event loop after computing this many launch times."""
+_EXAMPLE: Final = {"cron": "0 3 * * *", "time_zone": "Europe/Berlin"}
+_UPDATE: Final = needs("update", "schedules", name="name")
+
+ScheduleName = Annotated[str, Path("The schedule's name.", example="nightly")]
+NextCount = Annotated[
+    int,
+    Query(
+        "The number of next times of each schedule; 0 means 1.", name="next", maximum=NEXT_TIMES_MAX
+    ),
+]
 
 
 class ScheduleCreation(ScheduleChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -121,109 +127,105 @@ def schedule_view_of(schedule: Schedule, upcoming: Sequence[datetime]) -> Schedu
     )
 
 
-# MERGED The routes of schedules: `/api/v1/schedules`, `/api/v1/schedules/NAME`, and actions below it.
-
-
-_OK, _CREATED = 200, 201
-_creations = BodyReader(ScheduleCreation)
-
-
 class ScheduleRoutes:
-    """Request handlers. `user_of` returns the user of a request, or refuses it."""
+    """The handlers of the schedule routes."""
 
-    def __init__(self, schedules: ScheduleService, user_of: Callable[[Scope], User]) -> None:
+    def __init__(self, schedules: ScheduleService) -> None:
         self._schedules = schedules
-        self._user_of = user_of
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return what the application routes to."""
-        change = needs("update", "schedules", name="name")
-        return [
-            get(SCHEDULES, opt=needs("list", "schedules"))(self.list_schedules),
-            post(SCHEDULES, opt=needs("create", "schedules"))(self.create_schedule),
-            get(SCHEDULE, opt=needs("get", "schedules", name="name"))(self.get_schedule),
-            put(SCHEDULE, opt=change)(self.update_schedule),
-            delete(SCHEDULE, status_code=_OK, opt=needs("delete", "schedules", name="name"))(
-                self.delete_schedule
-            ),
-            post(f"{SCHEDULE}/pause", status_code=_OK, opt=change)(self.pause_schedule),
-            post(f"{SCHEDULE}/resume", status_code=_OK, opt=change)(self.resume_schedule),
-            post(f"{SCHEDULE}/trigger", opt=needs("create", "runs"))(self.trigger_schedule),
-        ]
-
-    async def list_schedules(self, scope: Scope) -> ASGIApp:
-        """Read a page of schedules, each with its next times."""
-        self._user_of(scope)
-        parameters = read_query(scope, LIST_PARAMETERS)
-        page = await self._schedules.list(
-            read_count(parameters, "limit"), parameters.get("continue", "")
-        )
-        count = read_count(parameters, "next") or 1
+    @get("/api/v1/schedules", needs("list", "schedules"), errors=(410, *STORE_ERRORS))
+    async def list_schedules(
+        self, limit: Limit = 0, continue_token: ContinueToken = "", next_count: NextCount = 0
+    ) -> ScheduleList:
+        """List schedules."""
+        page = await self._schedules.list(limit, continue_token)
+        count = next_count or 1
         if count > NEXT_TIMES_MAX:
             raise Invalid(f"next is above {NEXT_TIMES_MAX}", field="next")
         views: list[ScheduleView] = []
         for schedule in page.items:
-            if len(views) * count % _AT_ONCE < count:
+            if len(views) * count % _TIMES_PER_YIELD < count:
                 await asyncio.sleep(0)
             views.append(schedule_view_of(schedule, self._schedules.next_times(schedule, count)))
-        listed = ScheduleList(
+        return ScheduleList(
             views, len(views), page.continue_token, page.unreadable, page.unreadable_names
         )
-        return json_response(_OK, listed)
 
-    async def create_schedule(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Create a schedule."""
-        user = self._user_of(scope)
-        read_query(scope, ())
-        creation = await _creations.read_large(scope, body)
-        set_object(scope, creation.name)
-        return self._answer(await self._schedules.create(creation.name, creation, user), _CREATED)
+    @post(
+        "/api/v1/schedules",
+        needs("create", "schedules"),
+        example={"name": "nightly", "job": "hello", "arguments": {"name": "Ann"}, **_EXAMPLE},
+        status=201,
+        errors=(404, 409, *STORE_ERRORS),
+    )
+    async def create_schedule(self, scope: Scope, body: ScheduleCreation) -> ScheduleFound:
+        """Run a job at certain times.
 
-    async def get_schedule(self, scope: Scope) -> ASGIApp:
+        `cron` has five fields or is a word like `@daily`, in the clock of `time_zone`. `at` is the
+        date of a single run. The response has the next times.
+        """
+        set_object(scope, body.name)
+        return self._response(await self._schedules.create(body.name, body, user_of(scope)))
+
+    @get(
+        "/api/v1/schedules/{name}",
+        needs("get", "schedules", name="name"),
+        errors=(404, *STORE_ERRORS),
+    )
+    async def get_schedule(self, name: ScheduleName) -> ScheduleFound:
         """Read a schedule."""
-        self._user_of(scope)
-        read_query(scope, ())
-        return self._answer(await self._schedules.get(_name(scope)))
+        return self._response(await self._schedules.get(name))
 
-    async def update_schedule(self, scope: Scope, body: RawBody) -> ASGIApp:
-        """Change fields of a schedule."""
-        user = self._user_of(scope)
-        read_query(scope, ())
-        change = await _changes.read_large(scope, body)
-        return self._answer(await self._schedules.update(_name(scope), change, user))
+    @put("/api/v1/schedules/{name}", _UPDATE, example=_EXAMPLE, errors=(404, 409, *STORE_ERRORS))
+    async def update_schedule(
+        self, scope: Scope, name: ScheduleName, body: ScheduleChange
+    ) -> ScheduleFound:
+        """Change fields of a schedule.
 
-    async def delete_schedule(self, scope: Scope) -> ASGIApp:
-        """Delete a schedule."""
-        self._user_of(scope)
-        read_query(scope, ())
-        return json_response(_OK, Deleted(await self._schedules.delete(_name(scope))))
+        Absent fields stay. Its runs then belong to the user of this request.
+        """
+        return self._response(await self._schedules.update(name, body, user_of(scope)))
 
-    async def pause_schedule(self, scope: Scope) -> ASGIApp:
-        """Start no runs until the schedule is resumed."""
-        return await self._set_paused(scope, paused=True)
+    @delete(
+        "/api/v1/schedules/{name}",
+        needs("delete", "schedules", name="name"),
+        errors=(409, *STORE_ERRORS),
+    )
+    async def delete_schedule(self, name: ScheduleName) -> Deleted:
+        """Delete a schedule.
 
-    async def resume_schedule(self, scope: Scope) -> ASGIApp:
-        """Start runs again."""
-        return await self._set_paused(scope, paused=False)
+        Its runs stay.
+        """
+        return Deleted(await self._schedules.delete(name))
 
-    async def trigger_schedule(self, scope: Scope) -> ASGIApp:
-        """Start a run now."""
-        user = self._user_of(scope)
-        read_query(scope, ())
-        run_id = await self._schedules.trigger(_name(scope), user)
+    @post("/api/v1/schedules/{name}/pause", _UPDATE, errors=(404, 409, *STORE_ERRORS))
+    async def pause_schedule(self, name: ScheduleName) -> ScheduleFound:
+        """Pause a schedule."""
+        return self._response(await self._schedules.set_paused(name, paused=True))
+
+    @post("/api/v1/schedules/{name}/resume", _UPDATE, errors=(404, 409, *STORE_ERRORS))
+    async def resume_schedule(self, name: ScheduleName) -> ScheduleFound:
+        """Resume a schedule.
+
+        The times of the pause are not caught up.
+        """
+        return self._response(await self._schedules.set_paused(name, paused=False))
+
+    @post(
+        "/api/v1/schedules/{name}/trigger",
+        needs("create", "runs"),
+        status=201,
+        errors=(404, 409, *STORE_ERRORS),
+    )
+    async def trigger_schedule(self, scope: Scope, name: ScheduleName) -> ScheduleTriggered:
+        """Start a run of a schedule now.
+
+        `overlap` applies: by default, only if no earlier run is unfinished.
+        """
+        run_id = await self._schedules.trigger(name, user_of(scope))
         set_object(scope, run_id)
-        return json_response(_CREATED, ScheduleTriggered(run_id))
+        return ScheduleTriggered(run_id)
 
-    async def _set_paused(self, scope: Scope, *, paused: bool) -> ASGIApp:
-        self._user_of(scope)
-        read_query(scope, ())
-        return self._answer(await self._schedules.set_paused(_name(scope), paused=paused))
-
-    def _answer(self, schedule: Schedule, status: int = _OK) -> ASGIApp:
+    def _response(self, schedule: Schedule) -> ScheduleFound:
         upcoming = self._schedules.next_times(schedule, NEXT_TIMES)
-        return json_response(status, ScheduleFound(schedule_view_of(schedule, upcoming)))
-
-
-def _name(scope: Scope) -> str:
-    name: str = scope["path_params"]["name"]
-    return name
+        return ScheduleFound(schedule_view_of(schedule, upcoming))

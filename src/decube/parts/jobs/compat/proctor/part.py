@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from decube.parts.jobs.compat.proctor.rest import ProctorRoutes
 from decube.parts.jobs.compat.proctor.schedules import V1, V2, ProctorScheduleRoutes
 from decube.serving.part import Part
-from decube.serving.rest.routes import Description, RestRoutes, RestStreams
+from decube.serving.rest.routes import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from decube.parts.jobs.api.services import JobServices
@@ -23,13 +23,8 @@ class ProctorPart(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:
         """Return Proctor's routes, which are left out of the OpenAPI document."""
-        routes = ProctorRoutes(self._services, streams, self._cors)
-        schedules = [
-            handler
-            for dialect in (V1, V2)
-            for handler in ProctorScheduleRoutes(self._services, dialect).handlers()
-        ]
         return RestRoutes(
-            handlers=[*routes.handlers(), *schedules],
-            description=Description(operations=(), types=()),
+            ProctorRoutes(self._services, streams, self._cors),
+            *ProctorScheduleRoutes(self._services, V1).endpoints(),
+            *ProctorScheduleRoutes(self._services, V2).endpoints(),
         )

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import codecs
+from functools import partial
 from typing import TYPE_CHECKING, Final
 
-from litestar import get, post
-from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import Invalid, NotFound
@@ -30,6 +29,7 @@ from decube.parts.jobs.definitions.validation import may_run
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.types import JobSpec
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
+from decube.serving.rest.routing import delete, get, post
 from decube.serving.rest.websocket import (
     GOING_AWAY,
     INTERNAL_ERROR,
@@ -41,7 +41,6 @@ from decube.serving.rest.websocket import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from litestar.handlers import HTTPRouteHandler
     from litestar.types import Receive, Send
 
     from decube.kit.errors import DecubeError
@@ -54,6 +53,11 @@ if TYPE_CHECKING:
 NOT_A_NUMBER: Final = "Failed to translate path parameter to uint64"
 
 
+proctor_get: Final = partial(get, documented=False, ignores_query=True)
+proctor_post: Final = partial(post, documented=False, ignores_query=True)
+proctor_delete: Final = partial(delete, documented=False, ignores_query=True)
+
+
 class ProctorRoutes:
     """The HTTP handlers for Proctor's executions, logs, metadata and secrets."""
 
@@ -63,34 +67,18 @@ class ProctorRoutes:
         self._streams = streams
         self._cors = cors
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return the route handlers with their permissions."""
-        return [
-            get("/ping", opt=PUBLIC_ROUTE)(self.ping),
-            post("/execution", opt=needs("create", "runs"))(self.execute),
-            get("/execution/{id:str}/status", opt=needs("get", "runs", name="id"))(self.status),
-            get("/execution/logs", opt=needs("get", "runs/log"))(self.logs),
-            get(["/metadata", "/jobs/metadata"], opt=needs("list", "jobs"))(self.list_metadata),
-            post(["/metadata", "/jobs/metadata"], opt=needs("update", "jobs"))(self.save_metadata),
-            post(["/secret", "/jobs/secrets"], opt=needs("update", "jobs/secrets"))(
-                self.save_secrets
-            ),
-            post("/jobs/execute", opt=needs("create", "runs"))(self.execute_v1),
-            get("/jobs/execute/{id:str}/status", opt=needs("get", "runs", name="id"))(
-                self.status_v1
-            ),
-            get("/jobs/logs", opt=needs("get", "runs/log"))(self.logs),
-        ]
-
+    @proctor_get("/ping", PUBLIC_ROUTE)
     async def ping(self) -> ASGIApp:
         """Respond to Proctor's health check."""
         return text_response(OK, "pong")
 
-    async def execute(self, scope: Scope, body: RawBody) -> ASGIApp:
+    @proctor_post("/execution", needs("create", "runs"))
+    async def execute(self, scope: Scope, body: bytes) -> ASGIApp:
         """Queue a run."""
         return await with_text_errors(self._execute(scope, body, execution_of))
 
-    async def execute_v1(self, scope: Scope, body: RawBody) -> ASGIApp:
+    @proctor_post("/jobs/execute", needs("create", "runs"))
+    async def execute_v1(self, scope: Scope, body: bytes) -> ASGIApp:
         """Queue a run for a version 1 client, which identifies it by `name`."""
         return await with_text_errors(
             self._execute(scope, body, lambda run: {"name": run.metadata.name})
@@ -104,6 +92,7 @@ class ProctorRoutes:
         )
         return json_response(CREATED, view(await self._services.runs.queue(user, request)))
 
+    @proctor_get("/execution/{id}/status", needs("get", "runs", name="id"))
     async def status(self, scope: Scope) -> ASGIApp:
         """Read a run."""
         self._user_of(scope)
@@ -115,6 +104,7 @@ class ProctorRoutes:
         except (Invalid, NotFound):
             return text_response(NOT_FOUND, "Execution context not Found")
 
+    @proctor_get("/jobs/execute/{id}/status", needs("get", "runs", name="id"))
     async def status_v1(self, scope: Scope) -> ASGIApp:
         """Read the state of a run for a version 1 client."""
         self._user_of(scope)
@@ -125,6 +115,8 @@ class ProctorRoutes:
         status = execution_of(run).status
         return text_response(OK, status if status in ("SUCCEEDED", "FAILED") else "WAITING")
 
+    @proctor_get("/execution/logs", needs("get", "runs/log"))
+    @proctor_get("/jobs/logs", needs("get", "runs/log"))
     async def logs(self, scope: Scope) -> ASGIApp:
         """Stream the log of a run over a WebSocket."""
         self._user_of(scope)
@@ -157,6 +149,8 @@ class ProctorRoutes:
 
         return stream
 
+    @proctor_get("/metadata", needs("list", "jobs"))
+    @proctor_get("/jobs/metadata", needs("list", "jobs"))
     async def list_metadata(self, scope: Scope) -> ASGIApp:
         """Read the jobs that the user may run."""
         user = self._user_of(scope)
@@ -169,7 +163,9 @@ class ProctorRoutes:
             if not token:
                 return json_response(OK, jobs)
 
-    async def save_metadata(self, scope: Scope, body: RawBody) -> ASGIApp:
+    @proctor_post("/metadata", needs("update", "jobs"))
+    @proctor_post("/jobs/metadata", needs("update", "jobs"))
+    async def save_metadata(self, scope: Scope, body: bytes) -> ASGIApp:
         """Create or update job definitions."""
         return await with_text_errors(self._save_metadata(scope, body))
 
@@ -186,7 +182,9 @@ class ProctorRoutes:
                 await jobs.update(metadata.name, spec, job.metadata.labels)
         return text_response(CREATED)
 
-    async def save_secrets(self, scope: Scope, body: RawBody) -> ASGIApp:
+    @proctor_post("/secret", needs("update", "jobs/secrets"))
+    @proctor_post("/jobs/secrets", needs("update", "jobs/secrets"))
+    async def save_secrets(self, scope: Scope, body: bytes) -> ASGIApp:
         """Replace the secrets of a job."""
         return await with_text_errors(self._save_secrets(scope, body))
 

@@ -10,8 +10,6 @@ import hashlib
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
-from litestar import delete, get, post
-from litestar.params import RawBody
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import AlreadyExists, Invalid, NotFound
@@ -26,7 +24,12 @@ from decube.parts.jobs.compat.proctor.messages import (
     json_response,
     text_response,
 )
-from decube.parts.jobs.compat.proctor.rest import NOT_A_NUMBER
+from decube.parts.jobs.compat.proctor.rest import (
+    NOT_A_NUMBER,
+    proctor_delete,
+    proctor_get,
+    proctor_post,
+)
 from decube.parts.jobs.definitions.validation import validate_receivers
 from decube.parts.jobs.schedules.recurrence import parse_cron
 from decube.parts.jobs.schedules.service import ScheduleChange
@@ -36,11 +39,10 @@ from decube.serving.rest.permissions import needs
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
-    from litestar.handlers import HTTPRouteHandler
-
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.schedules.types import Schedule
     from decube.parts.jobs.types import Job
+    from decube.serving.rest.routing import Endpoint
 
 _TAGS, _GROUP = "proctor/tags", "proctor/group"
 _SECONDS_FIELD: Final = "0 "
@@ -57,19 +59,18 @@ class ProctorScheduleRoutes:
         self._user_of = services.access.user_of
         self._schedules = services.schedules
 
-    def handlers(self) -> list[HTTPRouteHandler]:
-        """Return the route handlers with their permissions."""
-        collection_path = self._dialect.path
-        path = f"{collection_path}/{{name:str}}"
-        remove = needs("delete", "schedules", name="name")
+    def endpoints(self) -> list[Endpoint]:
+        """Return the schedule routes under this API version's path."""
+        collection = self._dialect.path
+        path = f"{collection}/{{name}}"
         return [
-            post(collection_path, opt=needs("create", "schedules"))(self.create),
-            get(collection_path, opt=needs("list", "schedules"))(self.list_schedules),
-            get(path, opt=needs("get", "schedules", name="name"))(self.get_schedule),
-            delete(path, status_code=OK, opt=remove)(self.remove),
+            proctor_post(collection, needs("create", "schedules")).bind(self.create),
+            proctor_get(collection, needs("list", "schedules")).bind(self.list_schedules),
+            proctor_get(path, needs("get", "schedules", name="name")).bind(self.get_schedule),
+            proctor_delete(path, needs("delete", "schedules", name="name")).bind(self.remove),
         ]
 
-    async def create(self, scope: Scope, body: RawBody) -> ASGIApp:
+    async def create(self, scope: Scope, body: bytes) -> ASGIApp:
         """Create a schedule."""
         try:
             return await self._create(scope, body)
@@ -114,10 +115,9 @@ class ProctorScheduleRoutes:
             if not token:
                 return json_response(OK, views) if views else self._text(NO_CONTENT)
 
-    async def get_schedule(self, scope: Scope) -> ASGIApp:
+    async def get_schedule(self, scope: Scope, name: str) -> ASGIApp:
         """Read a schedule."""
         self._user_of(scope)
-        name = scope["path_params"]["name"]
         if not (name.isascii() and name.isdigit()):
             return self._text(BAD_REQUEST, NOT_A_NUMBER)
         try:
@@ -125,10 +125,9 @@ class ProctorScheduleRoutes:
         except (Invalid, NotFound):
             return self._text(NOT_FOUND, "Schedule list is not found")
 
-    async def remove(self, scope: Scope) -> ASGIApp:
+    async def remove(self, scope: Scope, name: str) -> ASGIApp:
         """Delete a schedule."""
         self._user_of(scope)
-        name = scope["path_params"]["name"]
         if not (name.isascii() and name.isdigit()):
             return self._text(BAD_REQUEST, NOT_A_NUMBER)
         await self._schedules.delete(name)
