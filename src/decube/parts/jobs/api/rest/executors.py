@@ -1,4 +1,4 @@
-"""Responses about executors."""
+"""The REST routes of executors: `/api/v1/executors`. `jobs.protocol` specifies their messages."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ SessionId = Annotated[str, Path("The id of its session.", schema=NON_EMPTY_STRIN
 
 
 class ExecutorView(msgspec.Struct, frozen=True, kw_only=True):
-    """An executor that is connected. It runs at most `capacity` jobs at once."""
+    """A connected executor, which runs at most `capacity` jobs at once."""
 
     name: str
     labels: dict[str, str]
@@ -52,14 +52,14 @@ class ExecutorView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ExecutorList(msgspec.Struct, frozen=True):
-    """The executors by name."""
+    """The connected executors, sorted by name."""
 
     executors: list[ExecutorView]
     count: int
 
 
 def executor_view_of(executor: Executor, running: int) -> ExecutorView:
-    """Return the flat form of an executor."""
+    """Convert a stored executor to its API representation."""
     meta, spec = executor.metadata, executor.spec
     return ExecutorView(
         name=meta.name,

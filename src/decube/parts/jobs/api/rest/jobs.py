@@ -1,7 +1,7 @@
-"""Bodies of requests and responses about jobs.
+"""The REST routes of job definitions: `/api/v1/jobs`.
 
-A job is flat: the fields of Octavius' `metadata.json` and those of `JobSpec`, beside its name and
-labels. Requests refuse unknown fields at every level. Stored jobs keep those of newer releases.
+A job's JSON is flat: the fields of `JobSpec`, next to its name and labels. Requests reject unknown
+fields at every level, while stored jobs keep the fields of newer releases.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ JobName = Annotated[
 
 
 class JobParameter(Parameter, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A parameter. It reaches the job as an environment variable."""
+    """A parameter of a job, passed to it as an environment variable."""
 
 
 class JobSecretName(SecretName, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
@@ -71,25 +71,25 @@ class JobSecretName(SecretName, frozen=True, omit_defaults=True, forbid_unknown_
 
 
 class JobRetries(Retries, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """How often a failed run is started again."""
+    """The retry policy of a job's runs."""
 
 
 class JobNotification(Notification, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """A receiver that learns when a run of the job ends."""
+    """A receiver that is notified when a run of the job finishes."""
 
 
 class JobVariables(EnvVars, frozen=True, omit_defaults=True, forbid_unknown_fields=True):
-    """The environment variables of a job."""
+    """The secrets and parameters that a job receives as environment variables."""
 
     secrets: tuple[JobSecretName, ...] = ()
     args: tuple[JobParameter, ...] = ()
 
 
 class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A job to publish. Absent fields have their defaults, also in an update.
+    """The request body that creates or replaces a job. Absent fields get their defaults.
 
-    In an update, `name` must be that in the URL or absent. With `resource_version`, it succeeds
-    only at that version. The last four fields are those of the server, and have no effect.
+    In an update, `name` must be absent or match the URL, and `resource_version` is a precondition.
+    The last four fields are set by the server, and ignored here.
     """
 
     name: str = ""
@@ -104,12 +104,12 @@ class JobBody(JobSpec, frozen=True, kw_only=True, forbid_unknown_fields=True):
     generation: int | UnsetType = UNSET
 
     def spec(self) -> JobSpec:
-        """Return what is stored: values of the stored types, which can be compared."""
+        """Convert the body to a `JobSpec` of the stored types, so that specs can be compared."""
         return msgspec.convert(msgspec.to_builtins(self), JobSpec)
 
 
 class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
-    """A published job."""
+    """A published job, as the API returns it."""
 
     name: str
     labels: dict[str, str]
@@ -121,14 +121,14 @@ class JobView(JobSpec, frozen=True, kw_only=True, omit_defaults=False):
 
 
 class JobStored(msgspec.Struct, frozen=True):
-    """A published job, after a write."""
+    """The response to creating or updating a job."""
 
     job: JobView
     success: Literal[True] = True
 
 
 class JobFound(msgspec.Struct, frozen=True):
-    """The requested job."""
+    """The response with one job."""
 
     job: JobView
     found: Literal[True] = True
@@ -151,7 +151,7 @@ class JobList(msgspec.Struct, frozen=True):
 
 
 def job_view_of(job: Job) -> JobView:
-    """Return the flat form of a job."""
+    """Convert a stored job to its API representation."""
     metadata = job.metadata
     return JobView(
         **msgspec.structs.asdict(job.spec),

@@ -1,4 +1,4 @@
-"""Bodies of the routes of logs."""
+"""The REST routes of run logs: `/api/v1/runs/{id}/log`, and the batch upload of executors."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ AppendOffset = Annotated[int, Query("The offset of these bytes in the log.", par
 
 
 class LogAppended(msgspec.Struct, frozen=True):
-    """The answer to an append: the offset of the next one."""
+    """The response to a log append: the offset of the next append."""
 
     offset: int
 

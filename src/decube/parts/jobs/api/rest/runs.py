@@ -1,4 +1,4 @@
-"""Bodies of requests and responses about runs."""
+"""The REST routes of runs: `/api/v1/runs`."""
 
 from __future__ import annotations
 
@@ -44,9 +44,10 @@ WaitSeconds = Annotated[
 
 
 class RunCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A run to queue. A repeated `idempotency_key` gives the same run again.
+    """The request body that queues a run.
 
-    `priority` null means that of the job. `callback_url` gets the result.
+    Repeating an `idempotency_key` returns the first run. A null `priority` means the job's. The
+    result is posted to `callback_url`.
     """
 
     job: str
@@ -56,7 +57,7 @@ class RunCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
     callback_url: str = ""
 
     def request(self) -> RunRequest:
-        """Return the request for the service."""
+        """Convert the body to the service's `RunRequest`."""
         return RunRequest(
             job=self.job,
             arguments=self.arguments,
@@ -67,15 +68,15 @@ class RunCreation(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fiel
 
 
 class RunBatch(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """Runs to queue together: all or, if one is invalid, none."""
+    """The request body that queues several runs. If one is invalid, none is queued."""
 
     runs: tuple[RunCreation, ...]
 
 
 class RunView(msgspec.Struct, frozen=True, kw_only=True):
-    """A run. Secret arguments are not shown.
+    """A run as the API returns it, without its secret arguments.
 
-    `attempt` is the number of the current start; `attempts` has the earlier ones.
+    `attempt` is the number of the current attempt; `attempts` lists the earlier ones.
     """
 
     id: str
@@ -101,7 +102,7 @@ class RunView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RunFound(msgspec.Struct, frozen=True):
-    """One run."""
+    """The response with one run."""
 
     run: RunView
 
@@ -113,7 +114,7 @@ class RunsQueued(msgspec.Struct, frozen=True):
 
 
 class RunList(msgspec.Struct, frozen=True):
-    """Runs, the newest first. `continue` is the token of the next page, or ""."""
+    """A page of runs, newest first. `continue` is the token of the next page, or ""."""
 
     runs: list[RunView]
     count: int
@@ -121,7 +122,7 @@ class RunList(msgspec.Struct, frozen=True):
 
 
 def run_view_of(run: Run) -> RunView:
-    """Return the flat form of a run."""
+    """Convert a stored run to its API representation."""
     meta, spec, status = run.metadata, run.spec, run.status
     return RunView(
         id=meta.name,

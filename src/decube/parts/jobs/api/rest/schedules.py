@@ -1,4 +1,4 @@
-"""Bodies of requests and responses about schedules."""
+"""The REST routes of schedules: `/api/v1/schedules`."""
 
 from __future__ import annotations
 
@@ -46,16 +46,16 @@ NextCount = Annotated[
 
 
 class ScheduleCreation(ScheduleChange, frozen=True, kw_only=True, forbid_unknown_fields=True):
-    """A schedule to create: `name`, `job`, and either `cron` or `at`."""
+    """The request body that creates a schedule: `name`, `job`, and either `cron` or `at`."""
 
     name: str
 
 
 class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
-    """A schedule. Secret arguments are not shown.
+    """A schedule as the API returns it, without its secret arguments.
 
-    `next` has the next times, with the offset of the time zone. `last_time` is the latest time that
-    was decided: it has a run, or a reason why there is none.
+    `next` lists the next launch times, with the offset of the time zone. `last_time` is the latest
+    launch time, which has either `last_run` or, if it was skipped, `last_reason`.
     """
 
     name: str
@@ -78,7 +78,7 @@ class ScheduleView(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ScheduleFound(msgspec.Struct, frozen=True):
-    """One schedule."""
+    """The response with one schedule."""
 
     schedule: ScheduleView
 
@@ -98,13 +98,13 @@ class ScheduleList(msgspec.Struct, frozen=True):
 
 
 class ScheduleTriggered(msgspec.Struct, frozen=True):
-    """The id of the new run."""
+    """The response to triggering a schedule: the id of the new run."""
 
     id: str
 
 
 def schedule_view_of(schedule: Schedule, upcoming: Sequence[datetime]) -> ScheduleView:
-    """Return the flat form of a schedule with its next times."""
+    """Convert a stored schedule and its next launch times to the API representation."""
     meta, spec, status = schedule.metadata, schedule.spec, schedule.status
     return ScheduleView(
         name=meta.name,
@@ -117,7 +117,7 @@ def schedule_view_of(schedule: Schedule, upcoming: Sequence[datetime]) -> Schedu
         catch_up_seconds=spec.catch_up_seconds,
         paused=spec.paused,
         user=spec.user,
-        next=[moment.isoformat(timespec="seconds") for moment in upcoming],
+        next=[time.isoformat(timespec="seconds") for time in upcoming],
         last_time=status.last_time,
         last_run=status.last_run,
         last_reason=status.last_reason,

@@ -1,4 +1,4 @@
-"""The routes of secrets: `/api/v1/jobs/{name}/secrets`. No response contains a value."""
+"""The REST routes of job secrets: `/api/v1/jobs/{name}/secrets`. No response contains a value."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ DeclaredSecret = Annotated[str, Path("The name of a secret in `env_vars.secrets`
 
 
 class SecretValue(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """The value of a secret, which nothing shows again."""
+    """The request body that sets a secret. The value is never returned."""
 
     value: str
 
@@ -38,20 +38,20 @@ class SecretInfo(msgspec.Struct, frozen=True):
 
 
 class SecretList(msgspec.Struct, frozen=True):
-    """The secrets of a job."""
+    """The secrets that a job declares, without their values."""
 
     secrets: list[SecretInfo]
     count: int
 
 
 class SecretStored(msgspec.Struct, frozen=True):
-    """The name of the secret that has a new value."""
+    """The response to setting a secret."""
 
     name: str
 
 
 class EncryptedAgain(msgspec.Struct, frozen=True):
-    """The number of jobs, schedules and runs with values that another key had encrypted."""
+    """The result of a key rotation: the number of objects that were re-encrypted."""
 
     count: int
 
