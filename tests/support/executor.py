@@ -1,4 +1,4 @@
-"""A real executor process, its guard and its jobs."""
+"""A real executor process, its supervisor and its jobs."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class ExecutorProcess:
 
     @property
     def pid(self) -> int:
-        """The process of the executor, not of its guard."""
+        """The process of the executor, not of its supervisor."""
         assert self._process is not None
         return self._process.pid
 
@@ -73,14 +73,14 @@ class ExecutorProcess:
         self.send(signal.SIGKILL)
         self.wait()
 
-    def guard(self) -> int:
-        """Return the process of the guard."""
+    def supervisor(self) -> int:
+        """Return the process of the supervisor."""
         return next(
             pid for pid in self.processes() if b" import main; main()" in _read(pid, "cmdline")
         )
 
     def processes(self) -> list[int]:
-        """Return the guard and all jobs, which have the data directory in their environment."""
+        """Return the pids of the supervisor and all jobs, found by this data directory."""
         marks = str(self.directory).encode()
         pids = [int(path.name) for path in Path("/proc").iterdir() if path.name.isdigit()]
         return [
@@ -99,7 +99,7 @@ class ExecutorProcess:
         wait_until(self._kill_others, "all processes of the executor have ended")
 
     def _kill_others(self) -> bool:
-        """Kill the guard and all jobs, also one that the guard has just started."""
+        """Kill the supervisor and all jobs, also one that the supervisor has just started."""
         found = self.processes()
         for pid in found:
             with suppress(ProcessLookupError):

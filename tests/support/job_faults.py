@@ -35,8 +35,8 @@ class Faults:
 
         Without any server, the request that follows would wait, and no fault could end.
         """
-        servers = [one for one in self._fleet.servers if one not in self._ends]
-        executors = [one for one in self._fleet.executors if one not in self._ends]
+        servers = [server for server in self._fleet.servers if server not in self._ends]
+        executors = [executor for executor in self._fleet.executors if executor not in self._ends]
         healthy = [*(servers if len(servers) > 1 else ()), *executors]
         if not healthy:
             return

@@ -117,11 +117,11 @@ class Fleet:
 
 
 def power_cut(executor: ExecutorProcess) -> None:
-    """Kill an executor with its guard and its jobs."""
+    """Kill an executor with its supervisor and its jobs."""
     executor.kill()
-    # First the guard, which would otherwise record that its jobs were killed.
+    # First the supervisor, which would otherwise record that its jobs were killed.
     with contextlib.suppress(StopIteration, ProcessLookupError):
-        os.kill(executor.guard(), signal.SIGKILL)
+        os.kill(executor.supervisor(), signal.SIGKILL)
     for pid in executor.processes():
         with contextlib.suppress(ProcessLookupError):
             os.kill(pid, signal.SIGKILL)

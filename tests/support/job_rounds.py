@@ -106,4 +106,4 @@ def check(runs: Sequence[dict[str, Any]], lines: Sequence[str]) -> None:
         assert events[-2:] == [(last, "begin"), (last, "end")], facts
         assert max(Counter(events).values()) == 1, f"an attempt started twice: {facts}"
         assert events == sorted(events), f"two attempts ran at once: {facts}"
-        assert [one["number"] for one in run["attempts"]] == list(range(1, last)), facts
+        assert [attempt["number"] for attempt in run["attempts"]] == list(range(1, last)), facts

@@ -58,8 +58,8 @@ def reports_of(
 ) -> tuple[Report, ...]:
     """Return one report about each attempt."""
     return tuple(
-        Report(run=one.run, attempt=one.attempt, state=state, exit_code=exit_code)
-        for one in assignments
+        Report(run=assignment.run, attempt=assignment.attempt, state=state, exit_code=exit_code)
+        for assignment in assignments
     )
 
 

@@ -85,7 +85,9 @@ class RealJobServer:
     ) -> RealRun:
         """Publish a job and queue a run of it."""
         name, variables = f"job-{next(self._names)}", environment or {}
-        parameters = [{"name": one, "secret": one in secret_names} for one in variables]
+        parameters = [
+            {"name": variable, "secret": variable in secret_names} for variable in variables
+        ]
         what = {"command": command} if command else {"image_name": "none"}
         job = {"name": name, "env_vars": {"args": parameters}, **what, **fields}
         self.client.call("POST", JOBS, body=job)

@@ -82,8 +82,8 @@ class Executor:
             if has_ended(len(reports) // len(EVENTS)):
                 return
             reports = tuple(
-                Report(run=one.run, attempt=one.attempt, state=state, exit_code=code)
-                for one in work.assignments
+                Report(run=assignment.run, attempt=assignment.attempt, state=state, exit_code=code)
+                for assignment in work.assignments
                 for state, code in EVENTS
             )
 

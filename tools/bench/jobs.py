@@ -51,8 +51,8 @@ async def rate(server: Server, backlog: int, runs: int) -> tuple[float, float]:
             await executor.register()
         begun_s, cpu_s = time.monotonic(), server.cpu_s()
         async with asyncio.TaskGroup() as tasks:
-            for one in clients:
-                tasks.create_task(queue(one, f"short-{backlog}", (runs + SPARE) // CLIENTS))
+            for client in clients:
+                tasks.create_task(queue(client, f"short-{backlog}", (runs + SPARE) // CLIENTS))
             for executor in executors:
                 tasks.create_task(executor.work(has_ended))
         return runs / (ended_s - begun_s), 1e6 * (used_s - cpu_s) / runs
@@ -87,10 +87,12 @@ def _commands(bench: Bench) -> list[str]:
         delays_ms.append(delay_ms)
         peer.append(commands.celery_rate(bench))
     compared = "Celery and Redis are not installed"
-    known = [one for one in peer if one is not None]
-    if known:
-        ratio = statistics.median(own) / statistics.median(known)
-        compared = f"Celery on Redis: {statistics.median(known):,.0f}/s; {ratio:.2f}x (target: 1x)"
+    measured = [rate for rate in peer if rate is not None]
+    if measured:
+        ratio = statistics.median(own) / statistics.median(measured)
+        compared = (
+            f"Celery on Redis: {statistics.median(measured):,.0f}/s; {ratio:.2f}x (target: 1x)"
+        )
     return [
         f"- commands, {commands.AT_ONCE} at once: {statistics.median(own):,.0f}/s; {compared}",
         (

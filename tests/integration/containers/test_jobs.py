@@ -78,13 +78,13 @@ def test_timeouts_cancellation_and_memory(server: JobServer) -> None:
 def test_a_job_outlives_its_executor_but_not_its_lease(
     server: JobServer, executor: ExecutorProcess, containerd: Containerd
 ) -> None:
-    """The guard stops the container, although the executor is dead."""
+    """The supervisor stops the container, although the executor is dead."""
     run = server.submit("sh", "-c", READY, image_name=IMAGE)
     wait_until(lambda: run.log == b"ready\n", "the job runs")
     executor.kill()
     executor.start("--runtime", "container", "--containerd", str(containerd.socket))
     wait_until(lambda: len(server.registrations) == 2, "it is back")
-    assert [one.run for one in server.registrations[-1].resumed] == [run.id]
+    assert [attempt.run for attempt in server.registrations[-1].resumed] == [run.id]
     assert containerd.pods()
     server.lease_s = 3
     executor.kill()
@@ -94,15 +94,15 @@ def test_a_job_outlives_its_executor_but_not_its_lease(
     wait_until(lambda: not containerd.pods(), "the pod is removed")
 
 
-def test_pods_of_a_killed_guard_are_removed(
+def test_pods_of_a_killed_supervisor_are_removed(
     server: JobServer, executor: ExecutorProcess, containerd: Containerd
 ) -> None:
     run = server.submit("sh", "-c", READY, image_name=IMAGE, on_lost="fail")
     wait_until(lambda: run.log == b"ready\n", "the job runs")
-    guard = executor.guard()
+    supervisor = executor.supervisor()
     executor.kill()
-    os.kill(guard, signal.SIGKILL)
-    wait_until(lambda: not is_alive(guard), "the guard has ended")
+    os.kill(supervisor, signal.SIGKILL)
+    wait_until(lambda: not is_alive(supervisor), "the supervisor has ended")
     assert containerd.pods()
     executor.start("--runtime", "container", "--containerd", str(containerd.socket))
     server.wait(run, "LOST")

@@ -47,7 +47,7 @@ def test_jobs_end_before_another_attempt_starts(
     (_, until_s), *_ = server.sessions.values()
     wait_until(lambda: not is_alive(pid), "the job has ended")
     assert float(beat.read_text().splitlines()[-1].split()[0]) < until_s
-    jobs = [one for one in executor.processes() if one != executor.guard()]
+    jobs = [pid for pid in executor.processes() if pid != executor.supervisor()]
     wait_until(lambda: [*filter(is_alive, jobs)] == [kept_pid], "only the kept job runs")
     assert (run.attempt, kept.attempt) == (1, 1)
 
@@ -61,7 +61,9 @@ def test_a_job_that_was_stopped_with_the_lease_starts_again(
     pause(executor.pid)
     wait_until(lambda: not is_alive(pid), "the job has ended")
     executor.send(signal.SIGCONT)
-    wait_until(lambda: [one.attempt for one in run.reports] == [1, 2], "the next attempt runs")
+    wait_until(
+        lambda: [report.attempt for report in run.reports] == [1, 2], "the next attempt runs"
+    )
 
 
 def test_a_job_that_ends_during_a_registration_starts_again(
@@ -96,34 +98,36 @@ def test_the_output_of_a_lost_attempt_arrives_when_its_executor_is_back(
     assert (run.state, run.log) == ("LOST", f"{pid}\nlate\n".encode())
 
 
-def test_a_killed_guard_is_replaced(server: JobServer, executor: ExecutorProcess) -> None:
+def test_a_killed_supervisor_is_replaced(server: JobServer, executor: ExecutorProcess) -> None:
     """Its jobs have no parent that sees their end, so they start again or fail."""
     executor.start()
     run, pid = started(server, "sh", "-c", "echo $$; exec sleep 300")
     kept, kept_pid = started(server, "sh", "-c", "echo $$; exec sleep 300", on_lost="keep")
-    os.kill(executor.guard(), signal.SIGKILL)
+    os.kill(executor.supervisor(), signal.SIGKILL)
     wait_until(lambda: not is_alive(pid) and not is_alive(kept_pid), "the jobs have ended")
     wait_until(lambda: run.attempt == 2 and run.log, "the next attempt")
-    assert server.wait(kept).reason.startswith("its result is not known")
+    assert server.wait(kept).reason.startswith("its result is unknown")
 
 
-def test_a_job_starts_although_the_guard_was_killed_before(
+def test_a_job_starts_although_the_supervisor_was_killed_before(
     server: JobServer, executor: ExecutorProcess
 ) -> None:
     """Its run stayed ASSIGNED, and the executor did not end any more."""
     executor.start()
     server.wait(server.submit("true"))
-    guard = executor.guard()
-    pause(guard)
+    supervisor = executor.supervisor()
+    pause(supervisor)
     run = server.submit("echo", "hello")
     wait_until(lambda: run.attempt == 1, "the executor has the run")
-    os.kill(guard, signal.SIGKILL)
+    os.kill(supervisor, signal.SIGKILL)
     assert server.wait(run).state == "SUCCEEDED"
 
 
-def test_a_guard_without_an_executor_ends(server: JobServer, executor: ExecutorProcess) -> None:
+def test_a_supervisor_without_an_executor_ends(
+    server: JobServer, executor: ExecutorProcess
+) -> None:
     executor.start()
     server.wait(server.submit("true"))
-    guard = executor.guard()
+    supervisor = executor.supervisor()
     executor.kill()
-    wait_until(lambda: not is_alive(guard), "the guard has ended")
+    wait_until(lambda: not is_alive(supervisor), "the supervisor has ended")

@@ -91,9 +91,9 @@ def test_a_run_is_queued_read_cancelled_and_repeated(api: Api) -> None:
     again = api.call("RetryRun", pb.RetryRunRequest(id=run.id)).run
     assert (again.retry_of, again.arguments) == (run.id, {"name": "Ann"})
     page = api.call("ListRuns", pb.ListRunsRequest(limit=1))
-    assert [one.id for one in page.runs] == [again.id]
+    assert [listed.id for listed in page.runs] == [again.id]
     more = pb.ListRunsRequest(limit=1, continuation_token=page.next_continuation_token)
-    assert [one.id for one in api.call("ListRuns", more).runs] == [run.id]
+    assert [listed.id for listed in api.call("ListRuns", more).runs] == [run.id]
 
     with pytest.raises(grpc.RpcError) as refused:
         api.call("CreateRun", pb.CreateRunRequest(job="hello"))

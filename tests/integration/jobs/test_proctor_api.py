@@ -46,7 +46,7 @@ SCHEDULE = {
 }
 
 
-class Answer(NamedTuple):
+class TextResponse(NamedTuple):
     status: int
     body: str
 
@@ -69,16 +69,16 @@ class Proctor(NamedTuple):
         credentials = {"Email-Id": "ada@example.com", "Access-Token": self.token}
         return {**credentials, "Client-Version": "v2.0.0"}
 
-    def call(self, method: str, path: str, body: object = None) -> Answer:
+    def call(self, method: str, path: str, body: object = None) -> TextResponse:
         data = None if body is None else json.dumps(body).encode()
         request = urllib.request.Request(
             f"http://{self.node.rest_address}{path}", data, self.headers, method=method
         )
         try:
-            with urllib.request.urlopen(request, timeout=30) as answer:  # noqa: S310 - http
-                return Answer(answer.status, answer.read().decode())
+            with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 - http
+                return TextResponse(response.status, response.read().decode())
         except urllib.error.HTTPError as error:
-            return Answer(error.code, error.read().decode())
+            return TextResponse(error.code, error.read().decode())
 
     async def log(self, query: str, route: str = "/execution/logs") -> tuple[list[str], str]:
         """Read a log, and return its lines and the reason of the end."""
@@ -118,13 +118,13 @@ def without_jobs(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Proctor]:
 
 
 async def test_a_job_is_published_and_run(proctor: Proctor) -> None:
-    assert proctor.call("GET", "/ping") == Answer(200, "pong")
+    assert proctor.call("GET", "/ping") == TextResponse(200, "pong")
     assert proctor.call("GET", "/metadata").json() == []
     for _ in range(2):
-        assert proctor.call("POST", "/metadata", [METADATA]) == Answer(201, "")
+        assert proctor.call("POST", "/metadata", [METADATA]) == TextResponse(201, "")
     assert proctor.call("GET", "/metadata").json() == [METADATA]
     secrets = {"job_name": "hello", "secrets": {"KEY": "correct horse"}}
-    assert proctor.call("POST", "/secret", secrets) == Answer(201, "")
+    assert proctor.call("POST", "/secret", secrets) == TextResponse(201, "")
 
     started = proctor.call("POST", "/execution", {"name": "hello", "args": {"name": "Ann"}})
     assert started.status == 201
@@ -162,12 +162,12 @@ async def test_a_job_is_published_and_run(proctor: Proctor) -> None:
 
 def test_a_schedule_is_created_listed_and_removed(proctor: Proctor) -> None:
     proctor.call("POST", "/metadata", [METADATA])
-    assert proctor.call("GET", "/schedule") == Answer(204, "")
+    assert proctor.call("GET", "/schedule") == TextResponse(204, "")
     created = proctor.call("POST", "/schedule", SCHEDULE)
     assert created.status == 201, created
     schedule = created.json()
     assert {**schedule, **SCHEDULE, "cron": "0 */5 * * * *"} == schedule
-    assert proctor.call("POST", "/schedule", SCHEDULE) == Answer(
+    assert proctor.call("POST", "/schedule", SCHEDULE) == TextResponse(
         409, "Schedule job name and args duplicate is found"
     )
     assert proctor.call("GET", "/schedule").json() == [schedule]
@@ -182,7 +182,7 @@ def test_a_schedule_is_created_listed_and_removed(proctor: Proctor) -> None:
 
     path = f"/schedule/{schedule['id']}"
     assert proctor.call("GET", path).json() == schedule
-    assert proctor.call("DELETE", path) == Answer(200, "Schedule delete is successful")
+    assert proctor.call("DELETE", path) == TextResponse(200, "Schedule delete is successful")
     assert proctor.call("GET", path).status == 404
 
 
@@ -200,7 +200,9 @@ def test_a_schedule_is_created_listed_and_removed(proctor: Proctor) -> None:
 def test_a_wrong_schedule_gets_the_text_of_proctor(
     without_jobs: Proctor, change: dict[str, Any], status: int, text: str
 ) -> None:
-    assert without_jobs.call("POST", "/schedule", {**SCHEDULE, **change}) == Answer(status, text)
+    assert without_jobs.call("POST", "/schedule", {**SCHEDULE, **change}) == TextResponse(
+        status, text
+    )
 
 
 def test_null_is_an_empty_value(proctor: Proctor) -> None:
@@ -213,14 +215,14 @@ def test_null_is_an_empty_value(proctor: Proctor) -> None:
 
 
 def test_errors_have_the_status_that_the_client_expects(without_jobs: Proctor) -> None:
-    malformed = Answer(400, "Failed to parse request body from CLI")
+    malformed = TextResponse(400, "Failed to parse request body from CLI")
     assert without_jobs.call("POST", "/execution", []) == malformed
     assert without_jobs.call("POST", "/execution", {}).status == 400
     assert without_jobs.call("POST", "/execution", {"name": "absent"}).status == 404
-    assert without_jobs.call("GET", "/execution/x/status") == Answer(
+    assert without_jobs.call("GET", "/execution/x/status") == TextResponse(
         400, "Failed to translate path parameter to uint64"
     )
-    absent = Answer(404, "Execution context not Found")
+    absent = TextResponse(404, "Execution context not Found")
     assert without_jobs.call("GET", "/execution/1/status") == absent
     assert without_jobs._replace(token="").call("GET", "/metadata").status == 401
 
@@ -230,11 +232,11 @@ async def test_the_first_version_has_its_own_routes(proctor: Proctor) -> None:
     assert proctor.call("GET", "/jobs/metadata").json() == [METADATA]
     assert proctor.call("POST", "/jobs/secrets", {"job_name": "hello"}).status == 201
     name = proctor.call("POST", "/jobs/execute", {"name": "hello"}).json()["name"]
-    assert proctor.call("GET", f"/jobs/execute/{name}/status") == Answer(200, "WAITING")
-    assert proctor.call("GET", "/jobs/execute/absent/status") == Answer(404, "")
+    assert proctor.call("GET", f"/jobs/execute/{name}/status") == TextResponse(200, "WAITING")
+    assert proctor.call("GET", "/jobs/execute/absent/status") == TextResponse(404, "")
     rest = with_local_token(RestClient(proctor.node.rest_address, 30))
     rest.call("POST", f"/api/v1/runs/{name}/cancel")
-    assert proctor.call("GET", f"/jobs/execute/{name}/status") == Answer(200, "FAILED")
+    assert proctor.call("GET", f"/jobs/execute/{name}/status") == TextResponse(200, "FAILED")
     assert (await proctor.log(f"job_name={name}", "/jobs/logs"))[0] == []
 
     wanted = {
@@ -248,14 +250,14 @@ async def test_the_first_version_has_its_own_routes(proctor: Proctor) -> None:
     schedule = proctor.call("POST", "/jobs/schedule", wanted).json()
     assert schedule == {**wanted, "id": schedule["id"], "time": "0 0 3 * * *"}
     assert proctor.call("GET", "/jobs/schedule").json() == [schedule]
-    assert proctor.call("POST", "/jobs/schedule", {**wanted, "time": "x"}) == Answer(
+    assert proctor.call("POST", "/jobs/schedule", {**wanted, "time": "x"}) == TextResponse(
         400, "Cron expression invalid"
     )
     path = f"/jobs/schedule/{schedule['id']}"
-    assert proctor.call("DELETE", path) == Answer(
+    assert proctor.call("DELETE", path) == TextResponse(
         200, f"Successfully unscheduled Job ID: {schedule['id']}"
     )
-    assert proctor.call("GET", path) == Answer(404, "Job not found")
+    assert proctor.call("GET", path) == TextResponse(404, "Job not found")
 
 
 def test_access_control_decides_about_the_token(proctor: Proctor, tmp_path: Path) -> None:

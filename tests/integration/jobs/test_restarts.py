@@ -137,8 +137,8 @@ async def test_a_job_outlives_the_promotion_of_a_standby(tmp_path: Path) -> None
             executor.start()
             file.touch()
             with client(standby) as api:
-                for one in (run_id, api.post("runs", json=body).json()["run"]["id"]):
-                    ended = api.get(f"runs/{one}?wait=60", timeout=90).json()["run"]
+                for queued_id in (run_id, api.post("runs", json=body).json()["run"]["id"]):
+                    ended = api.get(f"runs/{queued_id}?wait=60", timeout=90).json()["run"]
                     assert (ended["state"], ended["attempt"]) == ("SUCCEEDED", 1)
         finally:
             executor.close()

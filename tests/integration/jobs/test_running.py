@@ -44,7 +44,10 @@ def test_a_run_is_followed_and_its_exit_code_is_that_of_the_command(decube: Cli)
     failed = decube("jobs", "run", "hello", "name=Bob", "code=7", "--wait")
     assert (failed.stdout, failed.returncode) == ("hello Bob\n", 7), failed.stderr
     listed = json.loads(decube("jobs", "runs", "--job", "hello", "-o", "json").stdout)["runs"]
-    assert [(one["state"], one["exit_code"]) for one in listed] == [("FAILED", 7), ("SUCCEEDED", 0)]
+    assert [(entry["state"], entry["exit_code"]) for entry in listed] == [
+        ("FAILED", 7),
+        ("SUCCEEDED", 0),
+    ]
 
 
 def test_an_executor_connects_to_a_server_with_the_kubernetes_api(tmp_path: Path) -> None:

@@ -49,7 +49,7 @@ def test_the_runs_of_a_stopped_executor_say_so_and_follow_their_policy(tmp_path:
             wait_until(lambda: facts(server, retried)["state"] == "RUNNING", "it runs elsewhere")
             again = facts(server, retried)
             assert (again["attempt"], again["executor"]) == (2, second.name)
-            assert [one["reason"] for one in again["attempts"]] == [reason]
+            assert [attempt["reason"] for attempt in again["attempts"]] == [reason]
             for run in (failed, kept):
                 wait_until(lambda run=run: facts(server, run)["state"] != "RUNNING", "it ended")
                 ended = facts(server, run)

@@ -126,7 +126,7 @@ def test_an_executor_imports_neither_the_server_nor_the_parser() -> None:
     assert not {"cyclopts", "litestar", "grpc", "rich", "typing_extensions"} & set(modules)
 
 
-def test_the_guard_imports_next_to_nothing() -> None:
+def test_the_supervisor_imports_next_to_nothing() -> None:
     program = "import sys; import decube.parts.jobs.executor.supervisor.main; print(*sys.modules)"
     root = Path(__file__).parents[4] / "src"
     done = subprocess.run(
@@ -137,9 +137,9 @@ def test_the_guard_imports_next_to_nothing() -> None:
         timeout=60,
     )
     own = {name for name in done.stdout.split() if name.startswith("decube.")}
-    guard = "decube.parts.jobs.executor"
-    parents = {"decube.kit", "decube.parts", "decube.parts.jobs", "decube.kit.boot_clock", guard}
-    assert {name for name in own if not name.startswith(f"{guard}.supervisor")} == parents
+    executor = "decube.parts.jobs.executor"
+    parents = {"decube.kit", "decube.parts", "decube.parts.jobs", "decube.kit.boot_clock", executor}
+    assert {name for name in own if not name.startswith(f"{executor}.supervisor")} == parents
     assert not {"asyncio", "dataclasses", "msgspec", "subprocess", "shutil"} & {
         *done.stdout.split()
     }

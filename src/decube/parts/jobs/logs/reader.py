@@ -81,7 +81,7 @@ class LogReader:
         raise NotFound(
             f"the log of run {log.run} is on server {server}",
             server=server,
-            hint="ask that server, or set jobs.log_location to a place that all servers use",
+            hint="ask that server, or set jobs.log_location to a location that all servers use",
         )
 
     async def state(self, log_id: LogId) -> LogState:

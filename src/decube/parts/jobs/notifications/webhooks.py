@@ -91,7 +91,7 @@ class WebhookClient:
                 writer.close()
             _raise_for_status(url, response)
         except TimeoutError as error:
-            raise Unavailable(f"{url.host} did not answer in time") from error
+            raise Unavailable(f"{url.host} did not respond in time") from error
         except ssl.SSLError as error:
             raise Unavailable(f"{url.host} has no valid TLS: {error.reason or error}") from error
         except OSError as error:

@@ -296,17 +296,17 @@ def _read_request(kind: Kind[Run], run_id: str) -> RangeRequest:
     return RangeRequest(range=KeyRange(kind.root.encode() + run_id.encode()))
 
 
-def in_batches(items: Iterable[T], txn_of: Callable[[T], Txn]) -> Iterator[list[T]]:
+def in_batches(updates: Iterable[T], txn_of: Callable[[T], Txn]) -> Iterator[list[T]]:
     """Split writes into batches that fit a transaction. An oversized write goes alone."""
     batch: list[T] = []
     size = 0
-    for item in items:
-        writes = txn_of(item).success
+    for update in updates:
+        writes = txn_of(update).success
         added = sum(len(write.value) for write in writes if isinstance(write, Put))
         if batch and (len(batch) == BATCH_MAX or size + added > BATCH_BYTES_MAX):
             yield batch
             batch, size = [], 0
-        batch.append(item)
+        batch.append(update)
         size += added
     if batch:
         yield batch

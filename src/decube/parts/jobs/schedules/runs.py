@@ -22,7 +22,6 @@ if TYPE_CHECKING:
     from decube.parts.jobs.definitions.catalog import JobCatalog
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.service import RunService
-    from decube.parts.jobs.schedules.runs import ScheduledRun
 
 
 class ScheduledRun(msgspec.Struct, frozen=True, kw_only=True):

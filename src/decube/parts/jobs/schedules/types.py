@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import datetime, timedelta
 from itertools import islice
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 import msgspec
 
@@ -15,9 +15,6 @@ from decube.model.names import check_name
 from decube.objects.kind import Kind
 from decube.parts.jobs.schedules.recurrence import parse_cron, parse_zone
 from decube.parts.jobs.types import Notification
-
-if TYPE_CHECKING:
-    from decube.parts.jobs.schedules.types import Schedule
 
 Overlap = Literal["skip", "queue", "replace", "allow"]
 """The concurrency policy at a launch time while an earlier run of the schedule is unfinished.

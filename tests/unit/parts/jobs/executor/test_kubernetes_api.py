@@ -16,7 +16,7 @@ from tests.support.certificates import TestAuthority
 
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.http.messages import encode_response_head, read_request_head
-from decube.parts.jobs.executor.runtimes.kubernetes_api import Cluster
+from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -33,7 +33,7 @@ class Network:
         self.directory = directory
         self.ca = TestAuthority(directory)
 
-    def cluster(self, **user: object) -> Cluster:
+    def cluster(self, **user: object) -> NamespaceClient:
         """Return a client with a kubeconfig that has this user."""
         server = f"https://127.0.0.1:{self.port}"
         cluster = {"server": server, "certificate-authority": str(self.ca.ca_file)}
@@ -44,7 +44,7 @@ class Network:
             "current-context": "test",
         }
         (self.directory / "config").write_text(json.dumps(config))
-        return Cluster(str(self.directory / "config"), "", "default")
+        return NamespaceClient(str(self.directory / "config"), "", "default")
 
     async def serve_api(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Respond with the target of the request."""

@@ -99,7 +99,7 @@ async def test_a_redirect_is_not_followed() -> None:
         (b"SSH-2.0-OpenSSH\r\n", "is not HTTP"),
         (b"HTTP/1.1 200 OK\r\nx: 1\r\n", "ended early"),
         (b"HTTP/1.1 200 OK\r\nx: " + b"1" * 100_000, "is too long|is not HTTP"),
-        (b"", "did not answer in time"),
+        (b"", "did not respond in time"),
     ],
 )
 async def test_other_responses_are_failures_that_can_be_repeated(

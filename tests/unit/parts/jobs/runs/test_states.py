@@ -42,8 +42,8 @@ def on(run: Run, session: str = "s1") -> Run:
 
 
 def report(run: Run, state: str, session: str = "s1", code: int | None = None) -> Run:
-    one = Report(run=ID, attempt=run.status.attempt, state=state, exit_code=code)  # type: ignore[arg-type]
-    return apply_report(run, one, session, NOW)
+    report = Report(run=ID, attempt=run.status.attempt, state=state, exit_code=code)  # type: ignore[arg-type]
+    return apply_report(run, report, session, NOW)
 
 
 def test_a_run_succeeds() -> None:
@@ -105,7 +105,7 @@ def test_a_failure_is_retried_with_a_growing_delay() -> None:
     assert delays == [timedelta(seconds=10), timedelta(seconds=15)]
     run = report(on(run), "FAILED", code=1)
     assert (run.status.state, run.status.attempt) == ("FAILED", 3)
-    assert [one.exit_code for one in run.status.attempts] == [1, 1]
+    assert [attempt.exit_code for attempt in run.status.attempts] == [1, 1]
 
 
 def test_a_job_that_ends_its_executors_is_not_retried_forever() -> None:

@@ -68,8 +68,14 @@ def test_clocks_can_change_by_half_an_hour(
     zone = "Australia/Lord_Howe"
     start = parse_date(day, zone)
     every = [(start + timedelta(minutes=n)).astimezone(parse_zone(zone)) for n in range(26 * 60)]
-    matching = [one for one in every if one.minute in minutes and one.hour in hours]
-    expected = [f"{one:%H:%M%z}" for one in matching if f"{one:%Y-%m-%d}" == day]
+    matching = [
+        local_time
+        for local_time in every
+        if local_time.minute in minutes and local_time.hour in hours
+    ]
+    expected = [
+        f"{local_time:%H:%M%z}" for local_time in matching if f"{local_time:%Y-%m-%d}" == day
+    ]
     assert times_on(day, cron, zone) == expected
 
 

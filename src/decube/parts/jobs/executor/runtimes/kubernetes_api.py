@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from lightkube.config.models import User
 
     from decube.client.http_client import Response
-    from decube.parts.jobs.executor.runtimes.kubernetes_api import NamespaceClient
 
 CALL_S_MAX: Final = 60.0
 STREAM_S_MAX: Final = 60.0
@@ -87,7 +86,7 @@ class NamespaceClient:
         try:
             response = await self._client.send(request)
         except (Unavailable, ConfigError, OSError) as error:
-            raise Unavailable(f"the cluster does not answer: {error}") from error
+            raise Unavailable(f"the cluster does not respond: {error}") from error
         _raise_for_status(response)
         decoded: dict[str, Any] = json.loads(response.body)
         return decoded
@@ -143,7 +142,7 @@ def _raise_for_status(response: Response) -> None:
         try:
             message = str(json.loads(response.body)["message"])
         except (ValueError, KeyError, TypeError):
-            message = f"the cluster answered with status {response.status}"
+            message = f"the cluster responded with status {response.status}"
         raise _ERRORS_BY_STATUS.get(response.status, Unavailable)(message)
 
 

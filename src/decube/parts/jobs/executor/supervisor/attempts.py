@@ -53,7 +53,7 @@ class AttemptTable(Generic[JobT]):
         }
 
     def replay_events(self) -> list[Message]:
-        """Return a `replay_events` event for each known attempt, for a newly connected executor."""
+        """Return a `found` event for each known attempt, for a newly connected executor."""
         self.take_events()
         running = [
             {"event": "found", "is_running": True, "log": str(job.slot.log), "end": job.progress()}

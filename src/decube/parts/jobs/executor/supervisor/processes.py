@@ -161,7 +161,7 @@ def _attempt_of(pid: int) -> str:
 
 def _read_proc_file(path: str) -> bytes:
     try:
-        with open(path, "rb", buffering=0) as file:  # noqa: PTH123 - for each process
+        with open(path, "rb", buffering=0) as file:  # noqa: PTH123 - hot path
             return file.read()
     except OSError:
         return b""

@@ -67,7 +67,7 @@ class AttemptSlot:
     def check_work(self) -> bool:
         """Check whether the working directory is empty, and record that in `is_clean`."""
         try:
-            self.is_clean = not os.listdir(self.work)  # noqa: PTH208 - for each job
+            self.is_clean = not os.listdir(self.work)  # noqa: PTH208 - hot path
         except FileNotFoundError:
             self._ensure_work()
             self.is_clean = True

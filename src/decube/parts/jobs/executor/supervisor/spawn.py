@@ -80,7 +80,7 @@ def _find_program(name: str, path: str, directory: str) -> str:
     if "/" in name:
         return name
     for folder in path.split(":"):
-        program = os.path.join(directory, folder, name)  # noqa: PTH118 - for each start
+        program = os.path.join(directory, folder, name)  # noqa: PTH118 - hot path
         if os.access(program, os.X_OK) and not os.path.isdir(program):  # noqa: PTH112
             return program
     raise FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT))

@@ -71,7 +71,9 @@ async def test_a_newer_request_ends_the_one_that_waits(store: EmbeddedStore) -> 
         async with asyncio.timeout(10):
             assert await waiting == Work()
         (run_id,) = await queue(store)
-        assert [one.run for one in (await executor.work(wait_s=20)).assignments] == [run_id]
+        assert [assignment.run for assignment in (await executor.work(wait_s=20)).assignments] == [
+            run_id
+        ]
 
 
 async def test_a_request_for_work_can_have_reports(store: EmbeddedStore) -> None:
@@ -81,7 +83,10 @@ async def test_a_request_for_work_can_have_reports(store: EmbeddedStore) -> None
         first, second = await queue(store, 2)
         (done,) = (await executor.work(free=1, wait_s=20)).assignments
         work = await executor.work(wait_s=20, reports=reports_of([done], "SUCCEEDED", 0))
-        assert ([one.run for one in work.assignments], work.verdicts) == ([second], ("accepted",))
+        assert ([assignment.run for assignment in work.assignments], work.verdicts) == (
+            [second],
+            ("accepted",),
+        )
         run = await RunStorage(store, UnreadableRows()).get(first)
         assert run.status.state == "SUCCEEDED"
 
@@ -102,15 +107,16 @@ async def test_two_servers_assign_each_run_once(store: EmbeddedStore) -> None:
     """Octavius' controllers gave the same job to two executors."""
     ids = await queue(store, COMPETED_RUNS * EFFORT)
     pulled: list[str] = []
-    async with dispatching(store) as one, dispatching(store) as two:
+    async with dispatching(store) as first, dispatching(store) as second:
         executors = [
-            await FakeExecutor.connect(server, f"e{n}") for n, server in enumerate((one, two) * 3)
+            await FakeExecutor.connect(server, f"e{n}")
+            for n, server in enumerate((first, second) * 3)
         ]
 
         async def pull(executor: FakeExecutor) -> None:
             while len(pulled) < len(ids):
                 assignments = (await executor.work(wait_s=0.1)).assignments
-                pulled.extend(one.run for one in assignments)
+                pulled.extend(assignment.run for assignment in assignments)
                 verdicts = await executor.report_all(assignments, "SUCCEEDED")
                 assert set(verdicts) <= {"accepted"}
 
@@ -120,9 +126,9 @@ async def test_two_servers_assign_each_run_once(store: EmbeddedStore) -> None:
 
 async def test_a_limit_holds_for_two_servers(store: EmbeddedStore) -> None:
     ids = await queue(store, 20, limits={"job/a": 3})
-    async with dispatching(store) as one, dispatching(store) as two:
+    async with dispatching(store) as first, dispatching(store) as second:
         executors = [
-            await FakeExecutor.connect(server, f"e{n}") for n, server in enumerate((one, two))
+            await FakeExecutor.connect(server, f"e{n}") for n, server in enumerate((first, second))
         ]
         done: set[str] = set()
         running: list[tuple[FakeExecutor, object]] = []
@@ -191,8 +197,8 @@ async def test_only_executors_with_the_labels_get_a_run(store: EmbeddedStore) ->
         plain = await FakeExecutor.connect(dispatcher, "plain")
         special = await FakeExecutor.connect(dispatcher, "special", labels={"gpu": "yes"})
         works = [
-            asyncio.create_task(one.work(wait_s=wait))
-            for one, wait in ((plain, 0.3), (special, 20))
+            asyncio.create_task(executor.work(wait_s=wait))
+            for executor, wait in ((plain, 0.3), (special, 20))
         ]
         await asyncio.sleep(0)
         await queue(store, task=Task(command=("true",), requires={"gpu": "yes"}))

@@ -126,7 +126,7 @@ async def test_a_run_does_not_wait_for_the_executor_that_took_another_one(
             await FakeExecutor.connect(dispatcher, "plain"),
             await FakeExecutor.connect(dispatcher, "also-special", labels=special),
         ]
-        works = [asyncio.create_task(one.work(free=1, wait_s=40)) for one in executors]
+        works = [asyncio.create_task(executor.work(free=1, wait_s=40)) for executor in executors]
         await asyncio.sleep(0)
         # The special executor is woken for its run, and takes the more urgent one.
         task = Task(command=("true",), requires=special)
@@ -275,7 +275,7 @@ async def test_a_run_starts_as_soon_as_its_secret_is_set(store: EmbeddedStore) -
         (run_id,) = await queue(store, job="report", secret_names=("KEY",))
         waiting = asyncio.create_task(executor.work(wait_s=15))
         async for changes in dispatcher.runs.watch(before):
-            if any(one.after and one.after.view.status.is_blocked for one in changes):
+            if any(change.after and change.after.view.status.is_blocked for change in changes):
                 break
         values["KEY"] = "horse"
         await dispatcher.unblock("report")
