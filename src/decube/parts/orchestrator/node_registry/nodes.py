@@ -13,6 +13,7 @@ import msgspec
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.conditions import find_condition, without_condition
+from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, NodeCondition, NodeStatus, NodeSystemInfo
@@ -81,7 +82,7 @@ def node_status(node: Node, registered: RegisteredNode, state: str) -> MubeNodeS
 
 def new_node(registered: RegisteredNode) -> Object:
     """Return a new, tainted Node for a registered node."""
-    labels = {"kubernetes.io/hostname": registered.name}
+    labels = {LABEL_HOSTNAME: registered.name}
     return {
         "metadata": {"name": registered.name, "labels": labels},
         "spec": {"taints": [_TAINT]},

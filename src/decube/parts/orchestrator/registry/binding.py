@@ -14,6 +14,7 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS, kind_of
+from decube.parts.orchestrator.model.metadata import is_terminating
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row
@@ -36,7 +37,7 @@ def binding_conflict(pod: Pod, uid: str = "") -> str:
         )
     if is_record(pod):
         return f"pod {name} has no containers, so it is only a record and never runs"
-    if metadata.get("deletionTimestamp"):
+    if is_terminating(pod):
         return f"pod {name} is being deleted, cannot be assigned to a host"
     if spec.get("nodeName"):
         return f'pod {name} is already assigned to node "{spec["nodeName"]}"'

@@ -12,7 +12,7 @@ from decube.parts.orchestrator.events import EventRecord, InvolvedObject
 from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.metadata import with_annotations
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 from decube.parts.orchestrator.model.volumes import (
     BOUND_BY_CONTROLLER,
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.events import EventRecorder
     from decube.parts.orchestrator.model.api import (
-        ObjectMeta,
         PersistentVolume,
         PersistentVolumeClaim,
         Pod,
@@ -112,7 +111,7 @@ class Binder:
         """Annotate a claim with the selected node, for its provisioner."""
 
         def annotate(claim: PersistentVolumeClaim) -> PersistentVolumeClaim:
-            return {**claim, "metadata": _annotated_metadata(claim, SELECTED_NODE, node)}
+            return with_annotations(claim, {SELECTED_NODE: node})
 
         await self._registry.update(PERSISTENT_VOLUME_CLAIMS, claim_key, annotate, WriteOptions())
 
@@ -123,12 +122,8 @@ class Binder:
         def prebind(volume: PersistentVolume) -> PersistentVolume:
             if volume["spec"].get("claimRef"):
                 return volume
-            metadata = _annotated_metadata(volume, BOUND_BY_CONTROLLER, "yes")
-            return {
-                **volume,
-                "metadata": metadata,
-                "spec": {**volume["spec"], "claimRef": reference},
-            }
+            volume = with_annotations(volume, {BOUND_BY_CONTROLLER: "yes"})
+            return {**volume, "spec": {**volume["spec"], "claimRef": reference}}
 
         await self._registry.update(PERSISTENT_VOLUMES, ("", name), prebind, WriteOptions())
 
@@ -192,13 +187,6 @@ def _status_with(pod: Pod, condition: PodCondition, now: str) -> PodStatus:
     status = pod.get("status", {})
     conditions = with_condition(status.get("conditions"), pod_condition(condition, now))
     return {**status, "conditions": conditions}
-
-
-def _annotated_metadata(
-    volume_or_claim: PersistentVolume | PersistentVolumeClaim, key: str, value: str
-) -> ObjectMeta:
-    annotations = {**annotations_of(volume_or_claim), key: value}
-    return {**volume_or_claim["metadata"], "annotations": annotations}
 
 
 def _involved_pod(key: ObjectKey, uid: str) -> InvolvedObject:

@@ -20,6 +20,7 @@ from decube.parts.orchestrator.model.kinds import (
     STORAGE_CLASSES,
 )
 from decube.parts.orchestrator.model.volumes import (
+    IS_DEFAULT_STORAGE_CLASS,
     awaits_provisioner,
     provisioned_volume,
     provisioned_volume_name,
@@ -43,7 +44,7 @@ _DEFAULT_CLASS: Final[StorageClass] = {
     "kind": "StorageClass",
     "metadata": {
         "name": "simulated",
-        "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
+        "annotations": {IS_DEFAULT_STORAGE_CLASS: "true"},
     },
     "provisioner": _PROVISIONER,
     "volumeBindingMode": "WaitForFirstConsumer",

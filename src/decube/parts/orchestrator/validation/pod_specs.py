@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, Literal
 
-from decube.parts.orchestrator.model.pods import all_containers
+from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER, all_containers
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.containers import (
     PodContext,
@@ -63,7 +63,7 @@ def default_pod_spec(spec: PodSpec) -> None:
     spec.setdefault("restartPolicy", "Always")
     spec.setdefault("securityContext", {})
     spec.setdefault("terminationGracePeriodSeconds", 30)
-    spec.setdefault("schedulerName", "default-scheduler")
+    spec.setdefault("schedulerName", DEFAULT_SCHEDULER)
     for volume in spec.get("volumes", ()):
         default_volume(volume)
     for container in all_containers(spec):

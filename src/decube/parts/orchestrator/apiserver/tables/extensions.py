@@ -15,6 +15,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     human_duration,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.metadata import is_terminating
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -85,7 +86,7 @@ def _parent(address: Object, _: datetime) -> str:
 
 
 def _claim_state(claim: ResourceV1ResourceClaim, _: datetime) -> str:
-    status, is_deleted = claim.get("status", {}), claim["metadata"].get("deletionTimestamp")
+    status, is_deleted = claim.get("status", {}), is_terminating(claim)
     if not status.get("allocation"):
         return "deleted" if is_deleted else "pending"
     reserved = ["reserved"] if status.get("reservedFor") else []

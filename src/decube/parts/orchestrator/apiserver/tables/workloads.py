@@ -17,7 +17,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     human_duration,
     selector_column,
 )
-from decube.parts.orchestrator.model.metadata import controller_of
+from decube.parts.orchestrator.model.metadata import controller_of, is_terminating
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ControllerRevision, CronJob, Job
@@ -46,7 +46,7 @@ def _ready(obj: Object, now: datetime) -> str:
 def _job_status(job: Job, _: datetime) -> str:
     conditions = job.get("status", {}).get("conditions") or ()
     met = {condition["type"] for condition in conditions if condition["status"] == "True"}
-    if not met & {"Complete", "Failed"} and job["metadata"].get("deletionTimestamp"):
+    if not met & {"Complete", "Failed"} and is_terminating(job):
         return "Terminating"
     return next((state for state in _JOB_STATES if state in met), "Running")
 

@@ -55,6 +55,9 @@ from decube.parts.orchestrator.model.metadata import (
 )
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import (
+    BIND_COMPLETED,
+    BOUND_BY_CONTROLLER,
+    NO_PROVISIONER,
     PROVISIONED_BY,
     SELECTED_NODE,
     STORAGE_PROVISIONER,
@@ -68,13 +71,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.service import Registry
 
 _EVENT_SOURCE: Final = "persistentvolume-controller"
-_BIND_COMPLETED: Final = "pv.kubernetes.io/bind-completed"
-_BOUND_BY_CONTROLLER: Final = "pv.kubernetes.io/bound-by-controller"
 _PROVISIONER_ANNOTATIONS: Final = (
     "volume.beta.kubernetes.io/storage-provisioner",
     STORAGE_PROVISIONER,
 )
-_NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 
 
 def _unbound_claims_and_own_claim(changed: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
@@ -99,7 +99,7 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
     def plan(self, claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
         volume_name = claim["spec"].get("volumeName", "")
         volume = snapshot.get(PERSISTENT_VOLUMES, "", volume_name) if volume_name else None
-        if _BIND_COMPLETED in annotations_of(claim):
+        if BIND_COMPLETED in annotations_of(claim):
             return _sync_bound_claim(claim, volume)
         if not volume_name:
             return _sync_unbound_claim(claim, snapshot)
@@ -136,7 +136,7 @@ def _sync_unbound_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Pla
 
 def _request_provisioning(claim: PersistentVolumeClaim, provisioner: str) -> Plan:
     """Annotate a claim with its provisioner, like `provisionClaimOperationExternal`."""
-    if provisioner == _NO_PROVISIONER:
+    if provisioner == NO_PROVISIONER:
         message = f"no volume plugin matched name: {provisioner}"
         return Plan(events=[warning("ProvisioningFailed", message)])
     message = (
@@ -175,10 +175,10 @@ def _bind(claim: PersistentVolumeClaim, volume: PersistentVolume) -> Plan:
     if volume["spec"].get("claimRef", {}).get("uid") != uid_of(claim):
         return Plan([update(volume, partial(_with_claim_ref, claim=claim))])
     volume_name, requested_name = name_of(volume), claim["spec"].get("volumeName")
-    if requested_name != volume_name or _BIND_COMPLETED not in annotations_of(claim):
-        annotations = {_BIND_COMPLETED: "yes"}
+    if requested_name != volume_name or BIND_COMPLETED not in annotations_of(claim):
+        annotations = {BIND_COMPLETED: "yes"}
         if not requested_name:
-            annotations[_BOUND_BY_CONTROLLER] = "yes"
+            annotations[BOUND_BY_CONTROLLER] = "yes"
 
         def mutate(current: PersistentVolumeClaim) -> PersistentVolumeClaim:
             if current["spec"].get("volumeName", volume_name) != volume_name:
@@ -207,7 +207,7 @@ def _with_claim_ref(volume: PersistentVolume, claim: PersistentVolumeClaim) -> P
         "resourceVersion": claim["metadata"]["resourceVersion"],
     }
     if not old_reference:
-        volume = with_annotations(volume, {_BOUND_BY_CONTROLLER: "yes"})
+        volume = with_annotations(volume, {BOUND_BY_CONTROLLER: "yes"})
     return {**volume, "spec": {**volume["spec"], "claimRef": reference}}
 
 
@@ -339,7 +339,7 @@ def _release(volume: PersistentVolume, claim_ref: ObjectReference, snapshot: Sna
 def _unbind(volume: PersistentVolume) -> PersistentVolume:
     """Clear `claimRef`, or only its uid if a user pre-bound the volume. Like `unbindVolume`."""
     volume = copy.deepcopy(volume)
-    if annotations_of(volume).pop(_BOUND_BY_CONTROLLER, None) is None:
+    if annotations_of(volume).pop(BOUND_BY_CONTROLLER, None) is None:
         volume["spec"]["claimRef"].pop("uid", None)
     else:
         del volume["spec"]["claimRef"]

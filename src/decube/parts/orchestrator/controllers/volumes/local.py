@@ -46,6 +46,7 @@ from decube.parts.orchestrator.model.metadata import (
     with_metadata,
 )
 from decube.parts.orchestrator.model.volumes import (
+    IS_DEFAULT_STORAGE_CLASS,
     LOCAL_PROVISIONER,
     SELECTED_NODE,
     SUPPORTS_LOCAL_VOLUMES,
@@ -67,7 +68,7 @@ _VOLUME_KEPT: Final = warning(
 _STORAGE_CLASS: Final[StorageClass] = {
     "metadata": {
         "name": "local",
-        "annotations": {"storageclass.kubernetes.io/is-default-class": "true"},
+        "annotations": {IS_DEFAULT_STORAGE_CLASS: "true"},
     },
     "provisioner": LOCAL_PROVISIONER,
     "volumeBindingMode": "WaitForFirstConsumer",

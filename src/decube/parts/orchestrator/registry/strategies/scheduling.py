@@ -6,14 +6,15 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.api import PriorityClass
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.pods import SYSTEM_CRITICAL_PRIORITY
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 SYSTEM_PRIORITIES: Final = {
-    "system-node-critical": 2_000_001_000,
-    "system-cluster-critical": 2_000_000_000,
+    "system-node-critical": SYSTEM_CRITICAL_PRIORITY + 1000,
+    "system-cluster-critical": SYSTEM_CRITICAL_PRIORITY,
 }
 """The values of the built-in classes, by name."""
 _SYSTEM_PREFIX: Final = "system-"

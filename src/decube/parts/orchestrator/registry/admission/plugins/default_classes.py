@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES
 from decube.parts.orchestrator.model.metadata import annotations_of, metadata_of
-from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
+from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS, IS_DEFAULT_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.networking import INGRESS_CLASS_ANNOTATION
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _DEFAULT_ANNOTATIONS: Final[Mapping[ResourceKind, tuple[str, ...]]] = {
     STORAGE_CLASSES: (
-        "storageclass.kubernetes.io/is-default-class",
+        IS_DEFAULT_STORAGE_CLASS,
         "storageclass.beta.kubernetes.io/is-default-class",
     ),
     INGRESS_CLASSES: ("ingressclass.kubernetes.io/is-default-class",),

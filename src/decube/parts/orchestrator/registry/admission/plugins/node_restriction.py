@@ -13,6 +13,7 @@ from decube.parts.orchestrator.model.local_volumes import (
 )
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.node_users import node_of
+from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
 from decube.parts.orchestrator.model.pods import referenced_objects
 
 if TYPE_CHECKING:
@@ -31,7 +32,7 @@ _RESIZE_STATUS_FIELDS: Final = (
 )
 _SERVER_METADATA: Final = ("resourceVersion", "managedFields")
 _ALLOWED_LABELS: Final = (
-    "kubernetes.io/hostname",
+    LABEL_HOSTNAME,
     "kubernetes.io/arch",
     "kubernetes.io/os",
     "node.kubernetes.io/",
