@@ -99,7 +99,7 @@ class Containerd:
             file.unlink()
 
     def start(self) -> None:
-        """Start the process, and wait until it answers."""
+        """Start the process, and wait until it responds."""
         with self.network.entered(), (self.directory / "log").open("ab") as log:
             self._process = subprocess.Popen(
                 ["containerd", "--config", str(self.directory / "config.toml")],
@@ -107,7 +107,7 @@ class Containerd:
                 stderr=log,
                 preexec_fn=restore_signals,  # noqa: PLW1509 - it only calls the system
             )
-        wait_until(lambda: not self.control("version").returncode, "containerd answers")
+        wait_until(lambda: not self.control("version").returncode, "containerd responds")
 
     def stop(self) -> None:
         """End the process. Its containers continue."""

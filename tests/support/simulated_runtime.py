@@ -34,7 +34,7 @@ class SimulatedRuntime(Containerd):
         return [{"names": names, "root": str(self.directory / "image"), **sleeps}, private]
 
     def start(self) -> None:
-        """Start the process, and wait until it answers."""
+        """Start the process, and wait until it responds."""
         images = self.directory / "images.yaml"
         images.write_text(json.dumps(self.images()))
         options = {

@@ -48,7 +48,7 @@ class LogFile:
         while True:
             data = self._read()
             *lines, self._partial = (self._partial + data).split(b"\n")
-            output = b"".join(map(_text_of, lines))
+            output = b"".join(map(_output_of, lines))
             if output or not data:
                 return output
 
@@ -74,7 +74,7 @@ class LogFile:
             self._file = None
 
 
-def _text_of(line: bytes) -> bytes:
+def _output_of(line: bytes) -> bytes:
     """Return the container's output in one log line."""
     _, _, tag, text = line.split(b" ", 3)
     return text if tag.startswith(b"P") else text + b"\n"
@@ -109,14 +109,14 @@ class LogWatcher:
 
     def __init__(self) -> None:
         """Create the inotify instance. Raises `OSError`."""
-        self._file = _checked(_LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
+        self._file = _check_errno(_LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         self._watched: dict[int, LogWatch] = {}
         asyncio.get_running_loop().add_reader(self._file, self._read_events)
 
     def watch(self, directory: Path) -> LogWatch:
         """Watch a directory until `forget`. Raises `OSError`."""
         mask = _IN_MODIFY | _IN_CLOSE_WRITE | _IN_CREATE
-        descriptor = _checked(_LIBC.inotify_add_watch(self._file, os.fsencode(directory), mask))
+        descriptor = _check_errno(_LIBC.inotify_add_watch(self._file, os.fsencode(directory), mask))
         watch = self._watched[descriptor] = LogWatch(descriptor)
         return watch
 
@@ -142,7 +142,7 @@ class LogWatcher:
         os.close(self._file)
 
 
-def _checked(result: int) -> int:
+def _check_errno(result: int) -> int:
     if result < 0:
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code))

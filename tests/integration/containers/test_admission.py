@@ -1,4 +1,4 @@
-"""An agent refuses new pods as a kubelet does, but none that runs or is static."""
+"""An agent rejects new pods as a kubelet does, but none that runs or is static."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def test_unsafe_sysctls_need_a_setting(cluster: Cluster) -> None:
     cluster.kubectl("delete", "pod", "forbidden", "allowed", "--timeout=50s")
 
 
-def test_a_full_node_refuses_only_new_pods(cluster: Cluster) -> None:
+def test_a_full_node_rejects_only_new_pods(cluster: Cluster) -> None:
     (agent,) = cluster.agents
     sysctls = {"sysctls": [{"name": "kernel.msgmax", "value": "5000"}]}
     cluster.run_pod("first", nodeName="one", containers=using(str(CORES)), securityContext=sysctls)

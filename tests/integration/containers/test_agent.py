@@ -157,7 +157,7 @@ def test_an_agent_is_confined_to_its_node(cluster: Cluster, agent: Agent) -> Non
     cluster.kubectl("create", "-f", "-", given=json.dumps(other))
     own = ("--kubeconfig", str(agent.kubeconfig))
     cluster.kubectl("get", "secret", "used", *own)
-    for refused in (
+    for forbidden in (
         ("get", "secret", "other"),
         ("get", "secrets", "-A"),
         ("get", "pods", "-A"),
@@ -167,7 +167,7 @@ def test_an_agent_is_confined_to_its_node(cluster: Cluster, agent: Agent) -> Non
         ("label", "node", "one", "node-restriction.kubernetes.io/a=b"),
         ("run", "new", "--image=any"),
     ):
-        assert "orbidden" in cluster.kubectl(*refused, *own, is_ok=False), refused
+        assert "orbidden" in cluster.kubectl(*forbidden, *own, is_ok=False), forbidden
     cluster.kubectl("label", "node", "one", "example.com/a=b", *own)
 
 
@@ -194,8 +194,8 @@ def test_logs_commands_and_ports(cluster: Cluster) -> None:
         assert forward.stdout is not None
         address = forward.stdout.readline().split()[2]
         for _ in range(3):
-            with urllib.request.urlopen(f"http://{address}/file", timeout=10) as answer:
-                assert answer.read() == b"hello\n"
+            with urllib.request.urlopen(f"http://{address}/file", timeout=10) as response:
+                assert response.read() == b"hello\n"
         forward.terminate()
     assert "ASGI" not in (cluster.directory / "log").read_text()
 
@@ -208,8 +208,8 @@ def test_the_log_of_a_container_that_waits_says_why(cluster: Cluster) -> None:
     wait_until(lambda: reason in cluster.kubectl("logs", "waiting", is_ok=False), "the reason")
 
 
-def test_pods_and_services_answer_through_the_api(cluster: Cluster) -> None:
-    """The address that `kubectl cluster-info` prints had no answer."""
+def test_pods_and_services_respond_through_the_api(cluster: Cluster) -> None:
+    """The address that `kubectl cluster-info` prints did not respond."""
     script = "echo hello > /tmp/proxy-file; httpd -f -p 8080 -h /tmp"
     cluster.run_pod("proxy", "sh", "-c", script)
     cluster.kubectl("wait", "--for=condition=Ready", "pod/proxy", "--timeout=30s")
@@ -264,7 +264,7 @@ def test_volumes_have_the_files_of_other_objects(cluster: Cluster) -> None:
         "create", "configmap", "numbers", "--from-literal=a=one", "--from-literal=b=two"
     )
     cluster.kubectl("create", "secret", "generic", "hidden", "--from-literal=key=value")
-    wanted = {
+    sources = {
         "words": {"configMap": {"name": "numbers", "items": [{"key": "b", "path": "deep/b"}]}},
         "hidden": {"secret": {"secretName": "hidden", "defaultMode": 0o400}},
         "memory": {"emptyDir": {"medium": "Memory"}},
@@ -272,8 +272,8 @@ def test_volumes_have_the_files_of_other_objects(cluster: Cluster) -> None:
             "downwardAPI": {"items": [{"path": "name", "fieldRef": {"fieldPath": "metadata.name"}}]}
         },
     }
-    volumes = [{"name": name, **volume} for name, volume in wanted.items()]
-    mounts = [{"name": name, "mountPath": f"/{name}"} for name in wanted]
+    volumes = [{"name": name, **volume} for name, volume in sources.items()]
+    mounts = [{"name": name, "mountPath": f"/{name}"} for name in sources]
     mounts.append({"name": "words", "mountPath": "/one-file", "subPath": "deep/b"})
     account = "/var/run/secrets/kubernetes.io/serviceaccount"
     script = (
@@ -348,15 +348,15 @@ def test_the_use_of_pods_is_reported(cluster: Cluster) -> None:
     (container,) = json.loads(cluster.kubectl(*command))["items"][0]["containers"]
     assert container["name"] == "main"
     assert container["usage"]["cpu"] != "0"
-    with urllib.request.urlopen("http://127.0.0.1:10250/status", timeout=10) as answer:
-        assert json.loads(answer.read())["node"] == "one"
+    with urllib.request.urlopen("http://127.0.0.1:10250/status", timeout=10) as response:
+        assert json.loads(response.read())["node"] == "one"
 
 
 def test_a_stateful_set_keeps_its_data(cluster: Cluster, agent: Agent) -> None:
     """Its volume is on the node, and goes with its claim."""
     keep_data_of_two_pods(cluster)
-    (place,) = (agent.directory / "data" / "storage").iterdir()
+    (directory,) = (agent.directory / "data" / "storage").iterdir()
     cluster.kubectl("delete", "statefulset", "db")
     cluster.kubectl("delete", "pvc", "--all")
     wait_until(lambda: not cluster.kubectl("get", "pv", "-o", "name"), "the volume is gone")
-    assert not place.exists()
+    assert not directory.exists()

@@ -60,9 +60,9 @@ class WithoutRegistry(Containerd):
         super().__init__(directory, network)  # type: ignore[arg-type]
         settings = directory / "config.toml"
         lines = settings.read_text().splitlines()
-        wanted = '  sandbox_image = "localhost:1/pause:3.10"'
+        image_line = '  sandbox_image = "localhost:1/pause:3.10"'
         settings.write_text(
-            "\n".join(wanted if "sandbox_image" in line else line for line in lines)
+            "\n".join(image_line if "sandbox_image" in line else line for line in lines)
         )
 
 
@@ -73,7 +73,7 @@ def test_pods_start_without_the_image_of_a_registry(tmp_path: Path) -> None:
             namespace="a", name="a", uid="1", log_directory=tmp_path, uses_host_network=True
         )
         pod_id = await runtime.run_sandbox(pod)
-        found = [one.is_ready for one in await runtime.list_sandboxes({})]
+        found = [sandbox.is_ready for sandbox in await runtime.list_sandboxes({})]
         await runtime.remove_sandbox(pod_id)
         await runtime.close()
         return found

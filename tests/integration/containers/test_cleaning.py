@@ -25,7 +25,9 @@ def test_unused_images_go_but_not_that_of_all_pods(containerd: Containerd, tmp_p
 
     async def free() -> list[str]:
         runtime = ContainerRuntime(containerd.socket)
-        cleaning = NodeGarbageCollector(runtime, NodeConfig(tmp_path, 2**30, cluster_dns=()), SystemClock())
+        cleaning = NodeGarbageCollector(
+            runtime, NodeConfig(tmp_path, 2**30, cluster_dns=()), SystemClock()
+        )
         try:
             await cleaning.free_space(2**40)
             names = [name for image in await runtime.images.all() for name in image.names]

@@ -84,7 +84,7 @@ async def test_limits_and_protections(runtime: ContainerRuntime, tmp_path: Path)
     assert ended.is_out_of_memory
 
 
-async def test_images_are_pulled_or_refused(
+async def test_images_are_pulled_or_denied(
     runtime: ContainerRuntime, containerd: Containerd
 ) -> None:
     image = f"{containerd.registry}/other:1"
@@ -117,7 +117,7 @@ async def test_stopping_waits_for_the_grace(runtime: ContainerRuntime, tmp_path:
         assert ended is not None
         codes.append(ended.code)
     assert codes == [5, 137]
-    assert [one.id for one in await runtime.list_sandboxes({"a": "b"})] == [sandbox_id]
+    assert [sandbox.id for sandbox in await runtime.list_sandboxes({"a": "b"})] == [sandbox_id]
     await runtime.remove_sandbox(sandbox_id)
     await runtime.remove_sandbox(sandbox_id)
     assert not await runtime.list_sandboxes({"a": "b"})

@@ -40,8 +40,8 @@ class Storage:
         source = {"driver": driver, "volumeHandle": f"handle-{name}"}
         common = {"accessModes": ["ReadWriteOnce"], "storageClassName": ""}
         size = {"storage": "1Mi"}
-        wanted = {**common, "capacity": size, "csi": source, **spec}
-        self._apply("v1", "PersistentVolume", name, wanted)
+        volume_spec = {**common, "capacity": size, "csi": source, **spec}
+        self._apply("v1", "PersistentVolume", name, volume_spec)
         claim = {**common, "resources": {"requests": size}, "volumeName": name}
         if "volumeMode" in spec:
             claim["volumeMode"] = spec["volumeMode"]
@@ -65,7 +65,7 @@ class Storage:
         """Return what is mounted for pods."""
         lines = Path("/proc/self/mountinfo").read_text().splitlines()
         found = [line.split(" ")[4] for line in lines]
-        return [place for place in found if place.startswith(f"{self.kubelet}/p")]
+        return [mount_point for mount_point in found if mount_point.startswith(f"{self.kubelet}/p")]
 
 
 @pytest.fixture(scope="module")

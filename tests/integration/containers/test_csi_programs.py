@@ -88,8 +88,8 @@ def _roles(program: str) -> Path:
         command, cwd=PEERS.parent / "csi", capture_output=True, text=True, check=True
     )
     modules = dict(line.split(" ", 1) for line in done.stdout.splitlines())
-    wanted = f"github.com/kubernetes-csi/external-{program}"
-    directory = next(place for path, place in modules.items() if path.startswith(wanted))
+    module = f"github.com/kubernetes-csi/external-{program}"
+    directory = next(location for path, location in modules.items() if path.startswith(module))
     return Path(directory) / "deploy" / "kubernetes" / "rbac.yaml"
 
 

@@ -40,7 +40,7 @@ def test_output_exit_code_and_removal(server: JobServer, containerd: Containerd)
     assert not containerd.pods()
 
 
-def test_a_missing_image_and_a_refused_pull_are_named(
+def test_a_missing_image_and_a_denied_pull_are_named(
     server: JobServer, containerd: Containerd
 ) -> None:
     names = [f"{containerd.registry}/{name}" for name in ("tool:2", "private:1", "tool:1")]

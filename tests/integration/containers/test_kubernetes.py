@@ -88,6 +88,6 @@ def test_a_job_continues_without_its_executor_until_the_lease_ends(
     executor.kill()
     start(executor, cluster)
     wait_until(lambda: len(server.registrations) > 1, "it is back")
-    assert [one.run for one in server.registrations[-1].resumed] == [run.id]
+    assert [resumed.run for resumed in server.registrations[-1].resumed] == [run.id]
     executor.kill()
     wait_until(lambda: not cluster.items("pods"), "the pod is removed")

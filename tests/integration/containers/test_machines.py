@@ -35,11 +35,11 @@ def test_a_service_leads_to_pods_on_all_machines(cluster: Cluster) -> None:
     create(cluster, deployment("client", 3, "sleep 1000"))
     clients = json.loads(cluster.kubectl("get", "pods", "-l", "app=client", "-o", "json"))["items"]
     assert {pod["spec"]["nodeName"] for pod in clients} == set(NAMES)
-    wanted = {pod["metadata"]["name"] for pod in pods}
+    expected = {pod["metadata"]["name"] for pod in pods}
     for client in clients:
         command = f"for i in $(seq 60); do {ask}; done"
         found = cluster.kubectl("exec", client["metadata"]["name"], "--", "sh", "-c", command)
-        assert set(found.split()) == wanted
+        assert set(found.split()) == expected
     cluster.kubectl("delete", "deployment", "web", "client")
     wait_until(lambda: not cluster.kubectl("get", "pods", "-o", "name"), "the pods are gone")
 
@@ -63,12 +63,12 @@ def test_containers_and_services_work_while_the_server_is_down(cluster: Cluster)
     cluster.kubectl("scale", "deployment", "front", "--replicas=4")
     cluster.kubectl("rollout", "status", "deployment/front", "--timeout=60s")
     items = json.loads(cluster.kubectl("get", "pods", "-o", "json"))["items"]
-    assert {one["restartCount"] for pod in items for one in pod["status"]["containerStatuses"]} == {
-        0
-    }
-    answers = cluster.kubectl("logs", "deployment/asking").split()
-    assert len(answers) > 20
-    assert "bad" not in answers[2:]
+    assert {
+        status["restartCount"] for pod in items for status in pod["status"]["containerStatuses"]
+    } == {0}
+    responses = cluster.kubectl("logs", "deployment/asking").split()
+    assert len(responses) > 20
+    assert "bad" not in responses[2:]
     cluster.kubectl("delete", "deployment", "front", "asking")
     wait_until(lambda: not cluster.kubectl("get", "pods", "-o", "name"), "the pods are gone")
 
@@ -79,17 +79,17 @@ def test_a_rolling_update_loses_no_request(cluster: Cluster) -> None:
     create(cluster, shop("first"))
     cluster.kubectl("expose", "deployment", "shop", "--port=80", "--target-port=8080")
     # The resolver of this machine: busybox has none that works.
-    places = {name.strip("/"): name for name in ("/usr", "/lib", "/lib64")}
+    host_paths = {name.strip("/"): name for name in ("/usr", "/lib", "/lib64")}
     ask = 'printf "GET /version HTTP/1.0\\r\\n\\r\\n" | nc -w 3 "$1" 80 | grep "^is"'
     client = deployment(
         "customer",
         3,
         f"while :; do set -- $(getent ahostsv4 shop); {ask} || echo lost; done",
-        volumes=[{"name": name, "hostPath": {"path": path}} for name, path in places.items()],
+        volumes=[{"name": name, "hostPath": {"path": path}} for name, path in host_paths.items()],
     )
     main = client["spec"]["template"]["spec"]["containers"][0]
     main["volumeMounts"] = [
-        {"name": name, "mountPath": path, "readOnly": True} for name, path in places.items()
+        {"name": name, "mountPath": path, "readOnly": True} for name, path in host_paths.items()
     ]
     main["env"] = [{"name": "PATH", "value": "/bin:/usr/bin"}]
     create(cluster, client)
@@ -103,9 +103,9 @@ def test_a_rolling_update_loses_no_request(cluster: Cluster) -> None:
             lambda name=name: "is second" in cluster.kubectl("logs", name, "--tail=1"),
             "the client sees the new version",
         )
-        answers = cluster.kubectl("logs", name).splitlines()
-        assert set(answers) == {"is first", "is second"}
-        assert len(answers) > 30
+        responses = cluster.kubectl("logs", name).splitlines()
+        assert set(responses) == {"is first", "is second"}
+        assert len(responses) > 30
 
 
 def shop(version: str) -> dict[str, Any]:

@@ -114,7 +114,10 @@ def test_changes_of_a_running_pod_reach_it(cluster: Cluster, containerd: Contain
     wait_until(lambda: 'role="leader"' in cluster.kubectl(*read), "the new label")
     containerd.add(Image(("VERSION=2",)), "localhost/busybox:2")
     cluster.kubectl("set", "image", "pod/web", "main=localhost/busybox:2")
-    wait_until(lambda: (one := main_of(cluster))["restartCount"] == 1 and one["ready"], "a restart")
+    wait_until(
+        lambda: (descriptor := main_of(cluster))["restartCount"] == 1 and descriptor["ready"],
+        "a restart",
+    )
     assert "VERSION=2" in cluster.kubectl("exec", "web", "--", "env")
 
 
@@ -135,7 +138,10 @@ def test_hooks_run_before_every_stop(cluster: Cluster, tmp_path: Path) -> None:
         volumes=[{"name": "out", "hostPath": {"path": str(tmp_path)}}],
         terminationGracePeriodSeconds=20,
     )
-    wait_until(lambda: (one := main_of(cluster)).get("restartCount") and one["ready"], "a restart")
+    wait_until(
+        lambda: (descriptor := main_of(cluster)).get("restartCount") and descriptor["ready"],
+        "a restart",
+    )
     cluster.kubectl("patch", "pod", "web", "-p", '{"metadata": {"finalizers": ["a.example/b"]}}')
     cluster.kubectl("delete", "pod", "web", "--wait=false")
     wait_until(lambda: cluster.pod("web")["status"]["phase"] != "Running", "the last phase")
@@ -156,8 +162,8 @@ def test_a_pod_never_runs_without_the_isolation_that_it_wants(cluster: Cluster) 
     create(cluster, "RuntimeClass", "strict", "node.k8s.io/v1", handler="absent")
     cluster.run_pod("strict", runtimeClassName="strict")
     cluster.run_pod("web", hostUsers=False)
-    wait_until(lambda: '"absent"' in cluster.kubectl("events", "--for=pod/strict"), "a refusal")
-    wait_until(lambda: "does not support hostUsers" in str(main_of(cluster)), "a refusal")
+    wait_until(lambda: '"absent"' in cluster.kubectl("events", "--for=pod/strict"), "an error")
+    wait_until(lambda: "does not support hostUsers" in str(main_of(cluster)), "an error")
 
 
 def test_a_ready_pod_stays_ready_when_its_agent_restarts(cluster: Cluster) -> None:
@@ -198,7 +204,9 @@ def test_logs_are_followed_and_commands_have_terminals(cluster: Cluster) -> None
     files = Path(f"/proc/{cluster.agents[0].pid}/fd")
 
     def has_log_open() -> bool:
-        return any(os.path.realpath(one).endswith("/0.log") for one in files.iterdir())
+        return any(
+            os.path.realpath(descriptor).endswith("/0.log") for descriptor in files.iterdir()
+        )
 
     follow = [kubectl, "logs", "-f", "web"]
     with subprocess.Popen(follow, stdout=subprocess.PIPE, env=environment, text=True) as client:

@@ -1,4 +1,4 @@
-"""An agent takes the place of Mube's, with the same variables."""
+"""An agent replaces Mube's, with the same variables."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def refusing_server(received: list[tuple[str, object]]) -> Iterator[str]:
+def rejecting_server(received: list[tuple[str, object]]) -> Iterator[str]:
     """Yield the address of a server that notes heartbeats, and does not know their node."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -44,8 +44,8 @@ def refusing_server(received: list[tuple[str, object]]) -> Iterator[str]:
 
 
 def get(path: str) -> object:
-    with urllib.request.urlopen(f"http://127.0.0.1:10251{path}", timeout=WAIT_S_MAX) as answer:
-        return json.load(answer)
+    with urllib.request.urlopen(f"http://127.0.0.1:10251{path}", timeout=WAIT_S_MAX) as response:
+        return json.load(response)
 
 
 def test_the_variables_decide_about_status_and_heartbeats(
@@ -56,7 +56,7 @@ def test_the_variables_decide_about_status_and_heartbeats(
     with (
         containerd.network.entered(),
         Cluster(tmp_path) as cluster,
-        refusing_server(received) as address,
+        rejecting_server(received) as address,
     ):
         cluster.ensure_started()
         variables = {
@@ -76,7 +76,7 @@ def test_the_variables_decide_about_status_and_heartbeats(
         agent.start()
         try:
             # At the default interval, these take longer than the limit.
-            wait_until(lambda: len(received) >= 10, "refused heartbeats continue")
+            wait_until(lambda: len(received) >= 10, "rejected heartbeats continue")
             about = {"runtime": "cri-o", "version": "0.1.0", "capacity": 7}
             assert received[0] == ("/api/v1/nodes/heartbeat", {"name": "node-a", **about})
             assert get("/healthz") == {"status": "ok"}

@@ -28,10 +28,10 @@ ROUNDS: Final = 50
 SEED: Final = 20
 TIMEOUT_S: Final = 20
 GOOD: Final = 30
-"""This number of answers in a row shows that no lost pod is asked any more."""
+"""This number of responses in a row shows that no lost pod is asked any more."""
 
 
-def answers(url: str) -> bool:
+def responds(url: str) -> bool:
     try:
         with urllib.request.urlopen(url, timeout=1):  # noqa: S310 - the Service
             return True
@@ -39,16 +39,16 @@ def answers(url: str) -> bool:
         return False
 
 
-def answers_again_after(agent: Agent, url: str) -> float:
-    """Return the seconds until all requests from a node have answers."""
+def seconds_until_recovery(agent: Agent, url: str) -> float:
+    """Return the seconds until all requests from a node get responses."""
     assert agent.machine is not None
     begun_s = time.monotonic()
     good, good_since_s = 0, begun_s
     with agent.machine.entered():
         while good < GOOD:
             asked_s = time.monotonic()
-            assert asked_s < begun_s + 120, "the Service does not answer"
-            good = good + 1 if answers(url) else 0
+            assert asked_s < begun_s + 120, "the Service does not respond"
+            good = good + 1 if responds(url) else 0
             if good <= 1:
                 good_since_s = asked_s
     return good_since_s - begun_s
@@ -61,8 +61,8 @@ def all_nodes_are_ready(cluster: Cluster) -> bool:
 
 def addresses_in_use(agent: Agent) -> list[str]:
     """Return the addresses of pods that the network plugin has reserved."""
-    places = (agent.directory / "data" / "addresses").glob("*/10.*")
-    return [place.name for place in places]
+    files = (agent.directory / "data" / "addresses").glob("*/10.*")
+    return [file.name for file in files]
 
 
 @pytest.mark.slow  # 20 minutes
@@ -84,13 +84,13 @@ def test_a_service_outlives_faults(tmp_path: Path) -> None:
             if kind == "node":
                 cut_power(victim)
             elif kind == "network":
-                others = [one.machine.address for one in cluster.agents if one.machine]
+                others = [peer.machine.address for peer in cluster.agents if peer.machine]
                 assert cluster.network is not None
                 victim.machine.cut_to([*others, cluster.network.address])
             else:
                 cluster.kill()
                 cluster.restart()
-            waited_s = answers_again_after(client, url)
+            waited_s = seconds_until_recovery(client, url)
             print(f"{kind}: {waited_s:.1f} s", flush=True)  # noqa: T201 - the evidence
             if kind == "node":
                 restore_power(victim)
@@ -102,8 +102,8 @@ def test_a_service_outlives_faults(tmp_path: Path) -> None:
             cluster.kubectl("rollout", "status", "deployment/web", "--timeout=60s")
         cluster.kubectl("delete", "deployment,service", "web")
         for agent in cluster.agents:
-            wait_until(lambda one=agent: not one.containerd.pods(), "no pod is left")
-            wait_until(lambda one=agent: not addresses_in_use(one), "no address is left")
+            wait_until(lambda agent=agent: not agent.containerd.pods(), "no pod is left")
+            wait_until(lambda agent=agent: not addresses_in_use(agent), "no address is left")
             assert agent.machine is not None
             with agent.machine.entered():
                 wait_until(lambda: address not in rules(), "no rule is left")

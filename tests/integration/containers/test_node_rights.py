@@ -71,7 +71,7 @@ def test_a_node_has_nothing_of_another_one(cluster: Cluster) -> None:
     owner = {"apiVersion": "v1", "kind": "Node", "name": "two", "uid": "u"}
     lease = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/two"
     kinds = ("secrets", "configmaps", "persistentvolumeclaims", "pods")
-    for refused in (
+    for forbidden in (
         *(("get", "--raw", f"{BASE}/{kind}/theirs") for kind in kinds),
         ("get", "--raw", "/decube/v1/agents/two/tasks"),
         ("delete", "--raw", lease),
@@ -79,7 +79,7 @@ def test_a_node_has_nothing_of_another_one(cluster: Cluster) -> None:
         ("patch", "node", "two", "--subresource=status", "-p", status),
         ("patch", "node", "one", "-p", json.dumps({"metadata": {"ownerReferences": [owner]}})),
     ):
-        assert "orbidden" in as_node(cluster, *refused), refused
+        assert "orbidden" in as_node(cluster, *forbidden), forbidden
     own = cluster.pod("own")
     own["metadata"] = {"name": "own", "labels": {"app": "other"}}
     for name, pod in (("own", own), ("theirs", cluster.pod("theirs"))):
@@ -129,8 +129,8 @@ def test_a_certificate_is_renewed_before_its_end(cluster: Cluster, tmp_path: Pat
 @pytest.mark.usefixtures("cluster")
 def test_an_agent_reports_its_health() -> None:
     def get(path: str) -> Any:  # noqa: ANN401 - JSON
-        with urllib.request.urlopen(f"http://127.0.0.1:10250{path}", timeout=10) as answer:
-            return json.load(answer)
+        with urllib.request.urlopen(f"http://127.0.0.1:10250{path}", timeout=10) as response:
+            return json.load(response)
 
     assert get("/healthz") == {"status": "ok"}
     assert get("/status").items() >= {"node": "one", "capacity": 110}.items()

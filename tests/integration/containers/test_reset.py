@@ -35,11 +35,11 @@ def state() -> dict[str, list[str]]:
     for name, command in commands.items():
         done = subprocess.run(command.split(), capture_output=True, text=True, check=True)
         found[name] = json.loads(done.stdout)
-    found["links"] = [one["ifname"] for one in found["links"]]
-    found["addresses"] = [one["local"] for one in found["addresses"][0]["addr_info"]]
-    found["routes"] = [one["dst"] for one in found["routes"]]
+    found["links"] = [entry["ifname"] for entry in found["links"]]
+    found["addresses"] = [entry["local"] for entry in found["addresses"][0]["addr_info"]]
+    found["routes"] = [entry["dst"] for entry in found["routes"]]
     found["tables"] = [
-        one["table"]["name"] for one in found["tables"]["nftables"] if "table" in one
+        entry["table"]["name"] for entry in found["tables"]["nftables"] if "table" in entry
     ]
     return found
 

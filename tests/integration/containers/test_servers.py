@@ -52,7 +52,7 @@ def servers(containerd: Containerd, tmp_path: Path) -> Iterator[list[Cluster]]:
 
 
 @pytest.mark.slow  # two servers and an etcd
-def test_pods_start_and_answer_while_a_server_is_down(
+def test_pods_start_and_respond_while_a_server_is_down(
     servers: list[Cluster], containerd: Containerd
 ) -> None:
     """Both servers reach the agent before, and afterwards the one that it did not join."""

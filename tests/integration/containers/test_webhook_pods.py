@@ -133,13 +133,13 @@ def test_the_server_checks_the_certificate_of_the_pod(
 def test_a_silent_webhook_fails_after_its_timeout(
     cluster: Cluster, authority: TestAuthority
 ) -> None:
-    refused = reviewed(cluster, "slow", client_config(authority), timeout_s=1, is_ok=False)
-    assert 'timeout=1s": context deadline exceeded' in refused
+    error = reviewed(cluster, "slow", client_config(authority), timeout_s=1, is_ok=False)
+    assert 'timeout=1s": context deadline exceeded' in error
 
 
 def test_a_closed_port_is_named(cluster: Cluster, authority: TestAuthority) -> None:
-    refused = reviewed(cluster, "closed", client_config(authority, CLOSED_PORT), is_ok=False)
-    assert "pod hook does not respond on port 8444" in refused
+    error = reviewed(cluster, "closed", client_config(authority, CLOSED_PORT), is_ok=False)
+    assert "pod hook does not respond on port 8444" in error
 
 
 def test_without_the_agent_the_server_connects_itself(

@@ -16,11 +16,11 @@ from decube.containers.containerd_config import (
     render_config,
 )
 
-PLACES = [Path("/usr/lib/cni"), Path("/opt/cni/bin")]
+PLUGIN_DIRECTORIES = [Path("/usr/lib/cni"), Path("/opt/cni/bin")]
 
 
 def plugins(version: ContainerdVersion) -> dict[str, Any]:
-    text = render_config(version, PLACES, is_restricted=True, has_overlay=False)
+    text = render_config(version, PLUGIN_DIRECTORIES, is_restricted=True, has_overlay=False)
     found: dict[str, Any] = tomllib.loads(text)["plugins"]
     return found
 
@@ -59,7 +59,7 @@ def test_the_second_version_separates_images(minor: int, cni: dict[str, object])
 
 
 def test_pods_get_a_slice_where_systemd_has_the_cgroups() -> None:
-    """Without one, runc refuses the path that containerd chooses."""
+    """Without one, runc rejects the path that containerd chooses."""
     runtimes = {"runc": {"options": {"SystemdCgroup": True}}, "other": {"options": None}}
     settings = {"containerd": {"defaultRuntimeName": "runc", "runtimes": runtimes}}
     assert cgroup_parent(settings, "") == "decube.slice"

@@ -23,6 +23,6 @@ def test_the_name_of_a_new_image_is_completed(name: str, expected: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["Web", "my web", "web:", "localhost/", "web@sha256:12", "a\nb"])
-def test_other_names_are_refused(name: str) -> None:
+def test_other_names_are_rejected(name: str) -> None:
     with pytest.raises(Invalid, match="is not the name of an image"):
         validated_full_name(name)

@@ -186,25 +186,25 @@ def check(
 
     log_to_stderr()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # So trial pods are removed.
-    requirements = asyncio.run(run_preflight_checks(containerd))
+    results = asyncio.run(run_preflight_checks(containerd))
     if output in ("json", "yaml"):
         items = [
-            {"name": requirement.name, "ok": requirement.is_met, "found": requirement.finding}
-            for requirement in requirements
+            {"name": result.name, "ok": result.is_met, "found": result.finding}
+            for result in results
         ]
         print_object({"requirements": items}, output)
     else:
         rows = [
             (
-                requirement.name,
-                "ok" if requirement.is_met else "wrong",
-                requirement.finding,
-                requirement.remedy * (not requirement.is_met),
+                result.name,
+                "ok" if result.is_met else "wrong",
+                result.finding,
+                result.remedy * (not result.is_met),
             )
-            for requirement in requirements
+            for result in results
         ]
         print_table(("NEEDED", "STATE", "FOUND", "REMEDY"), rows)
-    return int(not all(requirement.is_met for requirement in requirements))
+    return int(not all(result.is_met for result in results))
 
 
 @app.command(name="import")

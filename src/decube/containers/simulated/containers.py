@@ -204,13 +204,13 @@ class LogWriter:
         """Write complete lines, and split lines longer than 16 KiB into partial ones."""
         *lines, rest = (self._partial.get(stream, b"") + data).split(b"\n")
         for line in lines:
-            self._add(stream, line, is_complete=True)
+            self._write_line(stream, line, is_complete=True)
         while len(rest) > _LINE_MAX:
-            self._add(stream, rest[:_LINE_MAX], is_complete=False)
+            self._write_line(stream, rest[:_LINE_MAX], is_complete=False)
             rest = rest[_LINE_MAX:]
         self._partial[stream] = rest
 
-    def _add(self, stream: str, text: bytes, *, is_complete: bool) -> None:
+    def _write_line(self, stream: str, text: bytes, *, is_complete: bool) -> None:
         if self._file is None:
             return
         timestamp = self._clock.now().astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
@@ -227,7 +227,7 @@ class LogWriter:
         """Flush partial lines and close the file."""
         for stream, rest in self._partial.items():
             if rest:
-                self._add(stream, rest, is_complete=False)
+                self._write_line(stream, rest, is_complete=False)
         self._partial.clear()
         if self._file is not None:
             self._file.close()

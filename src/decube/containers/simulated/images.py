@@ -55,7 +55,7 @@ class ImageCatalogue:
     """The images that can be pulled and those that are present, by name, id or digest."""
 
     def __init__(self, file: Path | None) -> None:
-        self._pullable = None if file is None else _read(file)
+        self._pullable = None if file is None else _read_images_file(file)
         self.present: dict[str, tuple[SimulatedImage, set[str]]] = {}
         """The present images by id, each with the names by which it was pulled."""
 
@@ -94,7 +94,7 @@ def digests_of(image: SimulatedImage, names: set[str]) -> list[str]:
     return sorted(digests)
 
 
-def _read(file: Path) -> dict[str, SimulatedImage]:
+def _read_images_file(file: Path) -> dict[str, SimulatedImage]:
     """Return the images of a file by all their names. Raises `Invalid`."""
     try:
         images = msgspec.yaml.decode(file.read_bytes(), type=list[SimulatedImage])

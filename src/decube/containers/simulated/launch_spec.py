@@ -77,7 +77,7 @@ def container_launch_spec(
         "command": command_of(config, image),
         "has_tty": config.tty,
         "memory_cgroup": "",
-        "seccomp": None if security.privileged else _seccomp(security),
+        "seccomp": None if security.privileged else _seccomp_rules(security),
     }
 
 
@@ -96,7 +96,7 @@ def exec_launch_spec(
     }
 
 
-def _seccomp(security: pb.LinuxContainerSecurityContext) -> list[Any] | None:
+def _seccomp_rules(security: pb.LinuxContainerSecurityContext) -> list[Any] | None:
     """Return the default action of a seccomp profile and the action for each syscall.
 
     Rules with argument filters are ignored. `RuntimeDefault` allows everything. Raises `Invalid`.
@@ -127,11 +127,14 @@ def _user(security: pb.LinuxContainerSecurityContext, image: SimulatedImage) -> 
 
 def _capabilities(capabilities: pb.Capability) -> int:
     """Return the effective capabilities as a bit mask."""
-    dropped, added = _bits(capabilities.drop_capabilities), _bits(capabilities.add_capabilities)
+    dropped, added = (
+        _capability_mask(capabilities.drop_capabilities),
+        _capability_mask(capabilities.add_capabilities),
+    )
     return _DEFAULT_CAPABILITIES & ~dropped | added
 
 
-def _bits(names: Sequence[str]) -> int:
+def _capability_mask(names: Sequence[str]) -> int:
     mask = 0
     for name in (raw.upper().removeprefix("CAP_") for raw in names):
         mask |= _ALL_CAPABILITIES if name == "ALL" else 1 << _CAPABILITIES.index(name)

@@ -132,7 +132,7 @@ class RuntimeService(RuntimeServiceServicer):
         selector = request.filter
         containers = [
             statuses.container_summary(container)
-            for container in self._matching(
+            for container in self._matching_containers(
                 selector.id, selector.pod_sandbox_id, selector.label_selector
             )
             if not selector.HasField("state") or selector.state.state == container.state
@@ -155,18 +155,18 @@ class RuntimeService(RuntimeServiceServicer):
 
     async def ExecSync(self, request: pb.ExecSyncRequest, _: _Context) -> pb.ExecSyncResponse:
         """Run a command in a container."""
-        container = self._running(request.container_id)
+        container = self._running_container(request.container_id)
         code, output = await self._runtime.run_command(container, request.cmd, request.timeout)
         return pb.ExecSyncResponse(stdout=output["stdout"], stderr=output["stderr"], exit_code=code)
 
     async def Exec(self, request: pb.ExecRequest, _: _Context) -> pb.StreamResponse:
         """Return a streaming URL that runs a command in a container."""
-        self._running(request.container_id)
+        self._running_container(request.container_id)
         return pb.StreamResponse(url=self._streaming.offer(request))
 
     async def Attach(self, request: pb.AttachRequest, _: _Context) -> pb.StreamResponse:
         """Return a streaming URL that attaches to a container."""
-        self._running(request.container_id)
+        self._running_container(request.container_id)
         return pb.StreamResponse(url=self._streaming.offer(request))
 
     async def PortForward(self, request: pb.PortForwardRequest, _: _Context) -> pb.StreamResponse:
@@ -186,7 +186,9 @@ class RuntimeService(RuntimeServiceServicer):
     ) -> pb.ListContainerStatsResponse:
         """Return the resource usage of running containers."""
         selector = request.filter
-        containers = self._matching(selector.id, selector.pod_sandbox_id, selector.label_selector)
+        containers = self._matching_containers(
+            selector.id, selector.pod_sandbox_id, selector.label_selector
+        )
         running = [container for container in containers if container.state == pb.CONTAINER_RUNNING]
         return pb.ListContainerStatsResponse(stats=map(statuses.container_stats, running))
 
@@ -197,7 +199,7 @@ class RuntimeService(RuntimeServiceServicer):
         async for event in self._runtime.events.follow():
             yield event
 
-    def _matching(
+    def _matching_containers(
         self, container_id: str, sandbox_id: str, labels: Mapping[str, str]
     ) -> list[SimulatedContainer]:
         return [
@@ -220,7 +222,7 @@ class RuntimeService(RuntimeServiceServicer):
         except KeyError:
             raise NotFound(f'could not find container "{container_id}": not found') from None
 
-    def _running(self, container_id: str) -> SimulatedContainer:
+    def _running_container(self, container_id: str) -> SimulatedContainer:
         container = self._container(container_id)
         if container.state != pb.CONTAINER_RUNNING:
             raise Unavailable(f"container {container_id} is not running")

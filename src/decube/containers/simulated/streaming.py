@@ -255,7 +255,7 @@ async def _serve_port_forward(
                 errors[request_id] = stream
             elif request_id in errors:
                 port = int(stream.headers["port"])
-                forwarding = _connect(runtime, sandbox, port, stream, errors.pop(request_id))
+                forwarding = _forward_port(runtime, sandbox, port, stream, errors.pop(request_id))
                 task = asyncio.create_task(forwarding, name="runtime-port")
                 tasks.add(task)
                 task.add_done_callback(tasks.discard)
@@ -265,7 +265,7 @@ async def _serve_port_forward(
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
-async def _connect(
+async def _forward_port(
     runtime: SimulatedRuntime,
     sandbox: SimulatedSandbox,
     port: int,
@@ -278,12 +278,12 @@ async def _connect(
         message = f"failed to connect to localhost:{port} inside pod {sandbox.id}: {error.strerror}"
         await errors.send(message.encode())
     else:
-        await _exchange(stream, reader, writer)
+        await _pipe(stream, reader, writer)
     await errors.finish()
     await stream.finish()
 
 
-async def _exchange(
+async def _pipe(
     stream: SpdyStream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Copy in both directions until the server in the sandbox closes the connection."""

@@ -1,4 +1,4 @@
-"""Applies a pod's `fsGroup` to the files of a volume, like the kubelet's `SetVolumeOwnership`."""
+"""Applies a pod's `fsGroup` to the files of a volume, like the kubelet's `VolumeOwnership`."""
 
 from __future__ import annotations
 

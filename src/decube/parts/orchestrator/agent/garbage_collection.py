@@ -76,7 +76,7 @@ class NodeGarbageCollector:
         """
         images, now_s = await self._runtime.images.all(), self._clock.monotonic_s()
         candidates = {image.id for image in images} if is_urgent else set(self._last_used_s)
-        in_use = {run.image_id for run in await self._runtime.list_containers()}
+        in_use = {instance.image_id for instance in await self._runtime.list_containers()}
         if sandbox_image := await self._runtime.sandbox_image():
             in_use.add(sandbox_image.id)
         for image in images:

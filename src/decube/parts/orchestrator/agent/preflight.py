@@ -39,7 +39,7 @@ _NEEDED_CONTROLLERS: Final = ("cpu", "memory", "pids")
 _TRIAL_CGROUP: Final = "decube-check"
 
 
-class Requirement(NamedTuple):
+class PreflightResult(NamedTuple):
     """The result of one preflight check, and the remedy if it is not met."""
 
     name: str
@@ -48,21 +48,21 @@ class Requirement(NamedTuple):
     remedy: str = ""
 
 
-async def run_preflight_checks(socket: Path) -> list[Requirement]:
+async def run_preflight_checks(socket: Path) -> list[PreflightResult]:
     """Run all checks. Raises `Unavailable` while another `decube agent check` runs."""
     is_root = os.geteuid() == 0
-    requirements = [
-        Requirement("root", is_root, "yes" if is_root else "no", "run the agent as root")
+    results = [
+        PreflightResult("root", is_root, "yes" if is_root else "no", "run the agent as root")
     ]
     with _exclusive():
-        runtime_config, runtime_requirements = await _check_runtime(socket)
-        requirements += runtime_requirements
+        runtime_config, runtime_results = await _check_runtime(socket)
+        results += runtime_results
         if is_root and _check_cni_plugins(runtime_config).is_met:
             async for name, outcome, remedy in check_traffic(
                 runtime_config.cni_directory, runtime_config.plugin_directories
             ):
-                requirements.append(Requirement(name, *outcome, remedy))
-    return requirements
+                results.append(PreflightResult(name, *outcome, remedy))
+    return results
 
 
 @contextmanager
@@ -78,7 +78,7 @@ def _exclusive() -> Iterator[None]:
         yield
 
 
-async def _check_runtime(socket: Path) -> tuple[_RuntimeConfig, list[Requirement]]:
+async def _check_runtime(socket: Path) -> tuple[_RuntimeConfig, list[PreflightResult]]:
     """Check the runtime and the host. If an agent would start containerd, start it temporarily."""
     containerd = ManagedContainerd(socket)
     runtime, is_started = ContainerRuntime(socket), False
@@ -93,9 +93,9 @@ async def _check_runtime(socket: Path) -> tuple[_RuntimeConfig, list[Requirement
         finding = f"{version}, which the agent starts" if is_started else version
         problem = await _try_sandbox(runtime)
         return runtime_config, [
-            Requirement("container runtime", is_met=True, finding=finding),
+            PreflightResult("container runtime", is_met=True, finding=finding),
             *_check_host(runtime_config),
-            Requirement("a pod", problem is None, *(problem or ("starts",))),
+            PreflightResult("a pod", problem is None, *(problem or ("starts",))),
         ]
     finally:
         await runtime.close()
@@ -130,23 +130,27 @@ class _RuntimeConfig(NamedTuple):
         return f'[plugins."{name}"{subtable}] of {_CONFIG_FILE_HINT}'
 
 
-def _runtime_failure(socket: Path, error: DecubeError) -> Requirement:
+def _runtime_failure(socket: Path, error: DecubeError) -> PreflightResult:
     name = "container runtime"
     if isinstance(error, Unimplemented):
         remedy = f'remove "cri" from disabled_plugins in {_CONFIG_FILE_HINT}'
-        return Requirement(name, is_met=False, finding="it runs no pods", remedy=remedy)
+        return PreflightResult(
+            name, is_met=False, finding="its CRI plugin is disabled", remedy=remedy
+        )
     if shutil.which("containerd") is None:
         remedy = "apt-get install containerd runc, and start it; or name its socket"
-        return Requirement(name, is_met=False, finding=f"no response at {socket}", remedy=remedy)
+        return PreflightResult(
+            name, is_met=False, finding=f"no response at {socket}", remedy=remedy
+        )
     remedy = "systemctl start containerd, or name its socket"
-    return Requirement(name, is_met=False, finding=error.message, remedy=remedy)
+    return PreflightResult(name, is_met=False, finding=error.message, remedy=remedy)
 
 
-def _check_host(runtime_config: _RuntimeConfig) -> Iterator[Requirement]:
+def _check_host(runtime_config: _RuntimeConfig) -> Iterator[PreflightResult]:
     problem = find_cgroup_problem(Path("/sys/fs/cgroup"))
-    yield Requirement("cgroups", problem is None, *(problem or ("complete",)))
+    yield PreflightResult("cgroups", problem is None, *(problem or ("complete",)))
     is_usable = can_lower_oom_score() or bool(runtime_config.values.get("restrictOOMScoreAdj"))
-    yield Requirement(
+    yield PreflightResult(
         "oom_score_adj",
         is_usable,
         "as the runtime needs it" if is_usable else "this machine may not lower it",
@@ -155,22 +159,22 @@ def _check_host(runtime_config: _RuntimeConfig) -> Iterator[Requirement]:
     yield _check_cni_plugins(runtime_config)
     for program, package in _PROGRAMS:
         path = shutil.which(program)
-        yield Requirement(
+        yield PreflightResult(
             program, path is not None, path or "missing", f"apt-get install {package}"
         )
 
 
-def _check_cni_plugins(runtime_config: _RuntimeConfig) -> Requirement:
+def _check_cni_plugins(runtime_config: _RuntimeConfig) -> PreflightResult:
     """Check that the CNI plugins are in the directories that the runtime searches."""
     directories = runtime_config.plugin_directories
     if not (missing := _missing_plugins(map(Path, directories))):
-        return Requirement("CNI plugins", is_met=True, finding="complete")
+        return PreflightResult("CNI plugins", is_met=True, finding="complete")
     finding = f"missing in {', '.join(directories)}: {', '.join(missing)}"
     remedy = "apt-get install containernetworking-plugins"
     for directory in CNI_PLUGIN_DIRECTORIES:
         if not _missing_plugins([directory]):
             remedy = f'set bin_dir = "{directory}" in {runtime_config.config_location(".cni")}'
-    return Requirement("CNI plugins", is_met=False, finding=finding, remedy=remedy)
+    return PreflightResult("CNI plugins", is_met=False, finding=finding, remedy=remedy)
 
 
 def _missing_plugins(directories: Iterable[Path]) -> list[str]:
@@ -193,7 +197,7 @@ _KNOWN_ERRORS: Final = (
     (
         r'sandbox image "([^"]+)"',
         PreflightFailure(
-            r"no registry has \1, with which pods start", "ctr -n k8s.io images import FILE"
+            r"no registry has \1, the sandbox image", "ctr -n k8s.io images import FILE"
         ),
     ),
     (
@@ -206,7 +210,7 @@ _KNOWN_ERRORS: Final = (
     (
         r"/ns/\w+: no such file|has stopped",
         PreflightFailure(
-            "the program of the image with which pods start has ended",
+            "the sandbox image's process has exited",
             f"remove sandbox_image or sandbox {_RESTART_HINT}",
         ),
     ),

@@ -226,7 +226,7 @@ class CsiMounter:
             driver = self._drivers.get(record.driver_name)
             capabilities = await driver.capabilities()
             if EXPAND_VOLUME not in capabilities:
-                raise Unimplemented(f"the CSI driver {record.driver_name} enlarges no volumes here")
+                raise Unimplemented(f"the CSI driver {record.driver_name} cannot expand volumes")
             is_staged = STAGE_UNSTAGE_VOLUME in capabilities
             staging_path = self._paths.staging_path(record) if is_staged else ""
             await driver.expand(

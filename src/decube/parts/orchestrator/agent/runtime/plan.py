@@ -100,7 +100,7 @@ def plan_sync(
 def _plan_new_sandbox(state: PodRuntimeState) -> SyncPlan:
     """Stop the containers of a dead sandbox first, and create the next sandbox after that."""
     if running := [instance for instance in state.containers if instance.state == "running"]:
-        reason = "has lost the network of its pod"
+        reason = "has lost its sandbox"
         return SyncPlan([StopContainer(instance, reason) for instance in running])
     attempt = max((sandbox.attempt + 1 for sandbox in state.sandboxes), default=0)
     return SyncPlan([StartSandbox(attempt)])
@@ -110,7 +110,7 @@ def _plan_shutdown(pod: Pod, state: PodRuntimeState) -> SyncPlan:
     """Stop a finished pod's containers, then its sidecars one at a time, then its sandbox."""
     containers, sidecars = stop_order(pod, state)
     if running := containers or sidecars[:1]:
-        return SyncPlan([StopContainer(instance, "is not needed any more") for instance in running])
+        return SyncPlan([StopContainer(instance, "is no longer needed") for instance in running])
     return SyncPlan([StopSandbox(sandbox.id) for sandbox in state.sandboxes if sandbox.is_ready])
 
 
@@ -163,7 +163,7 @@ class _ContainerPlanner:
             if result.failure:
                 self.actions.append(StopContainer(instance, result.failure, result.grace_s))
             elif has_image_changed(container, instance):
-                self.actions.append(StopContainer(instance, "has another image now"))
+                self.actions.append(StopContainer(instance, "has a new image"))
             return result.has_started
         if has_image_changed(container, instance):
             self.actions.append(StartContainer(container, instance))

@@ -104,7 +104,7 @@ async def _pod_ip(request: StreamRequest, node: NodeContext) -> str:
     address = next(iter(ips), node.address)
     parsed = ip_address(address)
     if parsed.is_loopback or parsed.is_link_local or parsed.is_unspecified:
-        raise Denied(f"the address {address} is not one of a pod")
+        raise Denied(f"the address {address} is not a pod IP")
     return address
 
 

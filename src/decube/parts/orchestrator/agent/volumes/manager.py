@@ -99,7 +99,7 @@ class VolumeManager:
                     try:
                         await self._mount(pod, volume, is_remount=True)
                     except DecubeError as error:
-                        message = f'volume "{volume["name"]}" cannot be renewed: {error.message}'
+                        message = f'volume "{volume["name"]}" cannot be remounted: {error.message}'
                         self._events.record(pod, "FailedMount", message, is_warning=True)
 
     async def adopt(self, pod: Pod) -> None:
