@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import chain, product
 from typing import TYPE_CHECKING, Any
 
 from decube.model.label_selector import read_selector
@@ -38,29 +39,14 @@ class RequestMatcher:
 
         Raises `StatusError` if the request's namespace does not exist.
         """
-        kinds = [
-            attributes.kind,
-            *(() if self._is_exact else listers.other_versions(attributes.kind)),
-        ]
+        equivalents = [] if self._is_exact else listers.other_versions(attributes.kind)
+        kinds = [attributes.kind, *equivalents]
         if any(_matches_rule(rule, attributes, kind) for rule in self._excluded for kind in kinds):
             return None
-        matched = next(
-            (
-                kind
-                for kind in kinds[:1]
-                for rule in self._rules
-                if _matches_rule(rule, attributes, kind)
-            ),
-            None,
-        ) or next(
-            (
-                kind
-                for rule in self._rules
-                for kind in kinds[1:]
-                if _matches_rule(rule, attributes, kind)
-            ),
-            None,
-        )
+        # An exact match takes precedence over a match with an equivalent version.
+        candidates = chain(product(self._rules, kinds[:1]), product(self._rules, equivalents))
+        matches = (kind for rule, kind in candidates if _matches_rule(rule, attributes, kind))
+        matched = next(matches, None)
         if matched is None or not self._matches_object_selector(attributes):
             return None
         return matched if await self._matches_namespace_selector(attributes, listers) else None
@@ -68,7 +54,7 @@ class RequestMatcher:
     def _matches_object_selector(self, attributes: AdmissionAttributes) -> bool:
         """Return whether `objectSelector` matches the new or the old object."""
         return not self._object_selector.requirements or any(
-            self._object_selector.matches(item["metadata"].get("labels") or {})
+            self._object_selector.matches(labels_of(item))
             for item in (attributes.new, attributes.old)
             if item is not None and "metadata" in item
         )
@@ -84,9 +70,7 @@ class RequestMatcher:
 
 async def namespace_object(attributes: AdmissionAttributes, listers: Listers) -> AnyObject:
     """Return the request's Namespace, in its new state if it is written. Raises `StatusError`."""
-    writes_namespace = (
-        attributes.kind.group_resource == "namespaces" and not attributes.options.subresource
-    )
+    writes_namespace = attributes.kind is NAMESPACES and not attributes.options.subresource
     namespace: AnyObject | None = attributes.new if writes_namespace else None
     namespace = namespace or await listers.get(NAMESPACES, "", attributes.namespace)
     if namespace is None:
@@ -116,7 +100,5 @@ def _matches_value(values: Sequence[str], value: str) -> bool:
 def _matches_resource(pattern: str, attributes: AdmissionAttributes) -> bool:
     """Return whether `RESOURCE` or `RESOURCE/SUBRESOURCE` in a rule matches a request."""
     resource, _, subresource = pattern.partition("/")
-    return resource in ("*", attributes.kind.resource) and subresource in (
-        "*",
-        attributes.options.subresource,
-    )
+    has_resource = resource in ("*", attributes.kind.resource)
+    return has_resource and subresource in ("*", attributes.options.subresource)

@@ -86,6 +86,7 @@ def _evaluate_rules(request: RuleRequest) -> Iterator[RuleFailure]:
         old = target.old[0] if target.old else None
         data = {"self": target.value, "oldSelf": old, "hasOldSelf": bool(target.old)}
         for rule_index, rule in enumerate(target.rules):
+            position = (target_index, rule_index)
             try:
                 program = compile_expression(rule.expression, _RULE_VARIABLES)
                 message = (
@@ -95,15 +96,13 @@ def _evaluate_rules(request: RuleRequest) -> Iterator[RuleFailure]:
                     continue
                 result = program.eval(data=data)
             except RuntimeError as error:
-                yield RuleFailure((target_index, rule_index), error=str(error))
+                yield RuleFailure(position, error=str(error))
                 continue
             if result.type() == cel.Type.ERROR:
-                yield RuleFailure((target_index, rule_index), error=str(result.plain_value()))
+                yield RuleFailure(position, error=str(result.plain_value()))
             elif result.plain_value() is not True:
                 detail = message.eval(data=data).plain_value() if message else ""
-                yield RuleFailure(
-                    (target_index, rule_index), detail if isinstance(detail, str) else ""
-                )
+                yield RuleFailure(position, detail if isinstance(detail, str) else "")
 
 
 def _evaluate_expressions(request: EvaluationRequest) -> Iterator[CelResult]:
@@ -126,11 +125,10 @@ def _evaluate_expressions(request: EvaluationRequest) -> Iterator[CelResult]:
         variable_errors = [
             failures[name] for name in _VARIABLE.findall(expression) if name in failures
         ]
-        yield (
-            CelResult(error=(variable_errors or [error])[0])
-            if error
-            else CelResult(_to_json(value))
-        )
+        if error:
+            yield CelResult(error=(variable_errors or [error])[0])
+        else:
+            yield CelResult(_to_json(value))
 
 
 def _referenced_variables(request: EvaluationRequest) -> list[tuple[str, str]]:
@@ -148,11 +146,8 @@ def _compile(expression: str, result_type: ResultType) -> CelResult:
     """Compile an expression and check its result type. The result holds only an error, if any."""
     source = rewrite_literals(expression, for_type_check=True) if result_type else expression
     try:
-        cel_type = str(
-            compile_expression(
-                source, ADMISSION_VARIABLES, has_types=bool(result_type)
-            ).return_type()
-        )
+        program = compile_expression(source, ADMISSION_VARIABLES, has_types=bool(result_type))
+        cel_type = str(program.return_type())
     except RuntimeError as error:
         return CelResult(error=f"compilation failed: {error}")
     actual = re.sub(r"[A-Z]{3,}(?=[<>,]|$)", lambda match: match[0].lower(), cel_type)

@@ -70,7 +70,7 @@ class QuotaEnforcer:
     def charge(
         self, kind: ResourceKind, item: Object, old: Object | None = None
     ) -> AbstractAsyncContextManager[ExtraOperations]:
-        """Enter around a write, to get the updates of `status.used` for its transaction.
+        """Return a context that yields the `status.used` updates for an object's transaction.
 
         Raises a 403 `StatusError` if a quota would be exceeded.
         """

@@ -37,7 +37,7 @@ from decube.parts.orchestrator.model.kinds import (
     ObjectT,
     ResourceKind,
 )
-from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.model.metadata import Object, labels_of
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.model.nodes import is_simulated
 
@@ -55,6 +55,7 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.model.metadata import Object
 
+_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 _HTTPS_PORT: Final = 443
 _LOOPBACK: Final = (ip_network("127.0.0.0/8"), ip_network("::1/128"))
 
@@ -102,6 +103,11 @@ class WebhookTarget(NamedTuple):
     pod: Pod | None = None
 
 
+def review_version(accepted: Iterable[str]) -> str:
+    """Return the first review version that both a webhook and this server support, or ""."""
+    return next((version for version in accepted if version in _REVIEW_VERSIONS), "")
+
+
 async def post_review(
     config: WebhookClientConfig, review: Object, timeout_s: int, listers: ClusterReader
 ) -> bytes:
@@ -143,11 +149,11 @@ def _tls_context(ca_bundle: str) -> ssl.SSLContext:
     own certificate.
     """
     try:
-        text = base64.b64decode(ca_bundle).decode()
-        context = ssl.create_default_context(cadata=text or None)
+        pem = base64.b64decode(ca_bundle).decode()
+        context = ssl.create_default_context(cadata=pem or None)
     except (ValueError, ssl.SSLError) as error:
-        text = f"could not get REST client: unable to load root certificates: {error}"
-        raise WebhookFailed(text) from error
+        message = f"could not get REST client: unable to load root certificates: {error}"
+        raise WebhookFailed(message) from error
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
     return context
@@ -203,20 +209,14 @@ async def _pick_endpoint(
     service = await listers.get(SERVICES, namespace, name)
     if service is None:
         raise _call_failed(url, f'service "{name}" not found')
-    service_port = next(
-        (
-            candidate
-            for candidate in service["spec"].get("ports") or ()
-            if candidate["port"] == port
-        ),
-        None,
-    )
+    ports = service["spec"].get("ports") or ()
+    service_port = next((candidate for candidate in ports if candidate["port"] == port), None)
     if service_port is None:
         raise _call_failed(url, f'no service port {port} found for service "{name}"')
     slices = [
         endpoint_slice
         for endpoint_slice in await listers.all(ENDPOINT_SLICES, namespace)
-        if endpoint_slice["metadata"].get("labels", {}).get(SERVICE_NAME) == name
+        if labels_of(endpoint_slice).get(SERVICE_NAME) == name
     ]
     ready = list(_ready_endpoints(slices, service_port.get("name") or ""))
     if not ready:

@@ -12,6 +12,7 @@ from decube.parts.orchestrator.registry.webhooks.client import (
     ClusterReader,
     WebhookFailed,
     post_review,
+    review_version,
 )
 
 if TYPE_CHECKING:
@@ -19,7 +20,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
 
 _TIMEOUT_S: Final = 30
-_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
+
 _IMMUTABLE_METADATA: Final = ("name", "namespace", "uid")
 _MUTABLE_METADATA: Final = ("labels", "annotations")
 
@@ -57,12 +58,8 @@ class Converter:
         source = f"{unconverted[0]['apiVersion']}, Kind={kind.kind}"
         try:
             responses = await self._call_webhook(conversion.webhook, unconverted, api_version)
-            converted = iter(
-                [
-                    _restore_metadata(*pair, api_version)
-                    for pair in zip(unconverted, responses, strict=True)
-                ]
-            )
+            pairs = zip(unconverted, responses, strict=True)
+            converted = iter([_restore_metadata(*pair, api_version) for pair in pairs])
         except WebhookFailed as error:
             reason = str(error).removeprefix("failed to call webhook: ")
             message = f"conversion webhook for {source} failed: {reason}"
@@ -73,15 +70,8 @@ class Converter:
         self, webhook: Object, items: list[Object], version: str
     ) -> list[Object]:
         """Send a ConversionReview and return its `convertedObjects`. Raises `WebhookFailed`."""
-        review_version = next(
-            (
-                offered
-                for offered in webhook["conversionReviewVersions"]
-                if offered in _REVIEW_VERSIONS
-            ),
-            "v1",
-        )
-        api_version, uid = f"apiextensions.k8s.io/{review_version}", self._ids.uid()
+        negotiated = review_version(webhook["conversionReviewVersions"]) or "v1"
+        api_version, uid = f"apiextensions.k8s.io/{negotiated}", self._ids.uid()
         review = {
             "kind": "ConversionReview",
             "apiVersion": api_version,
@@ -95,7 +85,7 @@ class Converter:
         response = decoded.response
         if response is None:
             raise WebhookFailed("no response provided")
-        if review_version == "v1" and response.uid != uid:
+        if negotiated == "v1" and response.uid != uid:
             raise WebhookFailed(f'expected response.uid="{uid}", got "{response.uid}"')
         status = response.result.get("status", "")
         if status != "Success":

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import LIMIT_RANGES, PERSISTENT_VOLUME_CLAIMS, PODS
+from decube.parts.orchestrator.model.metadata import AnyObject, namespace_of
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     parse_resources,
@@ -34,40 +35,29 @@ _ANNOTATION: Final = "kubernetes.io/limit-ranger"
 
 async def default_container_resources(pod: Pod, listers: Listers | None) -> None:
     """Give containers the default requests and limits of their namespace's LimitRanges."""
-    ranges = (
-        [] if listers is None else await listers.all(LIMIT_RANGES, pod["metadata"]["namespace"])
-    )
-    for limit_range in ranges:
-        await offload(
-            await _weight(pod, limit_range),
-            _set_defaults,
-            pod,
-            limit_range["spec"].get("limits") or (),
-        )
+    for limit_range in await _limit_ranges(pod, listers):
+        limits = limit_range["spec"].get("limits") or ()
+        await offload(await _weight(pod, limit_range), _set_defaults, pod, limits)
 
 
 async def validate_pod_limits(pod: Pod, listers: Listers | None) -> None:
     """Validate a pod against its namespace's LimitRanges. Raises `StatusError`."""
-    ranges = (
-        [] if listers is None else await listers.all(LIMIT_RANGES, pod["metadata"]["namespace"])
-    )
-    for limit_range in ranges:
+    for limit_range in await _limit_ranges(pod, listers):
         all_violations = (
             violation
             for limit in limit_range["spec"].get("limits") or ()
             for violation in _pod_violations(pod, limit)
         )
-        if violations := await offload(await _weight(pod, limit_range), _first, all_violations):
-            raise forbidden(PODS, pod["metadata"].get("name", ""), _joined(violations))
+        if violations := await offload(
+            await _weight(pod, limit_range), _first_violations, all_violations
+        ):
+            raise forbidden(PODS, pod["metadata"].get("name", ""), _aggregate_message(violations))
 
 
 async def validate_claim_limits(claim: PersistentVolumeClaim, listers: Listers | None) -> None:
     """Validate a claim's storage request against the LimitRanges. Raises `StatusError`."""
-    ranges = (
-        [] if listers is None else await listers.all(LIMIT_RANGES, claim["metadata"]["namespace"])
-    )
     requests = parse_resources(claim["spec"].get("resources", {}).get("requests"))
-    for limit_range in ranges:
+    for limit_range in await _limit_ranges(claim, listers):
         violations = [
             violation
             for limit in limit_range["spec"].get("limits") or ()
@@ -76,8 +66,14 @@ async def validate_claim_limits(claim: PersistentVolumeClaim, listers: Listers |
         ]
         if violations:
             raise forbidden(
-                PERSISTENT_VOLUME_CLAIMS, claim["metadata"].get("name", ""), _joined(violations)
+                PERSISTENT_VOLUME_CLAIMS,
+                claim["metadata"].get("name", ""),
+                _aggregate_message(violations),
             )
+
+
+async def _limit_ranges(item: AnyObject, listers: Listers | None) -> list[LimitRange]:
+    return [] if listers is None else await listers.all(LIMIT_RANGES, namespace_of(item))
 
 
 async def _weight(pod: Pod, limit_range: LimitRange) -> int:
@@ -87,11 +83,11 @@ async def _weight(pod: Pod, limit_range: LimitRange) -> int:
     return await weight_of(PODS, pod) + containers * limits // 10
 
 
-def _first(violations: Iterator[str]) -> list[str]:
+def _first_violations(violations: Iterator[str]) -> list[str]:
     return list(islice(violations, _VIOLATIONS_MAX))
 
 
-def _joined(violations: list[str]) -> str:
+def _aggregate_message(violations: list[str]) -> str:
     return violations[0] if len(violations) == 1 else f"[{', '.join(dict.fromkeys(violations))}]"
 
 

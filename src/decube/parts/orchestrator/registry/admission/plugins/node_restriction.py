@@ -58,9 +58,8 @@ def admit_node_restriction(attributes: AdmissionAttributes) -> None:
                 node, cast("Node", attributes.new or {}), cast("Node | None", attributes.old)
             )
     elif resource == "persistentvolumeclaims" and attributes.operation == "UPDATE":
-        if _without_resize_status(attributes.new or {}) != _without_resize_status(
-            attributes.old or {}
-        ):
+        new, old = attributes.new or {}, attributes.old or {}
+        if _without_resize_status(new) != _without_resize_status(old):
             violation = (
                 f'node "{node}" is not allowed to update fields other than status.quantity and '
                 "status.conditions"
@@ -123,11 +122,9 @@ def _pod_violation(node: str, attributes: AdmissionAttributes) -> str:
         return f'node "{node}" can only modify pods with spec.nodeName set to itself'
     if subresource == "status" and _metadata_differs("labels", new, old):
         return f'node "{node}" cannot update labels through pod status'
-    return (
-        _mirror_pod_violation(node, new)
-        if attributes.operation == "CREATE" and not subresource
-        else ""
-    )
+    if attributes.operation == "CREATE" and not subresource:
+        return _mirror_pod_violation(node, new)
+    return ""
 
 
 def _mirror_pod_violation(node: str, pod: Pod) -> str:

@@ -131,10 +131,8 @@ async def _validate_namespace(
     if errors:
         raise invalid(NAMESPACES, attributes.name, errors)
     standard = _level_version(labels, "enforce")
-    if attributes.old is None or standard in (
-        _level_version(old_labels, "enforce"),
-        ("privileged", "latest"),
-    ):
+    old_standard = _level_version(old_labels, "enforce")
+    if attributes.old is None or standard in (old_standard, ("privileged", "latest")):
         return
     pods = await listers.first_in_namespace(PODS, attributes.name, _EXISTING_PODS_MAX)
     if warnings := sorted(_existing_pod_warnings(standard, pods)):

@@ -67,24 +67,14 @@ def _require_computed(pod_name: str, label: str, given: object, computed: object
 async def _find_class(name: str, listers: Listers | None) -> PriorityClass | None:
     """Return the named PriorityClass, or the `globalDefault` one if `name` is empty."""
     if listers is None:
-        built_in = (
-            candidate
-            for candidate in SYSTEM_PRIORITY_CLASSES
-            if candidate["metadata"]["name"] == name
-        )
-        priority_class = next(built_in, None) if name else _NO_CLASS
-        return (
-            None
-            if priority_class is None
-            else {**priority_class, "preemptionPolicy": "PreemptLowerPriority"}
-        )
+        for system_class in SYSTEM_PRIORITY_CLASSES:
+            if name_of(system_class) == name:
+                return {**system_class, "preemptionPolicy": "PreemptLowerPriority"}
+        return None if name else _NO_CLASS
     if name:
         return await listers.get(PRIORITY_CLASSES, "", name)
-    defaults = [
-        candidate
-        for candidate in await listers.all(PRIORITY_CLASSES)
-        if candidate.get("globalDefault")
-    ]
+    classes = await listers.all(PRIORITY_CLASSES)
+    defaults = [candidate for candidate in classes if candidate.get("globalDefault")]
     return min(defaults, key=lambda candidate: int(candidate["value"]), default=_NO_CLASS)
 
 

@@ -119,8 +119,8 @@ async def collect_params(
         return [None]
     kind = listers.find_kind(param_kind["apiVersion"], param_kind["kind"])
     if kind is None:
-        message = f"{param_kind['apiVersion']}, Kind={param_kind['kind']}"
-        raise BindingMisconfigured(f"failed to find resource referenced by paramKind: '{message}'")
+        gvk = f"{param_kind['apiVersion']}, Kind={param_kind['kind']}"
+        raise BindingMisconfigured(f"failed to find resource referenced by paramKind: '{gvk}'")
     namespace = reference.get("namespace") or ""
     if namespace and not kind.is_namespaced:
         message = "paramRef.namespace must not be provided for a cluster-scoped `paramKind`"

@@ -84,12 +84,10 @@ class ValidatingPolicyDispatcher:
         try:
             params = await collect_params(policy.source, binding, attributes, self._listers)
         except BindingMisconfigured as error:
-            return (
-                [_Violation(f"failed to configure binding: {error}")] if policy.fails_closed else []
-            )
-        variables = cel_variables(
-            await convert_attributes(attributes, kind, self._listers.converter), kind
-        )
+            violation = _Violation(f"failed to configure binding: {error}")
+            return [violation] if policy.fails_closed else []
+        converted = await convert_attributes(attributes, kind, self._listers.converter)
+        variables = cel_variables(converted, kind)
         if attributes.kind.is_namespaced:
             variables["namespaceObject"] = await namespace_object(attributes, self._listers)
         violations = []

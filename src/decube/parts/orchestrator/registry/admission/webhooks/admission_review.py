@@ -10,7 +10,11 @@ import msgspec
 
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import CODES, Reason, StatusError
-from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed, post_review
+from decube.parts.orchestrator.registry.webhooks.client import (
+    WebhookFailed,
+    post_review,
+    review_version,
+)
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import MutatingWebhook, ValidatingWebhook
@@ -18,8 +22,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
-
-_REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 
 
 class AdmissionResponse(msgspec.Struct, rename="camel"):
@@ -122,11 +124,9 @@ class WebhookDenial(StatusError):
     def status(self) -> Object:
         """Return the `Status` object, with the webhook's `reason` or none."""
         status = {**super().status(), "reason": self._webhook_reason}
-        return (
-            status
-            if self._webhook_reason
-            else {name: status[name] for name in status if name != "reason"}
-        )
+        if not self._webhook_reason:
+            del status["reason"]
+        return status
 
 
 class AdmissionReviewClient:
@@ -145,14 +145,7 @@ class AdmissionReviewClient:
         is_mutating: bool,
     ) -> AdmissionResponse:
         """Send a request to a webhook in the version `kind`. Raises `WebhookFailed`."""
-        version = next(
-            (
-                offered
-                for offered in webhook["admissionReviewVersions"]
-                if offered in _REVIEW_VERSIONS
-            ),
-            "",
-        )
+        version = review_version(webhook["admissionReviewVersions"])
         if not version:
             message = "webhook does not accept known AdmissionReview versions (v1, v1beta1)"
             raise WebhookFailed(f"could not create admission objects: {message}")
