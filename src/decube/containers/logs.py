@@ -32,13 +32,13 @@ _EVENT_BUFFER_BYTES: Final = 1 << 16
 class LogFile:
     """The log file of one container, which the runtime creates when the container starts.
 
-    With `is_freed`, holes are punched into the part that was read, if the filesystem supports that.
-    The file size does not change, so the runtime keeps appending.
+    With `punches_holes`, the disk space of the part that was read is freed, if the filesystem
+    supports that. The file size does not change, so the runtime keeps appending.
     """
 
-    def __init__(self, path: Path, *, is_freed: bool = False) -> None:
+    def __init__(self, path: Path, *, punches_holes: bool = False) -> None:
         self._path = path
-        self._is_freed = is_freed
+        self._punches_holes = punches_holes
         self._file: int | None = None
         self._partial = b""
         self._read_to = self._freed_to = 0
@@ -55,13 +55,13 @@ class LogFile:
     def _read(self) -> bytes:
         if self._file is None:
             try:
-                flags = os.O_RDWR if self._is_freed else os.O_RDONLY
+                flags = os.O_RDWR if self._punches_holes else os.O_RDONLY
                 self._file = os.open(self._path, flags | os.O_CLOEXEC)
             except FileNotFoundError:
                 return b""
         data = os.read(self._file, READ_BYTES)
         self._read_to += len(data)
-        if self._is_freed and self._read_to >= self._freed_to + _HOLE_BYTES_MIN:
+        if self._punches_holes and self._read_to >= self._freed_to + _HOLE_BYTES_MIN:
             start, size = map(ctypes.c_longlong, (self._freed_to, self._read_to - self._freed_to))
             _LIBC.fallocate(self._file, _KEEP_SIZE_PUNCH_HOLE, start, size)
             self._freed_to = self._read_to

@@ -35,7 +35,7 @@ def test_lines_are_decoded_however_they_are_cut(tmp_path: Path) -> None:
 def test_what_was_read_takes_no_space(tmp_path: Path) -> None:
     """The log of a long job otherwise fills the disk, although the server has it."""
     path = tmp_path / "c.log"
-    log = LogFile(path, is_freed=True)
+    log = LogFile(path, punches_holes=True)
     line = TIME + b" stdout F " + b"x" * 1000 + b"\n"
     size = 0
     with path.open("ab", buffering=0) as file:

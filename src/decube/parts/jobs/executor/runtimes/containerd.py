@@ -139,7 +139,7 @@ class ContainerdPod:
 
     async def output(self) -> AsyncIterator[bytes]:
         """Follow the container's log file until the container has exited."""
-        log = LogFile(self._directory / _LOG, is_freed=True)
+        log = LogFile(self._directory / _LOG, punches_holes=True)
         changes, polls = self._changes, Backoff(_POLLS)
         try:
             while True:
