@@ -2,16 +2,30 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Protocol
 
 if TYPE_CHECKING:
-    from decube.access.users import User
+    from collections.abc import Collection
 
 NODES_GROUP: Final = "system:nodes"
 NODE_USER_PREFIX: Final = "system:node:"
 
 
-def node_of(user: User) -> str:
+class UserInfo(Protocol):
+    """An authenticated user, like `user.Info`."""
+
+    @property
+    def name(self) -> str:
+        """The user name."""
+        ...
+
+    @property
+    def groups(self) -> Collection[str]:
+        """The names of the user's groups."""
+        ...
+
+
+def node_of(user: UserInfo) -> str:
     """Return the name of the node that a user represents, or "". Like `NodeIdentity`."""
     is_agent = NODES_GROUP in user.groups and user.name.startswith(NODE_USER_PREFIX)
     return user.name.removeprefix(NODE_USER_PREFIX) if is_agent else ""

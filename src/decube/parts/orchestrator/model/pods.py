@@ -22,6 +22,8 @@ if TYPE_CHECKING:
 
 TERMINAL_PHASES: Final = ("Succeeded", "Failed")
 DEFAULT_SCHEDULER: Final = "default-scheduler"
+MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
+"""Marks a mirror pod, which represents a node's static pod in the API."""
 SYSTEM_CRITICAL_PRIORITY: Final = 2_000_000_000
 """The lowest priority of critical pods, which a kubelet neither rejects nor evicts."""
 

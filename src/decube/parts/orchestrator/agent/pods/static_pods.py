@@ -29,7 +29,7 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     uid_of,
 )
-from decube.parts.orchestrator.model.pods import is_terminal, referenced_objects
+from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, is_terminal, referenced_objects
 from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod
 
 if TYPE_CHECKING:
@@ -41,8 +41,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import ObjectMeta, OwnerReference, Pod
 
-MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
-"""On a mirror pod: the uid of its static pod."""
 _UID_LENGTH: Final = 32
 
 _log = structlog.get_logger("decube.agent")

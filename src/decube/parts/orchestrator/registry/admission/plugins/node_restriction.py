@@ -14,14 +14,14 @@ from decube.parts.orchestrator.model.local_volumes import (
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
-from decube.parts.orchestrator.model.pods import referenced_objects
+from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, referenced_objects
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, PersistentVolume, Pod
     from decube.parts.orchestrator.model.metadata import AnyObject, Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 
-_MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
+
 _RESTRICTED_LABEL_DOMAIN: Final = "node-restriction.kubernetes.io/"
 _KUBERNETES_LABEL_DOMAINS: Final = ("kubernetes.io/", "k8s.io/")
 _RESIZE_STATUS_FIELDS: Final = (
@@ -129,9 +129,9 @@ def _pod_violation(node: str, attributes: AdmissionAttributes) -> str:
 
 def _mirror_pod_violation(node: str, pod: Pod) -> str:
     """Return why an agent may not create a pod, or "". It may create only mirror pods."""
-    if _MIRROR_ANNOTATION not in pod["metadata"].get("annotations", {}):
+    if MIRROR_ANNOTATION not in pod["metadata"].get("annotations", {}):
         return (
-            f'pod does not have "{_MIRROR_ANNOTATION}" annotation, node "{node}" can only create '
+            f'pod does not have "{MIRROR_ANNOTATION}" annotation, node "{node}" can only create '
             "mirror pods"
         )
     if pod["spec"].get("nodeName") != node:

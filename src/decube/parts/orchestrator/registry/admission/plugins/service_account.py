@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
+from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION
 from decube.parts.orchestrator.validation.metadata import generate_name
 
 if TYPE_CHECKING:
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
 _DEFAULT_ACCOUNT: Final = "default"
 _DEFAULT_ACCOUNT_WAIT_S: Final = 2.0
 """How long a pod in a new namespace waits for the controller to create the default account."""
-_MIRROR_ANNOTATION: Final = "kubernetes.io/config.mirror"
+
 _TOKEN_VOLUME: Final = "kube-api-access-"  # noqa: S105 - the start of a name
 _TOKEN_PATH: Final = "/var/run/secrets/kubernetes.io/serviceaccount"  # noqa: S105 - a directory
 _TOKEN_EXPIRATION_S: Final = 3607
@@ -32,7 +33,7 @@ _TOKEN_EXPIRATION_S: Final = 3607
 async def admit_service_account(pod: Pod, listers: Listers | None) -> None:
     """Default `serviceAccountName`, and apply the account's settings. Raises `StatusError`."""
     metadata, spec = pod["metadata"], pod["spec"]
-    if _MIRROR_ANNOTATION in metadata.get("annotations", {}):
+    if MIRROR_ANNOTATION in metadata.get("annotations", {}):
         if spec.get("serviceAccountName"):
             message = "a mirror pod may not reference service accounts"
             raise forbidden(PODS, metadata.get("name", ""), message)
