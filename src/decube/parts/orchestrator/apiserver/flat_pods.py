@@ -74,9 +74,9 @@ class FlatPodWriter:
             for target in targets:
                 self._access.authorize(user, target)
             for target in targets if len(targets) > 1 else ():
-                await self._write(target, pod, patch, _options(user, target, is_dry_run=True))
+                await self._write(target, pod, patch, _write_options(user, target, is_dry_run=True))
             for target in targets:
-                await self._write(target, pod, patch, _options(user, target))
+                await self._write(target, pod, patch, _write_options(user, target))
                 pod = pod._replace(resource_version="")
 
     async def delete(self, user: User, pod: PodReference) -> bool:
@@ -85,7 +85,7 @@ class FlatPodWriter:
         try:
             with _translated_errors():
                 self._access.authorize(user, target)
-                options = _options(user, target)
+                options = _write_options(user, target)
                 await self._registry.delete(PODS, *target.key, _preconditions_of(pod), options)
         except NotFound:
             return False
@@ -151,7 +151,7 @@ def _preconditions_of(pod: PodReference) -> DeleteOptions:
     )
 
 
-def _options(user: User, target: Target, *, is_dry_run: bool = False) -> WriteOptions:
+def _write_options(user: User, target: Target, *, is_dry_run: bool = False) -> WriteOptions:
     return WriteOptions(
         user=user, manager=_MANAGER, subresource=target.subresource, is_dry_run=is_dry_run
     )

@@ -55,29 +55,29 @@ class RequestMetrics:
     def count(self, target: Target, status: int, started_s: float) -> None:
         """Record a request whose response has been sent."""
         labels = _labels(target)
-        self._count(labels, status)
-        self._measure(labels, started_s)
+        self._increment(labels, status)
+        self._observe_duration(labels, started_s)
 
     @contextmanager
     def running(self, target: Target, status: int, started_s: float) -> Iterator[None]:
         """Record a request whose response is streamed while the block runs."""
         labels = _labels(target)
-        self._count(labels, status)
+        self._increment(labels, status)
         if target.verb == "watch":
             with self._watches.labels(*labels).track_inprogress():
                 yield
             return
         yield
-        self._measure(labels, started_s)
+        self._observe_duration(labels, started_s)
 
-    def _count(self, labels: tuple[str, ...], status: int) -> None:
+    def _increment(self, labels: tuple[str, ...], status: int) -> None:
         counter = self._counters.get((labels, status))
         if counter is None:
             counter = self._requests.labels(*labels, str(status))
             self._counters[labels, status] = counter
         counter.inc()
 
-    def _measure(self, labels: tuple[str, ...], started_s: float) -> None:
+    def _observe_duration(self, labels: tuple[str, ...], started_s: float) -> None:
         timer = self._timers.get(labels)
         if timer is None:
             timer = self._timers[labels] = self._durations.labels(*labels)

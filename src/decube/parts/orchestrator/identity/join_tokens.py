@@ -58,7 +58,7 @@ class JoinTokens:
         await self._remove_expired()
         token_id, secret = secrets.token_hex(5), secrets.token_urlsafe(24)
         expires = rfc3339(self._clock.now() + timedelta(seconds=ttl_s))
-        fields = {"hash": _hash(secret), "expires": expires, "node": node}
+        fields = {"hash": _hash_secret(secret), "expires": expires, "node": node}
         stored = {
             "metadata": {"name": f"{_NAME_PREFIX}{token_id}", "namespace": _NAMESPACE},
             "type": _SECRET_TYPE,
@@ -82,7 +82,9 @@ class JoinTokens:
         secret, _, _ = rest.partition(".")
         token_secret = await self._listers.get(SECRETS, _NAMESPACE, f"{_NAME_PREFIX}{token_id}")
         stored = None if token_secret is None else _decode_token(token_secret)
-        if stored is None or not hmac.compare_digest(stored.hash.encode(), _hash(secret).encode()):
+        if stored is None or not hmac.compare_digest(
+            stored.hash.encode(), _hash_secret(secret).encode()
+        ):
             raise StatusError("Unauthorized", "the token is not valid")
         if stored.expires <= self._clock.now():
             message = "the token has expired: create another with `decube nodes token create`"
@@ -114,7 +116,7 @@ def bootstrap_user(token: str) -> User:
     return User(name=name, groups=groups, method="token", credential=token_id)
 
 
-def _hash(secret: str) -> str:
+def _hash_secret(secret: str) -> str:
     return hashlib.sha256(secret.encode()).hexdigest()
 
 

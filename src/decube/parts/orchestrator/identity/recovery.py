@@ -50,19 +50,19 @@ class _Metadata(msgspec.Struct):
     uid: str = ""
 
 
-class _Spec(msgspec.Struct, rename="camel"):
+class _PodSpec(msgspec.Struct, rename="camel"):
     node_name: str = ""
 
 
-class _Data(msgspec.Struct):
+class _SecretData(msgspec.Struct):
     token: str = ""
 
 
-class _Object(msgspec.Struct):
+class _StoredObject(msgspec.Struct):
     metadata: _Metadata = msgspec.field(default_factory=_Metadata)
-    spec: _Spec | None = None
+    spec: _PodSpec | None = None
     type: str = ""
-    data: _Data | None = None
+    data: _SecretData | None = None
     encrypted: str = ""
 
 
@@ -75,7 +75,7 @@ class _Summary(msgspec.Struct, array_like=True):
     is_readable: bool = True
 
 
-_OBJECTS: Final = msgspec.json.Decoder(_Object)
+_OBJECTS: Final = msgspec.json.Decoder(_StoredObject)
 _SUMMARIES: Final = msgspec.json.Decoder(_Summary)
 
 
@@ -86,7 +86,7 @@ def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
         if stored.encrypted and encryption is not None:
             stored = _OBJECTS.decode(encryption.decrypt(stored.encrypted, "secret", key))
     except (msgspec.DecodeError, UnicodeDecodeError, UnknownSecret, UnreadableValue):
-        stored = _Object()
+        stored = _StoredObject()
     identity, is_token = stored.metadata.uid, stored.type == _TOKEN_TYPE
     if is_token and stored.data is not None:
         identity += hashlib.sha256(stored.data.token.encode()).hexdigest()

@@ -34,17 +34,21 @@ def impersonated_user(guard: Guard, user: User, request: ApiRequest) -> User:
         for field, _ in request.scope["headers"]
         if field.startswith(_EXTRA)
     }
-    actions = [_action("groups", group) for group in groups]
-    actions += [_action("uids", uid, _GROUP)] if uid else []
+    actions = [_impersonation_attributes("groups", group) for group in groups]
+    actions += [_impersonation_attributes("uids", uid, _GROUP)] if uid else []
     actions += [
-        _action(f"userextras/{key}", value, _GROUP) for key in extra for value in extra[key]
+        _impersonation_attributes(f"userextras/{key}", value, _GROUP)
+        for key in extra
+        for value in extra[key]
     ]
     namespace, _, account = name.removeprefix(SERVICE_ACCOUNT_PREFIX).partition(":")
     if name.startswith(SERVICE_ACCOUNT_PREFIX) and namespace and account and ":" not in account:
-        actions.insert(0, _action("serviceaccounts", account, namespace=namespace))
+        actions.insert(
+            0, _impersonation_attributes("serviceaccounts", account, namespace=namespace)
+        )
         groups = groups or groups_of_account(namespace)
     else:
-        actions.insert(0, _action("users", name))
+        actions.insert(0, _impersonation_attributes("users", name))
     for action in actions:
         _authorize(guard, user, action)
     if name == ANONYMOUS.name or UNAUTHENTICATED in groups:
@@ -54,7 +58,9 @@ def impersonated_user(guard: Guard, user: User, request: ApiRequest) -> User:
     return User(name=name, groups=groups, uid=uid, method=user.method, extra=tuple(extra.items()))
 
 
-def _action(resource: str, name: str, group: str = "", namespace: str = "") -> Attributes:
+def _impersonation_attributes(
+    resource: str, name: str, group: str = "", namespace: str = ""
+) -> Attributes:
     return Attributes(Permission("impersonate", resource, group), namespace, name)
 
 

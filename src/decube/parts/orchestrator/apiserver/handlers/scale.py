@@ -76,7 +76,7 @@ class ScaleHandler:
             version = new_scale.get("metadata", {}).get("resourceVersion", "")
             metadata = {**obj["metadata"], "resourceVersion": version}
             return with_replicas(
-                {**obj, "metadata": metadata}, _replicas(target, new_scale), custom
+                {**obj, "metadata": metadata}, _validated_replicas(target, new_scale), custom
             )
 
         obj = await self._registry.update(target.kind, target.key, change, options)
@@ -84,7 +84,7 @@ class ScaleHandler:
 
     async def _apply(self, target: Target, sent: Any, options: WriteOptions) -> Response:  # noqa: ANN401
         """Server-side apply a `Scale`, by applying its replica count to the parent object."""
-        replicas, kind = _replicas(target, sent), target.kind
+        replicas, kind = _validated_replicas(target, sent), target.kind
         if (sent.get("apiVersion"), sent.get("kind")) != ("autoscaling/v1", "Scale"):
             message = f"invalid object type: {sent.get('apiVersion')}, Kind={sent.get('kind')}"
             raise bad_request(message)
@@ -97,7 +97,7 @@ class ScaleHandler:
         return json_response(scale_of(obj, kind.custom))
 
 
-def _replicas(target: Target, scale: Any) -> int:  # noqa: ANN401 - what a client sent
+def _validated_replicas(target: Target, scale: Any) -> int:  # noqa: ANN401 - what a client sent
     spec = scale.get("spec", {}) if isinstance(scale, dict) else None
     replicas = spec.get("replicas", 0) if isinstance(spec, dict) else None
     if type(replicas) is not int:

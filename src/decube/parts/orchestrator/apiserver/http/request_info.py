@@ -100,7 +100,7 @@ def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Tar
     if kind is None or len(rest) > 3 or (namespace and not kind.is_namespaced):  # noqa: PLR2004
         return None
     name, subresource = [*rest[1:], "", ""][:2]
-    verb = _verb(kind, method, name, subresource, query)
+    verb = _authorization_verb(kind, method, name, subresource, query)
     if verb == "deletecollection" and kind.is_namespaced and not namespace:
         raise _method_not_allowed()
     return Target(kind, verb, namespace, name, subresource)
@@ -137,7 +137,9 @@ def _is_namespaced(catalogue: Catalogue, group: str, version: str, resource: str
     return kind is not None and kind.is_namespaced
 
 
-def _verb(kind: ResourceKind, method: str, name: str, subresource: str, query: Query) -> str:
+def _authorization_verb(
+    kind: ResourceKind, method: str, name: str, subresource: str, query: Query
+) -> str:
     if method == "GET":
         verb = "get" if name else "list"
         if query.flag("watch") and not subresource:

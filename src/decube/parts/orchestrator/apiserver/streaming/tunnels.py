@@ -43,7 +43,7 @@ class AgentTunnels:
 
         Raises `Unavailable` if the agent cannot reach the port. The caller sets the timeout.
         """
-        link = await self._link(pod, port)
+        link = await self._open_link(pod, port)
         if link is None:
             yield None
             return
@@ -62,7 +62,7 @@ class AgentTunnels:
                     writer.transport.abort()
                     await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _link(self, pod: Pod, port: int) -> AgentLink | None:
+    async def _open_link(self, pod: Pod, port: int) -> AgentLink | None:
         task = {
             "kind": "tunnel",
             "method": "CONNECT",

@@ -31,7 +31,7 @@ def _node_status(node: Node, _: datetime) -> str:
     return f"{status},SchedulingDisabled" if node["spec"].get("unschedulable") else status
 
 
-def _roles(node: Node, _: datetime) -> str:
+def _node_roles(node: Node, _: datetime) -> str:
     labels = node["metadata"].get("labels", {})
     roles = {
         key.removeprefix(_ROLE_LABEL_PREFIX) for key in labels if key.startswith(_ROLE_LABEL_PREFIX)
@@ -41,17 +41,17 @@ def _roles(node: Node, _: datetime) -> str:
     return ",".join(sorted(roles)) or NONE
 
 
-def _address(address_type: str) -> Cell:
-    def read(node: Object, _: datetime) -> str:
+def _node_address_cell(address_type: str) -> Cell:
+    def cell(node: Object, _: datetime) -> str:
         addresses = node.get("status", {}).get("addresses") or ()
         return next(
             (address["address"] for address in addresses if address["type"] == address_type), NONE
         )
 
-    return read
+    return cell
 
 
-def _kernel(node: Node, now: datetime) -> str:
+def _kernel_version(node: Node, now: datetime) -> str:
     version = field_cell("status.nodeInfo.kernelVersion", "<unknown>")(node, now)
     architecture = field_cell("status.nodeInfo.architecture")(node, now)
     return f"{version} ({architecture})" if architecture else str(version)
@@ -73,7 +73,7 @@ def _involved_object(event: Object, _: datetime) -> str:
     return f"{kind}/{name}" if name else kind
 
 
-def _source(event: Object, _: datetime) -> str:
+def _event_source(event: Object, _: datetime) -> str:
     source = event.get("source") or {}
     parts = (
         source.get("component") or event.get("reportingComponent"),
@@ -82,13 +82,13 @@ def _source(event: Object, _: datetime) -> str:
     return ", ".join(part for part in parts if part)
 
 
-def _count(event: Object, _: datetime) -> int:
+def _event_count(event: Object, _: datetime) -> int:
     count: int = (event.get("series") or {}).get("count") or event.get("count") or 1
     return count
 
 
-def _subjects(kind: str) -> Cell:
-    def read(binding: Object, _: datetime) -> str:
+def _subjects_cell(kind: str) -> Cell:
+    def cell(binding: Object, _: datetime) -> str:
         subjects = [subject for subject in binding.get("subjects") or () if subject["kind"] == kind]
         return ", ".join(
             f"{subject['namespace']}/{subject['name']}"
@@ -97,11 +97,11 @@ def _subjects(kind: str) -> Cell:
             for subject in subjects
         )
 
-    return read
+    return cell
 
 
-def _quota(*, has_limits: bool) -> Cell:
-    def read(quota: Object, now: datetime) -> str:
+def _quota_usage_cell(*, has_limits: bool) -> Cell:
+    def cell(quota: Object, now: datetime) -> str:
         hard, used = (
             field_cell("status.hard", {})(quota, now),
             field_cell("status.used", {})(quota, now),
@@ -112,7 +112,7 @@ def _quota(*, has_limits: bool) -> Cell:
             if name.startswith("limits.") is has_limits
         )
 
-    return read
+    return cell
 
 
 _EVENTS: Final = (
@@ -121,19 +121,19 @@ _EVENTS: Final = (
     Column("Reason", field_cell("reason")),
     Column("Object", _involved_object),
     Column("Subobject", field_cell("involvedObject.fieldPath"), is_wide=True),
-    Column("Source", _source, is_wide=True),
+    Column("Source", _event_source, is_wide=True),
     Column("Message", lambda event, _: (event.get("message") or event.get("note") or "").strip()),
     Column("First Seen", _first_seen, is_wide=True),
-    Column("Count", _count, is_wide=True),
+    Column("Count", _event_count, is_wide=True),
     Column("Name", field_cell("metadata.name"), is_wide=True),
 )
 _BINDINGS: Final = (
     NAME,
     Column("Role", lambda obj, _: "{kind}/{name}".format(**obj["roleRef"])),
     AGE,
-    Column("Users", _subjects("User"), is_wide=True),
-    Column("Groups", _subjects("Group"), is_wide=True),
-    Column("ServiceAccounts", _subjects("ServiceAccount"), is_wide=True),
+    Column("Users", _subjects_cell("User"), is_wide=True),
+    Column("Groups", _subjects_cell("Group"), is_wide=True),
+    Column("ServiceAccounts", _subjects_cell("ServiceAccount"), is_wide=True),
 )
 # As in Kubernetes, roles show their creation time instead of their age.
 _ROLES: Final = (NAME, Column("Created At", field_cell("metadata.creationTimestamp")))
@@ -141,13 +141,13 @@ CLUSTER_COLUMNS: Final = {
     "nodes": (
         NAME,
         Column("Status", _node_status),
-        Column("Roles", _roles),
+        Column("Roles", _node_roles),
         AGE,
         Column("Version", field_cell("status.nodeInfo.kubeletVersion")),
-        Column("Internal-IP", _address("InternalIP"), is_wide=True),
-        Column("External-IP", _address("ExternalIP"), is_wide=True),
+        Column("Internal-IP", _node_address_cell("InternalIP"), is_wide=True),
+        Column("External-IP", _node_address_cell("ExternalIP"), is_wide=True),
         Column("OS-Image", field_cell("status.nodeInfo.osImage", "<unknown>"), is_wide=True),
-        Column("Kernel-Version", _kernel, is_wide=True),
+        Column("Kernel-Version", _kernel_version, is_wide=True),
         Column(
             "Container-Runtime",
             field_cell("status.nodeInfo.containerRuntimeVersion", "<unknown>"),
@@ -165,8 +165,8 @@ CLUSTER_COLUMNS: Final = {
     "secrets": (NAME, Column("Type", field_cell("type")), Column("Data", count_cell("data")), AGE),
     "resourcequotas": (
         NAME,
-        Column("Request", _quota(has_limits=False)),
-        Column("Limit", _quota(has_limits=True)),
+        Column("Request", _quota_usage_cell(has_limits=False)),
+        Column("Limit", _quota_usage_cell(has_limits=True)),
         AGE,
     ),
     "roles.rbac.authorization.k8s.io": _ROLES,

@@ -48,7 +48,7 @@ def _requested_duration(csr: CertificateSigningRequest, _: datetime) -> str:
     return NONE if seconds is None else human_duration(seconds)
 
 
-def _api_service(api_service: APIService, _: datetime) -> str:
+def _backing_service(api_service: APIService, _: datetime) -> str:
     service = api_service["spec"].get("service")
     return f"{service['namespace']}/{service['name']}" if service else "Local"
 
@@ -69,7 +69,7 @@ def _param_kind(policy: Object, _: datetime) -> str:
     return f"{kind.get('apiVersion')}/{kind.get('kind')}" if kind else _UNSET
 
 
-def _param(binding: Object, _: datetime) -> str:
+def _param_ref(binding: Object, _: datetime) -> str:
     reference = binding["spec"].get("paramRef") or {}
     return (
         f"{reference.get('namespace') or '*'}/{reference['name']}"
@@ -78,7 +78,7 @@ def _param(binding: Object, _: datetime) -> str:
     )
 
 
-def _parent(address: Object, _: datetime) -> str:
+def _parent_ref(address: Object, _: datetime) -> str:
     parent: dict[str, Any] = address["spec"].get("parentRef") or {}
     group = f".{parent['group']}" if parent.get("group") else ""
     parts = (f"{parent.get('resource', '')}{group}", parent.get("namespace"), parent.get("name"))
@@ -97,12 +97,12 @@ _WEBHOOKS: Final = (NAME, Column("Webhooks", count_cell("webhooks"), "integer"),
 _BINDINGS: Final = (
     NAME,
     Column("PolicyName", field_cell("spec.policyName")),
-    Column("ParamRef", _param),
+    Column("ParamRef", _param_ref),
     AGE,
 )
 
 
-def _policies(name: str) -> tuple[Column, ...]:
+def _policy_columns(name: str) -> tuple[Column, ...]:
     count = Column(name, count_cell(f"spec.{name.lower()}"), "integer")
     return (NAME, count, Column("ParamKind", _param_kind), AGE)
 
@@ -114,14 +114,14 @@ EXTENSION_COLUMNS: Final = {
     ),
     "apiservices.apiregistration.k8s.io": (
         NAME,
-        Column("Service", _api_service),
+        Column("Service", _backing_service),
         Column("Available", _availability),
         AGE,
     ),
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": _WEBHOOKS,
     "validatingwebhookconfigurations.admissionregistration.k8s.io": _WEBHOOKS,
-    "validatingadmissionpolicies.admissionregistration.k8s.io": _policies("Validations"),
-    "mutatingadmissionpolicies.admissionregistration.k8s.io": _policies("Mutations"),
+    "validatingadmissionpolicies.admissionregistration.k8s.io": _policy_columns("Validations"),
+    "mutatingadmissionpolicies.admissionregistration.k8s.io": _policy_columns("Mutations"),
     "validatingadmissionpolicybindings.admissionregistration.k8s.io": _BINDINGS,
     "mutatingadmissionpolicybindings.admissionregistration.k8s.io": _BINDINGS,
     "certificatesigningrequests.certificates.k8s.io": (
@@ -152,7 +152,7 @@ EXTENSION_COLUMNS: Final = {
         Column("Attached", field_cell("status.attached", default=False), "boolean"),
         AGE,
     ),
-    "ipaddresses.networking.k8s.io": (NAME, Column("ParentRef", _parent), AGE),
+    "ipaddresses.networking.k8s.io": (NAME, Column("ParentRef", _parent_ref), AGE),
     "servicecidrs.networking.k8s.io": (
         NAME,
         Column("CIDRs", lambda obj, _: ",".join(obj["spec"].get("cidrs") or ())),

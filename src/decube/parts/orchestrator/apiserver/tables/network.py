@@ -53,7 +53,7 @@ def _external_ip(service: Service, _: datetime) -> str:
     return ",".join([*_load_balancer_addresses(service), *addresses]) or "<pending>"
 
 
-def _ports(service: Service, _: datetime) -> str:
+def _service_ports(service: Service, _: datetime) -> str:
     def format_port(port: ServicePort) -> str:
         node_port = f":{port['nodePort']}" if port.get("nodePort") else ""
         return f"{port['port']}{node_port}/{port.get('protocol', 'TCP')}"
@@ -66,7 +66,7 @@ def _service_selector(service: Service, _: datetime) -> str:
     return ",".join(f"{key}={value}" for key, value in sorted(labels.items())) or NONE
 
 
-def _endpoints(endpoints: Endpoints, _: datetime) -> str:
+def _endpoint_addresses(endpoints: Endpoints, _: datetime) -> str:
     return join_truncated(
         f"{address['ip']}:{port['port']}" if port else address["ip"]
         for subset in endpoints.get("subsets") or ()
@@ -90,7 +90,7 @@ def _slice_addresses(endpoint_slice: EndpointSlice, _: datetime) -> str:
     return join_truncated(addresses).replace(NONE, "<unset>")
 
 
-def _hosts(ingress: Ingress, _: datetime) -> str:
+def _ingress_hosts(ingress: Ingress, _: datetime) -> str:
     hosts = [rule["host"] for rule in ingress["spec"].get("rules") or () if rule.get("host")]
     return join_truncated(hosts) if hosts else "*"
 
@@ -102,11 +102,11 @@ def _access_modes(obj: Object, _: datetime) -> str:
     return ",".join(short for mode, short in _ACCESS_MODE_ABBREVIATIONS.items() if mode in modes)
 
 
-def _phase(obj: Object, now: datetime) -> str:
+def _volume_phase(obj: Object, now: datetime) -> str:
     return "Terminating" if is_terminating(obj) else str(field_cell("status.phase")(obj, now))
 
 
-def _claim(volume: PersistentVolume, _: datetime) -> str:
+def _claim_ref(volume: PersistentVolume, _: datetime) -> str:
     claim = volume["spec"].get("claimRef")
     return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
@@ -122,11 +122,11 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         Column("Type", field_cell("spec.type")),
         Column("Cluster-IP", field_cell("spec.clusterIP", NONE)),
         Column("External-IP", _external_ip),
-        Column("Port(s)", _ports),
+        Column("Port(s)", _service_ports),
         AGE,
         Column("Selector", _service_selector, is_wide=True),
     ),
-    "endpoints": (NAME, Column("Endpoints", _endpoints), AGE),
+    "endpoints": (NAME, Column("Endpoints", _endpoint_addresses), AGE),
     "endpointslices.discovery.k8s.io": (
         NAME,
         Column("AddressType", field_cell("addressType")),
@@ -137,7 +137,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
     "ingresses.networking.k8s.io": (
         NAME,
         Column("Class", field_cell("spec.ingressClassName", NONE)),
-        Column("Hosts", _hosts),
+        Column("Hosts", _ingress_hosts),
         Column("Address", lambda obj, _: ",".join(_load_balancer_addresses(obj))),
         Column("Ports", lambda obj, _: "80, 443" if obj["spec"].get("tls") else "80"),
         AGE,
@@ -157,8 +157,8 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         Column("Capacity", field_cell("spec.capacity.storage")),
         Column("Access Modes", _access_modes),
         Column("Reclaim Policy", field_cell("spec.persistentVolumeReclaimPolicy")),
-        Column("Status", _phase),
-        Column("Claim", _claim),
+        Column("Status", _volume_phase),
+        Column("Claim", _claim_ref),
         *_CLASSES,
         Column("Reason", field_cell("status.reason")),
         AGE,
@@ -166,7 +166,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
     ),
     "persistentvolumeclaims": (
         NAME,
-        Column("Status", _phase),
+        Column("Status", _volume_phase),
         Column("Volume", field_cell("spec.volumeName")),
         Column("Capacity", field_cell("status.capacity.storage")),
         Column("Access Modes", _access_modes),

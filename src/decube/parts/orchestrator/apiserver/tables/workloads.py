@@ -31,11 +31,11 @@ _RESOURCE_METRICS: Final = ("Resource", "ContainerResource")
 _UNKNOWN: Final = "<unknown>"
 
 
-def _count(name: str, path: str) -> Column:
+def _count_column(name: str, path: str) -> Column:
     return Column(name, field_cell(path, 0), "integer")
 
 
-def _ready(obj: Object, now: datetime) -> str:
+def _ready_replicas(obj: Object, now: datetime) -> str:
     desired, ready = (
         field_cell("spec.replicas", 0)(obj, now),
         field_cell("status.readyReplicas", 0)(obj, now),
@@ -78,7 +78,7 @@ def _suspended(cron_job: CronJob, _: datetime) -> str:
     return "<unset>" if suspend is None else str(suspend)
 
 
-def _owner(revision: ControllerRevision, _: datetime) -> str:
+def _revision_controller(revision: ControllerRevision, _: datetime) -> str:
     owner = controller_of(revision)
     if owner is None:
         return NONE
@@ -88,9 +88,9 @@ def _owner(revision: ControllerRevision, _: datetime) -> str:
 
 _REPLICAS: Final = (
     NAME,
-    _count("Desired", "spec.replicas"),
-    _count("Current", "status.replicas"),
-    _count("Ready", "status.readyReplicas"),
+    _count_column("Desired", "spec.replicas"),
+    _count_column("Current", "status.replicas"),
+    _count_column("Ready", "status.readyReplicas"),
     AGE,
     *_TEMPLATE,
     _SELECTOR,
@@ -98,23 +98,23 @@ _REPLICAS: Final = (
 WORKLOAD_COLUMNS: Final = {
     "deployments.apps": (
         NAME,
-        Column("Ready", _ready),
-        _count("Up-to-date", "status.updatedReplicas"),
-        _count("Available", "status.availableReplicas"),
+        Column("Ready", _ready_replicas),
+        _count_column("Up-to-date", "status.updatedReplicas"),
+        _count_column("Available", "status.availableReplicas"),
         AGE,
         *_TEMPLATE,
         _SELECTOR,
     ),
     "replicasets.apps": _REPLICAS,
     "replicationcontrollers": _REPLICAS,
-    "statefulsets.apps": (NAME, Column("Ready", _ready), AGE, *_TEMPLATE),
+    "statefulsets.apps": (NAME, Column("Ready", _ready_replicas), AGE, *_TEMPLATE),
     "daemonsets.apps": (
         NAME,
-        _count("Desired", "status.desiredNumberScheduled"),
-        _count("Current", "status.currentNumberScheduled"),
-        _count("Ready", "status.numberReady"),
-        _count("Up-to-date", "status.updatedNumberScheduled"),
-        _count("Available", "status.numberAvailable"),
+        _count_column("Desired", "status.desiredNumberScheduled"),
+        _count_column("Current", "status.currentNumberScheduled"),
+        _count_column("Ready", "status.numberReady"),
+        _count_column("Up-to-date", "status.updatedNumberScheduled"),
+        _count_column("Available", "status.numberAvailable"),
         Column(
             "Node Selector",
             lambda obj, now: (
@@ -153,7 +153,7 @@ WORKLOAD_COLUMNS: Final = {
     ),
     "controllerrevisions.apps": (
         NAME,
-        Column("Controller", _owner),
+        Column("Controller", _revision_controller),
         Column("Revision", field_cell("revision", 0)),
         AGE,
     ),
@@ -161,7 +161,7 @@ WORKLOAD_COLUMNS: Final = {
         NAME,
         Column("Min Available", field_cell("spec.minAvailable", "N/A")),
         Column("Max Unavailable", field_cell("spec.maxUnavailable", "N/A")),
-        _count("Allowed Disruptions", "status.disruptionsAllowed"),
+        _count_column("Allowed Disruptions", "status.disruptionsAllowed"),
         AGE,
     ),
 }

@@ -101,15 +101,15 @@ def stored_type(struct: str, list_key: str = "") -> type[msgspec.Struct]:
             value_type = dict[str, msgspec.Raw]
         is_key = name in ("spec", list_key) and not (field.is_omitted or field.is_pointer)
         if is_key or name in _REQUIRED.get(struct, ()):
-            fields.append((_attribute(name), value_type))
+            fields.append((_attribute_name(name), value_type))
         else:
             optional_type = value_type | None if _can_be_null(name, field) else value_type
-            fields.append((_attribute(name), optional_type, None))
-    names = {_attribute(name): name for name in fields_of(struct)}
+            fields.append((_attribute_name(name), optional_type, None))
+    names = {_attribute_name(name): name for name in fields_of(struct)}
     return msgspec.defstruct(struct, fields, kw_only=True, gc=False, rename=names)
 
 
-def _attribute(name: str) -> str:
+def _attribute_name(name: str) -> str:
     return "".join(char if char.isalnum() else "_" for char in name)
 
 

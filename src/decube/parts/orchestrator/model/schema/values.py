@@ -87,7 +87,7 @@ def _quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
 def _timestamp(precision: str) -> Callable[[Any], Any]:
     # A status has many timestamps, most of them equal.
     @lru_cache(_TIMES_MAX)
-    def read_text(value: str) -> str:
+    def read_string(value: str) -> str:
         with suppress(ValueError, OverflowError):
             if len(value) <= _CACHED_LENGTH_MAX and _TIME.fullmatch(value):
                 utc = datetime.fromisoformat(value).astimezone(UTC).replace(tzinfo=None)
@@ -95,7 +95,7 @@ def _timestamp(precision: str) -> Callable[[Any], Any]:
         raise WrongType(f'parsing time "{abridged(value)}" as RFC 3339: it has another form', "")
 
     def read(value: Any) -> str:  # noqa: ANN401 - any JSON
-        return read_text(value) if type(value) is str else raise_wrong_type(value, "Time")
+        return read_string(value) if type(value) is str else raise_wrong_type(value, "Time")
 
     return read
 
