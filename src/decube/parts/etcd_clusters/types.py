@@ -136,7 +136,7 @@ class UpgradeRequest(ChangeRequest, frozen=True, kw_only=True):
 
 
 class RestoreRequest(ChangeRequest, frozen=True, kw_only=True):
-    """A request to bootstrap the cluster anew: from a backup, by default the newest, or empty."""
+    """A request to bootstrap the cluster again: from a backup, by default the newest, or empty."""
 
     snapshot: str = ""
     empty: bool = False

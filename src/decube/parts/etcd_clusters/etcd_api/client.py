@@ -124,7 +124,7 @@ class EtcdGatewayClient:
         await self.call(url, "/v3/maintenance/alarm", request, AlarmResponse)
 
     async def defragment(self, url: str) -> None:
-        """Defragment a member's database. The member serves no requests meanwhile."""
+        """Defragment a member's database. The member blocks until that is done."""
         await self.call(
             url, "/v3/maintenance/defragment", {}, EtcdResponse, timeout_s=DEFRAGMENT_S_MAX
         )

@@ -1,6 +1,6 @@
 """Defragments the local member's database.
 
-etcd blocks meanwhile. So it happens only above a threshold, on one member at a time, and on the
+etcd blocks during it. So it happens only above a threshold, on one member at a time, and on the
 leader last, after it has transferred leadership.
 """
 

@@ -49,7 +49,7 @@ class BootstrapProposal(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RestoreOrder(msgspec.Struct, frozen=True, kw_only=True):
-    """An administrator's order to restore: one machine bootstraps anew, and the others join it.
+    """An administrator's order to restore: one machine bootstraps again, and the others join it.
 
     Data of the replaced clusters is obsolete from then on, on whichever machine it reappears.
     """
