@@ -113,15 +113,14 @@ def _reject_missing_permissions(
         verbs[scope][permission.verb] = None
     if verbs:
         lines = sorted(
-            f"{{{scope}, Verbs:{_format_go_slice(scope_verbs)}}}"
-            for scope, scope_verbs in verbs.items()
+            f"{{{scope}, Verbs:{_go_slice(scope_verbs)}}}" for scope, scope_verbs in verbs.items()
         )
         heading = (
-            f'user "{user.name}" (groups={_format_go_slice(user.groups)}) is attempting to grant RBAC '
+            f'user "{user.name}" (groups={_go_slice(user.groups)}) is attempting to grant RBAC '
             "permissions not currently held:"
         )
         raise forbidden(kind, name, "\n".join((heading, *lines[:_LISTED_RULES_MAX])))
 
 
-def _format_go_slice(names: Iterable[str]) -> str:
+def _go_slice(names: Iterable[str]) -> str:
     return f"[{' '.join(map(format_value, names))}]"
