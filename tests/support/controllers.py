@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import asynccontextmanager, suppress
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any, TypeAlias, cast
 
 from tests.support.stores import embedded
 from tests.support.waiting import WAIT_S_MAX
@@ -43,6 +43,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 NAMESPACES = kind_of("v1", "Namespace")
+Json: TypeAlias = Any
+"""A fixture written as JSON. It may be incomplete, and stands in for the type of any kind."""
 _SECRET = "x" * 32
 
 

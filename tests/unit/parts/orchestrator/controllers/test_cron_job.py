@@ -3,23 +3,21 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Any
 from zoneinfo import ZoneInfo
 
 import pytest
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.cron_job import SCHEDULED_TIMESTAMP, CronJobController
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
 from decube.parts.orchestrator.registry.strategies.batch.schedules import Schedule
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 10, 2, 30, tzinfo=UTC)
 MINUTE = int(NOW.timestamp()) // 60
 
 
-def cron_job(**spec: object) -> Object:
+def cron_job(**spec: object) -> Json:
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"template": {"spec": {}}}}
     metadata = {"name": "c", "namespace": "default", "uid": "c"}
     return {
@@ -30,7 +28,7 @@ def cron_job(**spec: object) -> Object:
     }
 
 
-def job(owner: Object, minute: int, end: str = "") -> Object:
+def job(owner: Json, minute: int, end: str = "") -> Json:
     name = f"c-{MINUTE + minute}"
     time = datetime.fromtimestamp((MINUTE + minute) * 60, UTC).isoformat()
     moment = {"lastTransitionTime": "2026-01-01T10:01:00Z", "status": "True"}
@@ -49,7 +47,7 @@ def job(owner: Object, minute: int, end: str = "") -> Object:
     }
 
 
-def plan(item: Object, *jobs: Object) -> Plan:
+def plan(item: Json, *jobs: Json) -> Plan:
     """Return the plan after the status is up to date."""
     snapshot = snapshot_of(NOW, item, *jobs)
     found = CronJobController().plan(item, snapshot)

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 import pytest
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.deployment.controller import DeploymentController
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
@@ -18,11 +17,10 @@ from decube.parts.orchestrator.controllers.deployment.replica_sets import (
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def deployment(replicas: int = 10, image: str = "web:2", **spec: object) -> Object:
+def deployment(replicas: int = 10, image: str = "web:2", **spec: object) -> Json:
     rolling = {"maxSurge": 3, "maxUnavailable": 2}
     return {
         "apiVersion": "apps/v1",
@@ -43,7 +41,7 @@ def deployment(replicas: int = 10, image: str = "web:2", **spec: object) -> Obje
     }
 
 
-def replica_set(owner: Object, size: int, available: int, revision: int) -> Object:
+def replica_set(owner: Json, size: int, available: int, revision: int) -> Json:
     """Return the ReplicaSet of a Deployment's template."""
     item = new_replica_set(owner)
     wanted = owner["spec"]["replicas"]
@@ -69,7 +67,7 @@ def replica_set(owner: Object, size: int, available: int, revision: int) -> Obje
     }
 
 
-def sizes(plan: Plan, *sets: Object) -> list[int]:
+def sizes(plan: Plan, *sets: Json) -> list[int]:
     """Return the sizes of ReplicaSets after a plan."""
     found = {item["metadata"]["name"]: item for item in sets}
     for step in plan.steps:
@@ -78,17 +76,17 @@ def sizes(plan: Plan, *sets: Object) -> list[int]:
     return [found[item["metadata"]["name"]]["spec"]["replicas"] for item in sets]
 
 
-def plan(item: Object, *sets: Object, now: datetime = NOW) -> Plan:
+def plan(item: Json, *sets: Json, now: datetime = NOW) -> Plan:
     return DeploymentController().plan(item, snapshot_of(now, item, *sets))
 
 
-def status_after(found: Plan, item: Object) -> Object:
+def status_after(found: Plan, item: Json) -> Json:
     """Return the status that a plan writes."""
     changes = [one for one in found.steps if isinstance(one, Update) and one.subresource]
     return changes[-1].mutate(item)["status"]
 
 
-def reason(status: Object) -> str:
+def reason(status: Json) -> str:
     return next(one["reason"] for one in status["conditions"] if one["type"] == "Progressing")
 
 

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.client.destination import ServerAddress
 from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController
@@ -20,12 +19,11 @@ from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, P
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS
 from decube.parts.orchestrator.model.metadata import controller_reference
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 TIME = "2026-01-01T00:00:00Z"
 
 
-def service(**spec: object) -> Object:
+def service(**spec: object) -> Json:
     port = {"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}
     return {
         "apiVersion": "v1",
@@ -47,8 +45,8 @@ def service(**spec: object) -> Object:
     }
 
 
-def pod(number: int, *, ready: bool = True, ending: bool = False, **spec: object) -> Object:
-    metadata: Object = {
+def pod(number: int, *, ready: bool = True, ending: bool = False, **spec: object) -> Json:
+    metadata: Json = {
         "name": f"web-{number:03}",
         "namespace": "default",
         "uid": f"{number}",
@@ -78,15 +76,15 @@ NODE = {
 }
 
 
-def plan(item: Object, *others: Object) -> Plan:
+def plan(item: Json, *others: Json) -> Plan:
     return EndpointSliceController().plan(item, snapshot_of(NOW, item, *others))
 
 
-def created(found: Plan, kind: object) -> list[Object]:
+def created(found: Plan, kind: object) -> list[Json]:
     return [step.obj for step in found.steps if isinstance(step, Create) and step.kind is kind]
 
 
-def carried_out(found: Plan, *before: Object) -> list[Object]:
+def carried_out(found: Plan, *before: Json) -> list[Json]:
     """Return the slices after a plan."""
     left = {one["metadata"]["name"]: one for one in before}
     for number, step in enumerate(found.steps):
@@ -139,7 +137,7 @@ def test_unready_pods_can_be_published() -> None:
 
 
 def test_pods_can_have_other_numbers_for_a_named_port() -> None:
-    def with_port(number: int, port: int) -> Object:
+    def with_port(number: int, port: int) -> Json:
         ports = [{"name": "http", "containerPort": port, "protocol": "TCP"}]
         return pod(number, containers=[{"name": "web", "ports": ports}])
 
@@ -184,11 +182,11 @@ def test_a_service_without_pods_keeps_one_empty_slice() -> None:
 
 
 @pytest.mark.parametrize("spec", [{"selector": None}, {"type": "ExternalName"}])
-def test_endpoints_of_users_are_left_alone(spec: Object) -> None:
+def test_endpoints_of_users_are_left_alone(spec: Json) -> None:
     assert plan(service(**spec), pod(1)).steps == []
 
 
-def endpoints(**metadata: object) -> Object:
+def endpoints(**metadata: object) -> Json:
     return {
         "apiVersion": "v1",
         "kind": "Endpoints",
@@ -197,7 +195,7 @@ def endpoints(**metadata: object) -> Object:
     }
 
 
-def mirrored(item: Object, *others: Object) -> Plan:
+def mirrored(item: Json, *others: Json) -> Plan:
     return EndpointSliceMirroringController().plan(item, snapshot_of(NOW, item, *others))
 
 

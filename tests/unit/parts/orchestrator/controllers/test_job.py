@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 import pytest
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.job.controller import (
     JobController,
@@ -24,11 +23,10 @@ from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Upd
 from decube.parts.orchestrator.model.metadata import controller_reference
 from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
 
 
-def job(status: Object | None = None, **spec: object) -> Object:
+def job(status: Json | None = None, **spec: object) -> Json:
     return {
         "apiVersion": "batch/v1",
         "kind": "Job",
@@ -45,10 +43,10 @@ def job(status: Object | None = None, **spec: object) -> Object:
     }
 
 
-def pod(owner: Object, name: str, phase: str, *, ended_s: int = 0, **notes: str) -> Object:
+def pod(owner: Json, name: str, phase: str, *, ended_s: int = 0, **notes: str) -> Json:
     ended = (datetime(2026, 1, 1, tzinfo=UTC) + timedelta(seconds=ended_s)).isoformat()
     state = {"terminated": {"exitCode": int(phase == "Failed"), "finishedAt": ended}}
-    status: Object = {"phase": phase}
+    status: Json = {"phase": phase}
     if phase in ("Failed", "Succeeded"):
         status["containerStatuses"] = [{"name": "a", "state": state}]
     return {
@@ -69,17 +67,17 @@ def pod(owner: Object, name: str, phase: str, *, ended_s: int = 0, **notes: str)
     }
 
 
-def plan(item: Object, *pods: Object) -> Plan:
+def plan(item: Json, *pods: Json) -> Plan:
     return JobController().plan(item, snapshot_of(NOW, item, *pods))
 
 
-def next_status(found: Plan, item: Object) -> Object:
+def next_status(found: Plan, item: Json) -> Json:
     (change,) = (one for one in found.steps if isinstance(one, Update) and one.subresource)
-    status: Object = change.mutate(item)["status"]
+    status: Json = change.mutate(item)["status"]
     return status
 
 
-def created(found: Plan) -> list[Object]:
+def created(found: Plan) -> list[Json]:
     creations = (step for step in found.steps if isinstance(step, Create))
     return [step.obj for step in creations for _ in range(step.copies)]
 
@@ -155,15 +153,15 @@ def test_indexes_have_a_short_form(text: str, indexes: set[int]) -> None:
         ),
     ],
 )
-def test_the_first_rule_that_matches_decides(rule: Object, counts: bool, message: str) -> None:  # noqa: FBT001
+def test_the_first_rule_that_matches_decides(rule: Json, counts: bool, message: str) -> None:  # noqa: FBT001
     action = match_pod_failure_policy({"rules": [rule]}, pod(job(), "p", "Failed"))
     assert (action.is_counted, action.fail_job_message) == (counts, message)
 
 
-def changed(found: Plan, item: Object) -> Object:
+def changed(found: Plan, item: Json) -> Json:
     """Return the metadata of an object after the plan's first change."""
     change = next(one for one in found.steps if isinstance(one, Update))
-    metadata: Object = change.mutate(deepcopy(item))["metadata"]
+    metadata: Json = change.mutate(deepcopy(item))["metadata"]
     return metadata
 
 

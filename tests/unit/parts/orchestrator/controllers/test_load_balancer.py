@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.load_balancer import LoadBalancerController
 from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, Update
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def service(*addresses: str, manager: str = FIELD_MANAGER, **spec: object) -> Object:
+def service(*addresses: str, manager: str = FIELD_MANAGER, **spec: object) -> Json:
     balancer = {"ingress": [{"ip": one} for one in addresses]} if addresses else {}
     written = {"manager": manager, "fieldsV1": {"f:status": {"f:loadBalancer": {}}}}
     return {
@@ -32,7 +30,7 @@ def service(*addresses: str, manager: str = FIELD_MANAGER, **spec: object) -> Ob
     }
 
 
-def node(name: str, address: str, *taints: str, **labels: str) -> Object:
+def node(name: str, address: str, *taints: str, **labels: str) -> Json:
     return {
         "apiVersion": "v1",
         "kind": "Node",
@@ -42,7 +40,7 @@ def node(name: str, address: str, *taints: str, **labels: str) -> Object:
     }
 
 
-def addresses(item: Object, *others: Object) -> list[str]:
+def addresses(item: Json, *others: Json) -> list[str]:
     """Return the addresses after the plan."""
     for step in LoadBalancerController().plan(item, snapshot_of(NOW, item, *others)).steps:
         assert isinstance(step, Update)
@@ -82,5 +80,5 @@ def test_only_nodes_with_endpoints_serve_local_traffic() -> None:
         pytest.param(service("192.0.2.1", loadBalancerClass="example.com/one"), id="by its class"),
     ],
 )
-def test_the_addresses_of_another_program_stay(item: Object) -> None:
+def test_the_addresses_of_another_program_stay(item: Json) -> None:
     assert addresses(item, node("a", "10.0.0.1")) == ["192.0.2.1"]

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.node_ipam import NodeIpamController
 from decube.parts.orchestrator.controllers.runtime.plan import Update
@@ -14,7 +13,7 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 RANGES = 4096
 
 
-def node(name: str, pods: str = "") -> dict[str, Any]:
+def node(name: str, pods: str = "") -> Json:
     spec = {"podCIDR": pods} if pods else {}
     return {
         "apiVersion": "v1",
@@ -24,7 +23,7 @@ def node(name: str, pods: str = "") -> dict[str, Any]:
     }
 
 
-def chosen(ranges: NodeIpamController, item: dict[str, Any], *others: dict[str, Any]) -> str:
+def chosen(ranges: NodeIpamController, item: Json, *others: Json) -> str:
     (step,) = ranges.plan(item, snapshot_of(NOW, item, *others)).steps
     assert isinstance(step, Update)
     found: str = step.mutate(item)["spec"]["podCIDR"]

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
 from decube.parts.orchestrator.controllers.node_lifecycle.health import (
@@ -23,13 +22,12 @@ from decube.parts.orchestrator.controllers.node_lifecycle.taints import with_con
 from decube.parts.orchestrator.controllers.runtime.plan import Delete, Plan, Update
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 STAMP = "2026-01-01T00:00:00Z"
 EVICTING = {"key": "node.kubernetes.io/unreachable", "effect": "NoExecute"}
 
 
-def node(name: str = "n1", ready: str = "True", *taints: Object, **spec: object) -> Object:
+def node(name: str = "n1", ready: str = "True", *taints: Json, **spec: object) -> Json:
     condition = {"type": "Ready", "status": ready, "lastHeartbeatTime": STAMP}
     return {
         "apiVersion": "v1",
@@ -40,7 +38,7 @@ def node(name: str = "n1", ready: str = "True", *taints: Object, **spec: object)
     }
 
 
-def pod(name: str, *tolerations: Object, containers: int = 1) -> Object:
+def pod(name: str, *tolerations: Json, containers: int = 1) -> Json:
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -54,7 +52,7 @@ def pod(name: str, *tolerations: Object, containers: int = 1) -> Object:
     }
 
 
-def changed(plan: Plan, item: Object) -> Object:
+def changed(plan: Plan, item: Json) -> Json:
     """Return a node after the only change of a plan."""
     (step,) = plan.steps
     assert isinstance(step, Update)
@@ -77,13 +75,13 @@ def test_taints_follow_the_conditions() -> None:
 
 
 def test_a_new_node_gets_no_pods_yet() -> None:
-    sent: Object = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
+    sent: Json = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
     new = with_not_ready_taint(sent)
     assert [one["key"] for one in new["spec"]["taints"]] == ["a", "node.kubernetes.io/not-ready"]
     assert with_not_ready_taint(new) == new
     for wrong in ({"spec": "x"}, {"spec": {"taints": "a"}}):
         assert with_not_ready_taint(wrong) == wrong
-    ready: Object = {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+    ready: Json = {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
     assert with_not_ready_taint(ready) == ready
     assert with_not_ready_taint({"status": {"conditions": "x"}})["spec"]["taints"]
 

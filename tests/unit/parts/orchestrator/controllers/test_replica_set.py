@@ -3,19 +3,17 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any
 
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def replica_set(replicas: int) -> Object:
+def replica_set(replicas: int) -> Json:
     return {
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
@@ -28,7 +26,7 @@ def replica_set(replicas: int) -> Object:
     }
 
 
-def pod(name: str, owner: Object | None = None, app: str = "web", **rest: object) -> Object:
+def pod(name: str, owner: Json | None = None, app: str = "web", **rest: object) -> Json:
     metadata = {
         "name": name,
         "namespace": "default",
@@ -41,8 +39,10 @@ def pod(name: str, owner: Object | None = None, app: str = "web", **rest: object
     return {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec, **rest}
 
 
-def plan(item: Object, *pods: Object, last_rejection: str = "") -> Plan:
-    return ReplicaSetController().plan(item, snapshot_of(NOW, item, *pods, last_rejection=last_rejection))
+def plan(item: Json, *pods: Json, last_rejection: str = "") -> Plan:
+    return ReplicaSetController().plan(
+        item, snapshot_of(NOW, item, *pods, last_rejection=last_rejection)
+    )
 
 
 def test_missing_pods_are_created() -> None:

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any
 
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.replica_set import ReplicationControllerController
 from decube.parts.orchestrator.controllers.runtime.plan import Create
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
-CONTROLLER: dict[str, Any] = {
+CONTROLLER: Json = {
     "apiVersion": "v1",
     "kind": "ReplicationController",
     "metadata": {"name": "web", "namespace": "default", "uid": "r", "generation": 1},

@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import json
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.daemon_set.placement import (
     DaemonPlacement,
@@ -23,12 +22,11 @@ from decube.parts.orchestrator.controllers.workloads.history import (
 )
 from decube.parts.orchestrator.model.metadata import controller_reference
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
 READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
 
 
-def stateful_set(**spec: object) -> Object:
+def stateful_set(**spec: object) -> Json:
     rolling = {"partition": 0, "maxUnavailable": 1}
     return {
         "apiVersion": "apps/v1",
@@ -46,7 +44,7 @@ def stateful_set(**spec: object) -> Object:
     }
 
 
-def pod(name: str, *, ready: bool = True, owner: Object | None = None, mark: str = "old") -> Object:
+def pod(name: str, *, ready: bool = True, owner: Json | None = None, mark: str = "old") -> Json:
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -98,7 +96,7 @@ def test_the_partition_keeps_the_first_pods() -> None:
     assert not any(isinstance(one, Delete) for one in steps)
 
 
-def node(name: str, **spec: object) -> Object:
+def node(name: str, **spec: object) -> Json:
     metadata = {"name": name, "labels": {"disk": name}}
     return {"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec}
 
@@ -114,7 +112,7 @@ def node(name: str, **spec: object) -> Object:
         ({"key": "gpu", "effect": "NoExecute"}, NodeEligibility(False, False)),  # noqa: FBT003
     ],
 )
-def test_taints_keep_daemons_away(taint: Object, fit: NodeEligibility) -> None:
+def test_taints_keep_daemons_away(taint: Json, fit: NodeEligibility) -> None:
     placement = DaemonPlacement({"spec": {"nodeSelector": {"disk": "a"}}})
     assert placement.eligibility(node("a", taints=[taint])) == fit
     assert placement.eligibility(node("b")) == NodeEligibility(
@@ -132,7 +130,7 @@ def test_taints_keep_daemons_away(taint: Object, fit: NodeEligibility) -> None:
     ],
 )
 def test_an_update_of_daemons_has_limits(
-    rolling: Object, ready: int, starting: int, ending: int
+    rolling: Json, ready: int, starting: int, ending: int
 ) -> None:
     names = "abcd"
     pods = [pod(name, ready=number < ready) for number, name in enumerate(names)]

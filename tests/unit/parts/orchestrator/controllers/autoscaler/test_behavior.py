@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from decube.parts.orchestrator.controllers.autoscaler.behavior import (
     ScalingHistory,
     normalize_replicas,
 )
 
-SPEC = {"minReplicas": 2, "maxReplicas": 20}
+if TYPE_CHECKING:
+    from tests.support.controllers import Json
+
+SPEC: Json = {"minReplicas": 2, "maxReplicas": 20}
 
 
-def behavior(side: str, **rules: Any) -> dict[str, Any]:  # noqa: ANN401
+def behavior(side: str, **rules: Any) -> Json:  # noqa: ANN401
     usual = {
         "selectPolicy": "Max",
         "policies": [{"type": "Percent", "value": 100, "periodSeconds": 15}],

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Any
+from typing import TYPE_CHECKING
 
 import pytest
 
@@ -14,11 +14,14 @@ from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import 
     calculate_replicas,
 )
 
+if TYPE_CHECKING:
+    from tests.support.controllers import Json
+
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 HALF = ResourceTarget("cpu", 50, is_utilization=True)
 
 
-def pod(name: str, phase: str = "Running", age: int = 3600, ready: str = "True") -> dict[str, Any]:
+def pod(name: str, phase: str = "Running", age: int = 3600, ready: str = "True") -> Json:
     started = (NOW - timedelta(seconds=age)).isoformat()
     condition = {"type": "Ready", "status": ready, "lastTransitionTime": started}
     requests = {"cpu": "1", "memory": "1Gi"}
@@ -29,9 +32,7 @@ def pod(name: str, phase: str = "Running", age: int = 3600, ready: str = "True")
     }
 
 
-def needed(
-    target: ResourceTarget, *milli: int | None, others: tuple[dict[str, Any], ...] = ()
-) -> int:
+def needed(target: ResourceTarget, *milli: int | None, others: tuple[Json, ...] = ()) -> int:
     """Return the size for pods that use this much, None without a measurement."""
     pods = [pod(f"{number}") for number in range(len(milli))]
     samples = {

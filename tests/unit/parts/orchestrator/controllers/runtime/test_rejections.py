@@ -130,3 +130,25 @@ def test_a_webhook_is_reported_whatever_reason_it_gives(reason: str) -> None:
     (event,) = result.events()
     assert event.reason == "FailedCreate"
     assert event.message == 'Error creating: admission webhook "hook" denied the request: no'
+
+
+async def test_steps_record_upstreams_events_under_upstreams_source() -> None:
+    """A StatefulSet's claims had no event, and the source was derived from the kind."""
+    expected = {
+        ("replication-controller", "SuccessfulCreate", "Created pod: web-"),
+        ("deployment-controller", "ScalingReplicaSet", "Scaled up replica set web-"),
+        ("statefulset-controller", "SuccessfulCreate", "create Pod web-0 in StatefulSet web succ"),
+        ("statefulset-controller", "SuccessfulCreate", "create Claim data-web-0 Pod web-0 in Stat"),
+    }
+    async with new_control_plane() as plane:
+        for kind in ("ReplicationController", "Deployment", "StatefulSet"):
+            await plane.create(sample(kind, "web"))
+
+        def is_recorded(source: str, reason: str, prefix: str) -> bool:
+            return any(
+                (event["source"]["component"], event["reason"]) == (source, reason)
+                and event["message"].startswith(prefix)
+                for event in plane.all("Event")
+            )
+
+        await plane.until(lambda: all(is_recorded(*event) for event in expected), "the events")

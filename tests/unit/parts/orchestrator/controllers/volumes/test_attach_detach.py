@@ -3,27 +3,25 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
-from typing import Any
 
 import pytest
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete
 from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 IN_USE = "kubernetes.io/csi/disks.example.com^disk-1"
 
 
-def item(version: str, kind: str, name: str, spec: Object, **more: object) -> Object:
+def item(version: str, kind: str, name: str, spec: Json, **more: object) -> Json:
     namespace = {"namespace": "default"} if version == "v1" and kind != "Node" else {}
     metadata = {"name": name, "uid": name, **namespace}
     return {"apiVersion": version, "kind": kind, "metadata": metadata, "spec": spec, **more}
 
 
-def volume(*modes: str) -> Object:
+def volume(*modes: str) -> Json:
     spec = {
         "csi": {"driver": "disks.example.com", "volumeHandle": "disk-1"},
         "claimRef": {"namespace": "default", "name": "data"},
@@ -34,26 +32,26 @@ def volume(*modes: str) -> Object:
     return found
 
 
-def pod(name: str, node: str, phase: str = "Running") -> Object:
+def pod(name: str, node: str, phase: str = "Running") -> Json:
     volumes = [{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]
     spec = {"nodeName": node, "volumes": volumes}
     return item("v1", "Pod", name, spec, status={"phase": phase})
 
 
-def attachment(node: str) -> Object:
+def attachment(node: str) -> Json:
     spec = {"attacher": "disks.example.com", "nodeName": node}
     spec["source"] = {"persistentVolumeName": "pv"}  # type: ignore[assignment]
     return item("storage.k8s.io/v1", "VolumeAttachment", f"to-{node}", spec)
 
 
-def node(name: str, *, ready: str = "True", since_s: int = 0, taint: str = "") -> Object:
+def node(name: str, *, ready: str = "True", since_s: int = 0, taint: str = "") -> Json:
     time = rfc3339(NOW - timedelta(seconds=since_s))
     condition = {"type": "Ready", "status": ready, "lastTransitionTime": time}
     status = {"conditions": [condition], "volumesInUse": [IN_USE]}
     return item("v1", "Node", name, {"taints": [{"key": taint}] if taint else []}, status=status)
 
 
-def steps(planned: Object, *others: Object) -> list[str]:
+def steps(planned: Json, *others: Json) -> list[str]:
     """Return what the plan does: `+node` for each new attachment, `-name` for each deleted one."""
     found = []
     for step in AttachDetachController().plan(planned, snapshot_of(NOW, planned, *others)).steps:
@@ -94,6 +92,6 @@ def test_some_drivers_need_no_attachments() -> None:
         ),
     ],
 )
-def test_a_mounted_volume_stays_attached(holder: Object, expected: list[str]) -> None:
+def test_a_mounted_volume_stays_attached(holder: Json, expected: list[str]) -> None:
     """Its node still writes to it, until it is certainly gone."""
     assert steps(volume(), attachment("a"), holder) == expected

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, Update
 from decube.parts.orchestrator.controllers.volumes.binding import (
@@ -13,11 +13,10 @@ from decube.parts.orchestrator.controllers.volumes.binding import (
     VolumeStatusController,
 )
 
-Object = dict[str, Any]
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
-def volume(name: str, size: str = "1Gi", **spec: Any) -> Object:  # noqa: ANN401
+def volume(name: str, size: str = "1Gi", **spec: Any) -> Json:  # noqa: ANN401
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolume",
@@ -33,7 +32,7 @@ def volume(name: str, size: str = "1Gi", **spec: Any) -> Object:  # noqa: ANN401
     }
 
 
-def claim(**spec: Any) -> Object:  # noqa: ANN401
+def claim(**spec: Any) -> Json:  # noqa: ANN401
     return {
         "apiVersion": "v1",
         "kind": "PersistentVolumeClaim",
@@ -48,16 +47,16 @@ def claim(**spec: Any) -> Object:  # noqa: ANN401
     }
 
 
-def storage_class(**fields: str) -> Object:
+def storage_class(**fields: str) -> Json:
     head = {"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "fast"}}
     return {**head, "provisioner": "example.com/disks", **fields}
 
 
-def plan(item: Object, *others: Object) -> Plan:
+def plan(item: Json, *others: Json) -> Plan:
     return ClaimBindingController().plan(item, snapshot_of(NOW, item, *others))
 
 
-def settle(*items: Object) -> dict[str, Object]:
+def settle(*items: Json) -> dict[str, Json]:
     """Do all plans until nothing changes."""
     found = {item["metadata"]["name"]: item for item in items}
     planners = {

@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any
 
 import pytest
-from tests.support.controllers import snapshot_of
+from tests.support.controllers import Json, snapshot_of
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.controllers.volumes.protection import (
@@ -19,7 +18,7 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 CLAIM = {"persistentVolumeClaim": {"claimName": "data"}}
 
 
-def deleted(kind: str, finalizer: str, **fields: object) -> dict[str, Any]:
+def deleted(kind: str, finalizer: str, **fields: object) -> Json:
     metadata = {
         "name": "data",
         "namespace": "default",
@@ -35,7 +34,7 @@ def deleted(kind: str, finalizer: str, **fields: object) -> dict[str, Any]:
     [(CLAIM, "node-1", False), (CLAIM, "", True), ({"emptyDir": {}}, "node-1", True)],
 )
 async def test_a_claim_stays_while_a_pod_on_a_node_uses_it(
-    volume: dict[str, Any], node: str, *, is_released: bool
+    volume: Json, node: str, *, is_released: bool
 ) -> None:
     claim = deleted("PersistentVolumeClaim", "pvc-protection")
     pod = {

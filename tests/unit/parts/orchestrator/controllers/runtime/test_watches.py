@@ -1,0 +1,136 @@
+"""The declared watches map a changed object to the keys that must be reconciled."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from typing import TYPE_CHECKING
+
+import pytest
+from tests.support.controllers import Json, snapshot_of
+
+from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
+    ClusterRoleAggregationController,
+)
+from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
+from decube.parts.orchestrator.controllers.runtime.watches import spec_changed
+from decube.parts.orchestrator.controllers.volumes.attach_detach import AttachDetachController
+from decube.parts.orchestrator.controllers.volumes.binding import (
+    ClaimBindingController,
+    VolumeStatusController,
+)
+from decube.parts.orchestrator.controllers.volumes.ephemeral import EphemeralVolumeController
+from decube.parts.orchestrator.model.kinds import (
+    CLUSTER_ROLES,
+    CSI_DRIVERS,
+    JOBS,
+    NODES,
+    PERSISTENT_VOLUME_CLAIMS,
+    PERSISTENT_VOLUMES,
+    PODS,
+    REPLICA_SETS,
+    STORAGE_CLASSES,
+    VOLUME_ATTACHMENTS,
+    ResourceKind,
+    kind_of,
+)
+from decube.parts.orchestrator.model.metadata import controller_reference
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.controllers.runtime.controller import ObjectController
+    from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject
+
+NOW = datetime(2026, 1, 1, tzinfo=UTC)
+
+
+def build(kind: ResourceKind, name: str, metadata: Json = None, **fields: object) -> Json:
+    namespace = {"namespace": "default"} if kind.is_namespaced else {}
+    metadata = {"name": name, "uid": name, **namespace, **(metadata or {})}
+    return {"apiVersion": kind.api_version, "kind": kind.kind, "metadata": metadata, **fields}
+
+
+def cached(obj: Json) -> CachedObject:
+    return next(snapshot_of(NOW, obj).scan(kind_of(obj["apiVersion"], obj["kind"])))
+
+
+def enqueued(controller: ObjectController[Json], changed: Json, *others: Json) -> set[str]:
+    """Return the names that the watches of a controller enqueue for a changed object."""
+    snapshot, event = snapshot_of(NOW, changed, *others), cached(changed)
+    watches = [watch for watch in controller.all_watches() if watch.kind is event.kind]
+    return {name for watch in watches for _, name in watch.keys(event, snapshot)}
+
+
+def test_a_pod_enqueues_its_controller_and_an_orphan_those_that_select_it() -> None:
+    web, api = (
+        build(REPLICA_SETS, name, spec={"selector": {"matchLabels": {"app": name}}})
+        for name in ("web", "api")
+    )
+    labels = {"labels": {"app": "web"}}
+    orphan = build(PODS, "a", labels)
+    owned = build(PODS, "a", {**labels, "ownerReferences": [controller_reference(api)]})
+    of_job = build(
+        PODS, "a", {**labels, "ownerReferences": [controller_reference(build(JOBS, "web"))]}
+    )
+    assert enqueued(ReplicaSetController(), orphan, web, api) == {"web"}
+    assert enqueued(ReplicaSetController(), owned, web, api) == {"api"}
+    assert enqueued(ReplicaSetController(), of_job, web, api) == set()
+    assert enqueued(ReplicaSetController(), web, api) == {"web"}
+
+
+def test_spec_changed_ignores_only_status_updates() -> None:
+    old = cached(build(NODES, "a", spec={}))
+    assert not spec_changed(old, cached(build(NODES, "a", spec={}, status={"phase": "Running"})))
+    assert spec_changed(old, cached(build(NODES, "a", spec={"unschedulable": True})))
+    assert spec_changed(old, cached(build(NODES, "a", {"labels": {"a": "b"}}, spec={})))
+    assert spec_changed(None, old)
+    assert spec_changed(old, None)
+
+
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [({"ephemeral": {"volumeClaimTemplate": {"spec": {}}}}, {"a"}), ({"emptyDir": {}}, set())],
+)
+def test_only_an_ephemeral_volume_enqueues_its_pod(source: Json, expected: set[str]) -> None:
+    """The JSON was searched for the field's name, so a volume with that name matched too."""
+    pod = build(PODS, "a", spec={"volumes": [{"name": "volumeClaimTemplate", **source}]})
+    assert enqueued(EphemeralVolumeController(), pod) == expected
+
+
+def test_claims_and_volumes_enqueue_each_other() -> None:
+    claims = [
+        build(PERSISTENT_VOLUME_CLAIMS, name, spec={"volumeName": volume}, status={"phase": phase})
+        for name, volume, phase in (
+            ("own", "a", "Bound"),
+            ("foreign", "b", "Bound"),
+            ("new", "", "Pending"),
+        )
+    ]
+    volumes = [
+        build(PERSISTENT_VOLUMES, name, spec={"claimRef": {"namespace": namespace, "name": "own"}})
+        for name, namespace in (("a", "default"), ("b", "elsewhere"))
+    ]
+    assert enqueued(ClaimBindingController(), volumes[0], *claims) == {"own", "new"}
+    assert enqueued(ClaimBindingController(), build(STORAGE_CLASSES, "a"), *claims) == {"new"}
+    assert enqueued(VolumeStatusController(), claims[0], *volumes) == {"a"}
+
+
+def test_nodes_drivers_and_pods_enqueue_their_csi_volumes() -> None:
+    volume = build(PERSISTENT_VOLUMES, "data", spec={"csi": {"driver": "disk"}})
+    claim = build(PERSISTENT_VOLUME_CLAIMS, "claim", spec={"volumeName": "data"})
+    spec = {"nodeName": "a", "source": {"persistentVolumeName": "data"}}
+    attachment = build(VOLUME_ATTACHMENTS, "csi-1", spec=spec)
+    mount = {"name": "v", "persistentVolumeClaim": {"claimName": "claim"}}
+    pod = build(PODS, "a", spec={"nodeName": "a", "volumes": [mount]})
+    for changed, expected in (
+        (build(NODES, "a"), {"data"}),
+        (build(NODES, "b"), set()),
+        (build(CSI_DRIVERS, "disk"), {"data"}),
+        (build(CSI_DRIVERS, "tape"), set()),
+        (pod, {"data"}),
+    ):
+        assert enqueued(AttachDetachController(), changed, volume, claim, attachment) == expected
+
+
+def test_any_cluster_role_enqueues_the_aggregated_ones() -> None:
+    aggregated = build(CLUSTER_ROLES, "view", aggregationRule={})
+    plain = build(CLUSTER_ROLES, "plain")
+    assert enqueued(ClusterRoleAggregationController(), plain, aggregated) == {"view"}
