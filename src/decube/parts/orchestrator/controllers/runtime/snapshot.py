@@ -205,7 +205,7 @@ class Snapshot:
         """Decode a cached object completely."""
         self.decode_count += 1
         row = cached.entry.row
-        return cast(AnyObjectT, decode(cached.kind, row.value, row.mod_revision))
+        return decode(cached.kind, row.value, row.mod_revision)
 
     def revision_of(self, kind: ResourceKind, namespace: str, name: str) -> int:
         """Return the `resourceVersion` of an object, or 0 if it does not exist."""
