@@ -18,7 +18,7 @@ from decube.objects.codec import Codec
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.logs.run_lookup import RunState
-from decube.parts.jobs.logs.service import LogOptions, LogService
+from decube.parts.jobs.logs.service import LogService, RunLogOptions
 from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.runs.types import Run, RunStatus
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
@@ -58,7 +58,7 @@ def logs_in(
 ) -> LogService:
     """Return the logs of a server whose background tasks do not run."""
     known = KnownRuns({str(RUN): RunState(1, is_over=False)}) if runs is None else runs
-    options = LogOptions(
+    options = RunLogOptions(
         log_bytes_max=log_bytes_max, history_s=30 * DAY_S, is_shared=is_shared, server=SERVER
     )
     return LogService(location, known, options, clock or SystemClock())

@@ -1,1 +1,1 @@
-"""`decube jobs`: publish automation, and run it."""
+"""`decube jobs`: the commands that publish, run and schedule jobs."""

@@ -50,7 +50,7 @@ RUN: Final = Noun(
 
 
 def exit_code_of(run: dict[str, Any]) -> int:
-    """Return the exit code of a command that waited for a run."""
+    """Map a finished run to the exit code of `decube jobs run --wait`."""
     if run["state"] == "FAILED" and run["exit_code"]:
         return int(run["exit_code"])
     return _EXIT_CODES.get(run["state"], 1)

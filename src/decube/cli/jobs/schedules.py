@@ -1,4 +1,4 @@
-"""`decube jobs schedule`: runs jobs at certain times."""
+"""`decube jobs schedule`: the commands that manage cron and one-time schedules."""
 
 from typing import Annotated, Any, Final, Literal
 

@@ -91,12 +91,12 @@ class JobsPart(Part):
         secrets = SecretService(store, SecretCipher(needs.keyring), unreadable)
         catalog = JobCatalog(jobs, secrets)
 
-        rows = RunStorage(store, unreadable)
-        runs = RunService(store, rows, catalog, clock)
+        storage = RunStorage(store, unreadable)
+        runs = RunService(store, storage, catalog, clock)
         lease_s = int(settings.jobs.executor_ttl.seconds)
         sessions = ExecutorSessions(store, unreadable, clock=clock, ids=ids, lease_s=lease_s)
         environment = EnvironmentBuilder(catalog).build
-        dispatcher = Dispatcher(rows, sessions, environment, clock, settings.node.id)
+        dispatcher = Dispatcher(storage, sessions, environment, clock, settings.node.id)
         dispatcher.reconciler.limits_of = runs.limits_of
 
         stored_schedules = Objects(store, SCHEDULES, unreadable, clock=clock, ids=ids)
@@ -112,7 +112,7 @@ class JobsPart(Part):
             history=RunHistory(store, unreadable),
             dispatcher=dispatcher,
             schedules=ScheduleService(stored_schedules, submitter, launcher, clock),
-            logs=open_logs(settings, needs.data_directory, StoredRunLookup(rows)),
+            logs=open_logs(settings, needs.data_directory, StoredRunLookup(storage)),
             environment=environment,
             unreadable=unreadable,
             rotate_keys=KeyRotation(store, secrets, unreadable).run,
@@ -120,7 +120,7 @@ class JobsPart(Part):
         self.cors = Cors(settings.api.rest.cors_origins, settings.api.rest.cors_headers)
         self._needs = needs
         self._clock = clock
-        self._rows = rows
+        self._storage = storage
         self._registrations = OctaviusRegistrations(store, secrets, unreadable)
         self._timer = ScheduleTimer(store, unreadable, launcher, is_leader=needs.is_leader)
         self._sender = NotificationSender(store, runs.get, delivery, is_leader=needs.is_leader)
@@ -177,6 +177,6 @@ class JobsPart(Part):
             await self._clock.sleep(_GARBAGE_COLLECTION_INTERVAL_S)
             self.services.dispatcher.forget()
             if is_leader():
-                await self._rows.free_slots()
+                await self._storage.free_slots()
             while is_leader() and await history.remove(self._clock.now() - retention):
                 pass

@@ -18,7 +18,7 @@ switch to another server, a `conflict` names a lower offset from which to resend
 
 from __future__ import annotations
 
-from typing import Literal
+from typing import Final, Literal
 
 import msgspec
 
@@ -29,6 +29,9 @@ ReportedState = Literal[
     "PENDING", "RUNNING", "SUCCEEDED", "FAILED", "CANCELLED", "TIMED_OUT", "LOST"
 ]
 Verdict = Literal["accepted", "stale"]
+
+SESSION_OVER: Final = "session_over"
+"""The `reason` of the 409 response to a request in an expired session."""
 
 
 class Registration(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -47,7 +47,7 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
     def call(run: CallWithCaller | Stream, verb: Verb, resource: str, name: str = "") -> GrpcCall:
         return GrpcCall(run=run, permission=Permission(verb, resource), name=name, gets_caller=True)
 
-    runs, schedules = RunCalls(services), ScheduleCalls(services)
+    runs, schedules = RunRpcHandlers(services), ScheduleRpcHandlers(services)
     calls = {
         "CreateRun": call(runs.create_run, "create", "runs"),
         "GetRun": call(runs.get_run, "get", "runs", "id"),
@@ -68,7 +68,7 @@ def job_service_calls(services: JobServices) -> dict[str, GrpcCall]:
     return {f"{_SERVICE}/{name}": declared for name, declared in calls.items()}
 
 
-class RunCalls:
+class RunRpcHandlers:
     """The gRPC handlers for runs, logs and executors."""
 
     def __init__(self, services: JobServices) -> None:
@@ -164,7 +164,7 @@ def _validate_count(field: str, value: int) -> None:
         raise Invalid(f"{field} is not between 0 and {_COUNT_MAX}", field=field)
 
 
-class ScheduleCalls:
+class ScheduleRpcHandlers:
     """The gRPC handlers for schedules."""
 
     def __init__(self, services: JobServices) -> None:

@@ -20,7 +20,7 @@ from decube.parts.jobs.executor.client import ExecutorClient, TokenSource
 from decube.parts.jobs.executor.data_directory import lock_data_directory
 from decube.parts.jobs.executor.executor import Executor
 from decube.parts.jobs.executor.reports import is_session_over
-from decube.parts.jobs.executor.runtimes.simulated import SimulatedRuntime
+from decube.parts.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.parts.jobs.executor.runtimes.supervised import (
     containerd_runtime,
     kubernetes_runtime,
@@ -92,7 +92,7 @@ def _create_runtime(options: ExecutorOptions, instance: str, user: JobUser | Non
         )
     if options.runtime == "kubernetes":
         return kubernetes_runtime(options.directory(), instance, options.cluster)
-    return SimulatedRuntime()
+    return SimulatedJobRuntime()
 
 
 def check_access(options: ExecutorOptions) -> None:
@@ -101,7 +101,7 @@ def check_access(options: ExecutorOptions) -> None:
     async def probe() -> None:
         http = HttpClient(connect(options).destination)
         try:
-            # No session has this id. Other errors mean that the executor may not work at all.
+            # Poll in a session that cannot exist. Any error but `session_over` is a real one.
             token = TokenSource(SignedToken(lambda: connect(options)))
             await ExecutorClient(http, token, options.name).work("none", 0, 0.0)
         except Conflict as error:

@@ -9,6 +9,7 @@ import structlog
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, DecubeError
+from decube.parts.jobs.protocol import SESSION_OVER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -17,7 +18,6 @@ if TYPE_CHECKING:
     from decube.parts.jobs.executor.session import SessionKeeper
     from decube.parts.jobs.protocol import Report, Verdict
 
-SESSION_OVER: Final = "session_over"
 _BATCH_MAX: Final = 500
 _BATCH_DELAY_S: Final = 0.002
 """How long a report waits for further reports, or for a long poll to carry it."""
@@ -78,7 +78,7 @@ class AttemptReporter:
         await self._empty.wait()
 
     async def run(self) -> None:
-        """Send reports until cancelled."""
+        """Send queued status reports in batches, until cancelled."""
         backoff = Backoff()
         while True:
             await self._added.wait()

@@ -71,7 +71,7 @@ class AttemptTracker:
         self._uploads = LogUploader(client, self._report_end, self._on_log_uploaded)
 
     async def run(self) -> None:
-        """Send reports and logs until cancelled."""
+        """Send status reports and upload logs until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.reporter.run(), name="report")
             tasks.create_task(self._uploads.run(), name="upload-logs")
@@ -208,7 +208,7 @@ class AttemptTracker:
             self.drop(attempt.id)
         elif report.state != "RUNNING":
             attempt.is_settled = True
-            # All of them must fit into one request.
+            # Truncated, because all kept results must fit into one registration.
             self._results.append(replace(report, reason=report.reason[:_REASON_LENGTH_MAX]))
             if attempt.is_log_done:
                 self._forget(attempt)

@@ -180,7 +180,7 @@ class LogUploader:
         elif outcome.code not in ("", Conflict.code):
             self._give_up(attempt, outcome.message)
         elif outcome.code and append.content and outcome.offset == append.offset:
-            self._give_up(attempt, outcome.message)  # it has ended
+            self._give_up(attempt, outcome.message)  # the log has already ended on the server
         else:
             attempt.sent_bytes, attempt.is_sent_certain = outcome.offset, True
             if append.end and not outcome.code:

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.jobs.logs.run_lookup import RunLookup
     from decube.parts.jobs.logs.storage import LogStorage
-    from decube.parts.jobs.logs.writer import LogWriter
+    from decube.parts.jobs.logs.writer import RunLogWriter
 
 CHUNK_BYTES: Final = 256 << 10
 RUN_POLL_INTERVAL_S: Final = 3.0
@@ -45,11 +45,11 @@ class SelectedLog(NamedTuple):
     is_run_over: bool
 
 
-class LogReader:
+class RunLogReader:
     """Reads the logs of this server, and of all servers that share its log location."""
 
     def __init__(
-        self, writer: LogWriter, storage: LogStorage, runs: RunLookup, clock: Clock, server: str
+        self, writer: RunLogWriter, storage: LogStorage, runs: RunLookup, clock: Clock, server: str
     ) -> None:
         self._server = server
         self._writer = writer
@@ -68,7 +68,7 @@ class LogReader:
             raise NotFound(f"run {run_id} ended with attempt {latest}: it has no attempt {attempt}")
         log = LogId(int(run_id), attempt or latest)
         if run.server not in ("", self._server) and run.attempt == log.attempt:
-            # The run names its executor's new server only with the next report.
+            # If the executor switched to this server, `run.server` changes with its next report.
             is_growing_here = not run.is_over and self._writer.find(log) is not None
             if not is_growing_here:
                 await self._require_local(log, run.server)

@@ -40,12 +40,12 @@ class RunLookup(Protocol):
 class StoredRunLookup:
     """The `RunLookup` that reads runs from the store."""
 
-    def __init__(self, rows: RunStorage) -> None:
-        self._rows = rows
+    def __init__(self, storage: RunStorage) -> None:
+        self._storage = storage
 
     async def state(self, run_id: str) -> RunState:
         """Read the state of a run. Raises `NotFound` and `Invalid`."""
-        run = await self._rows.get(run_id)
+        run = await self._storage.get(run_id)
         status = run.status
         # After an attempt, `status` can have its number without its executor.
         earlier = {attempt.number: attempt.executor for attempt in status.attempts}

@@ -11,9 +11,9 @@ from decube.archives.settings import naming
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.jobs.logs.compaction import BlockCompactor, LogMaintenance
-from decube.parts.jobs.logs.reader import LogReader
+from decube.parts.jobs.logs.reader import RunLogReader
 from decube.parts.jobs.logs.storage import LogStorage
-from decube.parts.jobs.logs.writer import LogWriter
+from decube.parts.jobs.logs.writer import RunLogWriter
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -27,7 +27,7 @@ _CLOCK: Final = SystemClock()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class LogOptions:
+class RunLogOptions:
     """The size limit per log, the retention period, and whether servers share the location.
 
     `server` is the `node.id` of this server.
@@ -43,14 +43,14 @@ class LogService:
     """The log components of one server. `writer.run` and `maintenance.run` are background tasks."""
 
     def __init__(
-        self, location: Location, runs: RunLookup, options: LogOptions, clock: Clock = _CLOCK
+        self, location: Location, runs: RunLookup, options: RunLogOptions, clock: Clock = _CLOCK
     ) -> None:
         self.storage = LogStorage(location, clock, RandomIds(), is_shared=options.is_shared)
         self.compactor = BlockCompactor(self.storage, clock)
-        self.writer = LogWriter(
+        self.writer = RunLogWriter(
             self.storage, runs, clock, options.log_bytes_max, self.compactor.add
         )
-        self.reader = LogReader(self.writer, self.storage, runs, clock, options.server)
+        self.reader = RunLogReader(self.writer, self.storage, runs, clock, options.server)
         self.maintenance = LogMaintenance(self.storage, self.compactor, options.history_s, clock)
 
 
@@ -63,7 +63,7 @@ def open_logs(settings: Settings, data_directory: Path, runs: RunLookup) -> LogS
             os.environ,
             metadata_allowed=settings.snapshot.metadata_credentials,
         )
-    options = LogOptions(
+    options = RunLogOptions(
         log_bytes_max=jobs.log_max_bytes,
         history_s=jobs.history.seconds,
         is_shared=bool(jobs.log_location),

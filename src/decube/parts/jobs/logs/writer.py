@@ -46,7 +46,7 @@ TRUNCATION_NOTICE: Final = (
 _log = structlog.get_logger("decube.jobs.logs")
 
 
-class LogWriter:
+class RunLogWriter:
     """Accepts log appends on this server. `run` is the background task that flushes them.
 
     `on_saved` is called with the blocks of each flush.

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
-class Delivery:
+class NotificationDelivery:
     """Renders a notification and sends it over the receiver's channel.
 
     `secret_of` returns the value of a job's secret, or "". `signing_secret` signs webhooks. Without
@@ -68,7 +68,7 @@ class Delivery:
         await self.poster.post(target, headers, body)
 
 
-def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> Delivery:
+def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> NotificationDelivery:
     """Create the delivery from the settings in `jobs.notifications`."""
     mail_server = None
     if settings.mail_server:
@@ -77,7 +77,7 @@ def delivery_of(settings: NotificationSettings, secret_of: SecretOf) -> Delivery
             username=settings.mail_username,
             password=settings.mail_password,
         )
-    return Delivery(
+    return NotificationDelivery(
         poster=WebhookClient([ip_network(network) for network in settings.allowed_networks]),
         secret_of=secret_of,
         signing_secret=settings.signing_secret,

@@ -28,7 +28,7 @@ _SLACK_ESCAPES: Final = str.maketrans(
 )
 
 
-class RunEnded(msgspec.Struct, frozen=True, kw_only=True):
+class WebhookPayload(msgspec.Struct, frozen=True, kw_only=True):
     """The body of the webhook for a finished run.
 
     `name` and `status` exist for Proctor's clients: the run's id, and SUCCEEDED or FAILED.
@@ -54,7 +54,7 @@ def webhook_body(run: Run) -> bytes:
     """Return the JSON body of the webhook for a finished run."""
     metadata, spec, status = run.metadata, run.spec, run.status
     return msgspec.json.encode(
-        RunEnded(
+        WebhookPayload(
             name=metadata.name,
             status="SUCCEEDED" if status.state == "SUCCEEDED" else "FAILED",
             id=metadata.name,

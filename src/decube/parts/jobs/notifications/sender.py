@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from decube.config.sections.notifications import NotificationSettings
     from decube.kit.clock import Clock
     from decube.objects.cache_entries import Entry
-    from decube.parts.jobs.notifications.delivery import Delivery, SecretOf
+    from decube.parts.jobs.notifications.delivery import NotificationDelivery, SecretOf
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.types import Notification
     from decube.store.protocol import Store
@@ -48,7 +48,7 @@ _log = structlog.get_logger("decube.notifications")
 
 
 class Deliverer(Protocol):
-    """Sends one notification; implemented by `Delivery`."""
+    """Sends one notification; implemented by `NotificationDelivery`."""
 
     async def send(self, run: Run, receiver: Notification, message_id: str, now: datetime) -> None:
         """Send a notification, and return once the receiver has accepted it."""
@@ -56,20 +56,20 @@ class Deliverer(Protocol):
 
 
 class LazyDelivery:
-    """Creates the `Delivery` on first use, because its mail and DNS libraries import slowly."""
+    """Creates the real delivery on first use, because its mail and DNS libraries import slowly."""
 
     def __init__(self, settings: NotificationSettings, secret_of: SecretOf) -> None:
         self._settings = settings
         self._secret_of = secret_of
-        self._delivery: Delivery | None = None
+        self._delivery: NotificationDelivery | None = None
 
     async def send(self, run: Run, receiver: Notification, message_id: str, now: datetime) -> None:
-        """Send one notification; see `Delivery.send`."""
+        """Send one notification; see `NotificationDelivery.send`."""
         if self._delivery is None:
             self._delivery = await asyncio.to_thread(self._open)
         await self._delivery.send(run, receiver, message_id, now)
 
-    def _open(self) -> Delivery:
+    def _open(self) -> NotificationDelivery:
         from decube.parts.jobs.notifications.delivery import delivery_of  # noqa: PLC0415
 
         return delivery_of(self._settings, self._secret_of)

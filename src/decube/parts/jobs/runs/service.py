@@ -58,9 +58,11 @@ _RUNS_PER_YIELD: Final = 20
 class RunService:
     """Queues, reads, cancels and retries runs."""
 
-    def __init__(self, store: Store, rows: RunStorage, catalog: JobCatalog, clock: Clock) -> None:
+    def __init__(
+        self, store: Store, storage: RunStorage, catalog: JobCatalog, clock: Clock
+    ) -> None:
         self._store = store
-        self._rows = rows
+        self._storage = storage
         self._catalog = catalog
         self._clock = clock
         self.new_id = RunIdGenerator(clock).new
@@ -110,12 +112,12 @@ class RunService:
 
     async def get(self, run_id: str) -> Run:
         """Read a run. Raises `Invalid` and `NotFound`."""
-        return await self._rows.get(run_id)
+        return await self._storage.get(run_id)
 
     async def cancel(self, run_id: str, user: User) -> Run:
         """Cancel a run. An active run ends once its executor has stopped it. Raises `NotFound`."""
         transition = partial(cancel, user=user.name, now=self._clock.now())
-        return await self._rows.update(RunUpdate(run_id, transition))
+        return await self._storage.update(RunUpdate(run_id, transition))
 
     async def retry(self, run_id: str, user: User) -> Run:
         """Queue a new run with the arguments of a finished one, and the job's current definition.
@@ -141,7 +143,7 @@ class RunService:
         draft = await self._build_run(user, request)
         if not is_finished(run):
             transition = partial(supersede, user=user.name, now=self._clock.now())
-            await self._rows.update(RunUpdate(run_id, transition))
+            await self._storage.update(RunUpdate(run_id, transition))
         (queued,) = await self._store_runs([draft])
         return queued
 
@@ -229,7 +231,7 @@ class RunService:
 
     def _create_txn(self, run: Run) -> Txn:
         key = RUNS.key(run.metadata.namespace, run.metadata.name)
-        writes: list[Operation] = [Put(key, self._rows.codec.encode(run))]
+        writes: list[Operation] = [Put(key, self._storage.codec.encode(run))]
         compares = [is_absent(key)]
         reads: tuple[Operation, ...] = ()
         if run.spec.idempotency_key:

@@ -76,7 +76,7 @@ class ScheduleTimer:
         )
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Reconcile schedules while this server is the leader, until cancelled."""
         await self._controller.run()
 
     async def _reconcile(self, entry: Entry[Schedule]) -> float | None:

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from decube.kit.boot_clock import boot_s
-from decube.parts.jobs.executor.runtimes.simulated import SimulatedRuntime
+from decube.parts.jobs.executor.runtimes.simulated import SimulatedJobRuntime
 from decube.parts.jobs.protocol import Assignment
 from decube.parts.jobs.types import Task
 
@@ -36,7 +36,7 @@ def assignment(**environment: str) -> Assignment:
 
 
 async def test_jobs_end_as_their_variables_say() -> None:
-    runtime, events = SimulatedRuntime(), Events()
+    runtime, events = SimulatedJobRuntime(), Events()
     await runtime.open(events)
     runtime.renew(boot_s() + 1000, boot_s() + 1000)
     runtime.start(assignment(SIMULATED_EXIT_CODE="3"))

@@ -14,7 +14,7 @@ from tests.unit.parts.jobs.notifications.runs import ended_run
 
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied, Unavailable
-from decube.parts.jobs.notifications.delivery import Delivery
+from decube.parts.jobs.notifications.delivery import NotificationDelivery
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.notifications.sender import DESTINATION_BACKOFF, NotificationSender
 from decube.parts.jobs.notifications.webhooks import WebhookClient
@@ -68,7 +68,7 @@ class Scene:
         async def secret_of(job: str, name: str) -> str:
             return f"https://{job}-{name}.test"
 
-        delivery = Delivery(poster=self.receivers, secret_of=secret_of)
+        delivery = NotificationDelivery(poster=self.receivers, secret_of=secret_of)
         sender = NotificationSender(
             self.store, read_run, delivery, is_leader=lambda: True, clock=self.clock
         )

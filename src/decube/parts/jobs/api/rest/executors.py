@@ -97,7 +97,7 @@ class ExecutorRoutes:
         ignores_query=True,
     )
     async def open_executor_session(self, name: ExecutorName, body: Registration) -> Session:
-        """Register a process of an executor."""
+        """Register an executor and open its session."""
         return await self._dispatcher.register(name, body)
 
     @delete(
@@ -120,7 +120,7 @@ class ExecutorRoutes:
         ignores_query=True,
     )
     async def get_work(self, scope: Scope, name: ExecutorName, body: WorkRequest) -> Work:
-        """Wait for runs to start or to stop."""
+        """Long-poll for attempts to start or to stop."""
 
         async def recheck() -> None:
             if is_disconnected(scope):
@@ -138,5 +138,5 @@ class ExecutorRoutes:
         ignores_query=True,
     )
     async def report_attempts(self, name: ExecutorName, body: Reports) -> Verdicts:
-        """Report what became of attempts."""
+        """Report the status of attempts."""
         return await self._dispatcher.report(name, body)

@@ -82,12 +82,12 @@ class PlainTextSink:
         self._headers = headers
 
     async def open(self) -> None:
-        """Send the headers."""
+        """Send the response headers."""
         headers = [*PLAIN_TEXT_HEADERS, STREAMED, *self._headers]
         await self._send({"type": "http.response.start", "status": _OK, "headers": headers})
 
     async def write(self, chunk: bytes) -> None:
-        """Send bytes."""
+        """Send a chunk of the response body."""
         await self._send({"type": "http.response.body", "body": chunk, "more_body": True})
 
     async def end(self, reason: DecubeError | None, *, is_complete: bool) -> None:
@@ -122,7 +122,7 @@ class ServerSentEventSink:
         self._text = _Utf8Decoder(offset)
 
     async def open(self) -> None:
-        """Send the headers."""
+        """Send the response headers of the event stream."""
         await self._send(
             {"type": "http.response.start", "status": _OK, "headers": _EVENT_STREAM_HEADERS}
         )
@@ -249,7 +249,7 @@ async def _copy(
             if done & interruptions:
                 return False
             if revocation in done:
-                await sink.write(b"")  # raises the reason
+                await sink.write(b"")  # raises the authorization error
                 return False
             if not done:
                 await sink.write(b"")
@@ -294,7 +294,7 @@ def parse_range(header: bytes, size: int) -> ByteRange | None:
     return ByteRange(int(first), end)
 
 
-class RangeResponse:
+class LogRangeResponse:
     """Sends a byte range of a log. An error after the headers aborts the connection."""
 
     def __init__(

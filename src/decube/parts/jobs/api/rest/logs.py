@@ -17,8 +17,8 @@ from decube.parts.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
 from decube.parts.jobs.api.rest.log_responses import (
     AsgiExchange,
     ByteRange,
+    LogRangeResponse,
     PlainTextSink,
-    RangeResponse,
     ServerSentEventSink,
     WebSocketSink,
     parse_range,
@@ -221,7 +221,9 @@ class LogRoutes:
     def _response(
         self, log: SelectedLog, byte_range: ByteRange, status: int, headers: tuple[Header, ...]
     ) -> ASGIApp:
-        return RangeResponse(self._reader.chunks(log.id, *byte_range), byte_range, status, headers)
+        return LogRangeResponse(
+            self._reader.chunks(log.id, *byte_range), byte_range, status, headers
+        )
 
     async def _describe(self, log: SelectedLog, offset: int) -> _LogInfo:
         size, is_complete = await self._reader.state(log.id)

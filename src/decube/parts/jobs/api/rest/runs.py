@@ -33,13 +33,13 @@ RUN_ID_SCHEMA: Final = {"type": "string", "pattern": "^[1-9][0-9]{18}$"}
 RunId = Annotated[str, Path("The run's id, 19 digits.", name="id", schema=RUN_ID_SCHEMA)]
 StateFilter = Annotated[
     str,
-    Query(
-        "Only runs in this state, such as `RUNNING`. `IN_DOUBT`: those that wait for a decision."
-    ),
+    Query("Only runs in this state, such as `RUNNING`. `IN_DOUBT`: runs that wait for a decision."),
 ]
 WaitSeconds = Annotated[
     int,
-    Query("Answer when the run has finished, or after this number of seconds.", maximum=WAIT_S_MAX),
+    Query(
+        "Respond when the run has finished, or after this number of seconds.", maximum=WAIT_S_MAX
+    ),
 ]
 
 
@@ -170,7 +170,7 @@ class RunRoutes:
     ) -> RunList:
         """List runs.
 
-        The newest first. A page can have fewer than `limit` and a successor.
+        The newest first. A page with fewer than `limit` runs can still have a successor.
         """
         query = RunQuery(
             job=job,
@@ -193,7 +193,7 @@ class RunRoutes:
     async def create_run(self, scope: Scope, body: RunCreation) -> RunFound:
         """Run a job.
 
-        The run is queued durably before the response. All arguments are checked first.
+        The run is queued durably before the response. All arguments are validated first.
         """
         run = await self._runs.queue(user_of(scope), body.request())
         set_object(scope, run.metadata.name)
@@ -207,7 +207,7 @@ class RunRoutes:
         errors=(404, 409, *STORE_ERRORS),
     )
     async def create_runs(self, scope: Scope, body: RunBatch) -> RunsQueued:
-        """Run jobs many times.
+        """Queue a batch of runs.
 
         If one run is invalid, none is queued.
         """
@@ -234,7 +234,7 @@ class RunRoutes:
     async def cancel_run(self, scope: Scope, run_id: RunId) -> RunFound:
         """Cancel a run.
 
-        If an executor has it, the run ends when the executor has stopped it.
+        An active run ends once its executor has stopped it.
         """
         return RunFound(self._view(await self._runs.cancel(run_id, user_of(scope))))
 
@@ -245,7 +245,7 @@ class RunRoutes:
         errors=(404, 409, *STORE_ERRORS),
     )
     async def retry_run(self, scope: Scope, run_id: RunId) -> RunFound:
-        """Run a finished run again.
+        """Retry a finished run, as a new run.
 
         A run in doubt that waits for a decision ends as `LOST` first.
         """

@@ -159,10 +159,10 @@ class ScheduleRoutes:
         errors=(404, 409, *STORE_ERRORS),
     )
     async def create_schedule(self, scope: Scope, body: ScheduleCreation) -> ScheduleFound:
-        """Run a job at certain times.
+        """Create a schedule that runs a job.
 
-        `cron` has five fields or is a word like `@daily`, in the clock of `time_zone`. `at` is the
-        date of a single run. The response has the next times.
+        `cron` has five fields or is a macro like `@daily`, evaluated in `time_zone`. `at` is the
+        date of a single run. The response lists the next launch times.
         """
         set_object(scope, body.name)
         return self._response(await self._schedules.create(body.name, body, user_of(scope)))
@@ -182,7 +182,7 @@ class ScheduleRoutes:
     ) -> ScheduleFound:
         """Change fields of a schedule.
 
-        Absent fields stay. Its runs then belong to the user of this request.
+        Absent fields are unchanged. Its runs then belong to the user of this request.
         """
         return self._response(await self._schedules.update(name, body, user_of(scope)))
 
@@ -194,7 +194,7 @@ class ScheduleRoutes:
     async def delete_schedule(self, name: ScheduleName) -> Deleted:
         """Delete a schedule.
 
-        Its runs stay.
+        Its runs are kept.
         """
         return Deleted(await self._schedules.delete(name))
 
@@ -207,7 +207,7 @@ class ScheduleRoutes:
     async def resume_schedule(self, name: ScheduleName) -> ScheduleFound:
         """Resume a schedule.
 
-        The times of the pause are not caught up.
+        Launch times during the pause are not caught up.
         """
         return self._response(await self._schedules.set_paused(name, paused=False))
 

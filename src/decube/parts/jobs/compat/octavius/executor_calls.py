@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.api.services import Environment
     from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors
     from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
-    from decube.parts.jobs.logs.writer import LogWriter
+    from decube.parts.jobs.logs.writer import RunLogWriter
     from decube.parts.jobs.protocol import ReportedState
     from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.runs.types import Run
@@ -149,7 +149,7 @@ class OutputCollector:
     Output without a cursor on this server is read from its start; the log ignores duplicate bytes.
     """
 
-    def __init__(self, writer: LogWriter, environment: Environment) -> None:
+    def __init__(self, writer: RunLogWriter, environment: Environment) -> None:
         self._writer = writer
         self._environment = environment
         self._outputs: dict[LogId, _OutputCursor] = {}

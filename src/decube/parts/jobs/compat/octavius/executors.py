@@ -21,8 +21,15 @@ from msgspec.structs import replace
 from decube.kit.errors import Conflict, Invalid
 from decube.model.timestamps import rfc3339_micro
 from decube.objects.codec import Codec
-from decube.parts.jobs.protocol import AttemptId, Registration, Report, Reports, WorkRequest
-from decube.parts.jobs.runs.dispatch.sessions import CAPACITY_MAX, EXECUTORS, SESSION_OVER
+from decube.parts.jobs.protocol import (
+    SESSION_OVER,
+    AttemptId,
+    Registration,
+    Report,
+    Reports,
+    WorkRequest,
+)
+from decube.parts.jobs.runs.dispatch.sessions import CAPACITY_MAX, EXECUTORS
 from decube.parts.jobs.runs.ids import validate_run_id
 from decube.parts.jobs.runs.storage import RUNS
 

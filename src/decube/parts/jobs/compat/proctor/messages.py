@@ -40,7 +40,7 @@ class ExecutionRequest(msgspec.Struct, frozen=True):
     callback_url: str = ""
 
 
-class Execution(msgspec.Struct, frozen=True):
+class ProctorExecution(msgspec.Struct, frozen=True):
     """A run in Proctor's format. Its client polls until `status` is SUCCEEDED or FAILED."""
 
     id: int
@@ -129,12 +129,12 @@ def metadata_of(job: Job) -> ProctorMetadata:
     )
 
 
-def execution_of(run: Run) -> Execution:
+def execution_of(run: Run) -> ProctorExecution:
     """Convert a run to Proctor's format."""
     meta, spec, status = run.metadata, run.spec, run.status
     is_finished = bool(status.finished_at)
     latest = status.finished_at or status.started_at or status.assigned_at
-    return Execution(
+    return ProctorExecution(
         id=int(meta.name),
         job_name=spec.job,
         name=f"{spec.job}-{meta.name}",

@@ -129,7 +129,7 @@ class ContainerdPod:
             memory_bytes=request["memory_bytes"],
             cpus=request["cpus"],
         )
-        # Before the container, which can end at once.
+        # Watch the log before starting the container, which can exit at once.
         self._changes = self._backend.changes.watch(self._directory)
         try:
             pod_id = await self._runtime.run_sandbox(pod)

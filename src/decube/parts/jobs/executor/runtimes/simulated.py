@@ -25,7 +25,7 @@ EXIT_CODE: Final = "SIMULATED_EXIT_CODE"
 _STOPPED: Final = 128 + signal.SIGTERM
 
 
-class SimulatedRuntime:
+class SimulatedJobRuntime:
     """A runtime that only pretends to run jobs. They produce no logs."""
 
     def __init__(self) -> None:

@@ -158,7 +158,7 @@ class AttemptTable(Generic[JobT]):
         self.events.append({"event": "ended", "log": str(job.slot.log), "end": result})
 
     def forget(self, attempt: str) -> None:
-        """Delete the files of an attempt that has ended."""
+        """Release the slot and the disk budget of an ended attempt."""
         result, slot = self._ended.pop(attempt, (None, None))
         if result is not None and slot is not None:
             self._budget.left += result["log_bytes"]

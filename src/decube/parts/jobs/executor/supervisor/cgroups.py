@@ -75,7 +75,7 @@ class JobCgroups:
         return JobCgroup(self._parent / attempt, memory_bytes, cpus)
 
     def end(self, cgroup: JobCgroup) -> None:
-        """Kill what is left in a cgroup, and delete it as soon as possible."""
+        """Kill the remaining processes of a cgroup, and delete it once they have exited."""
         cgroup.kill()
         self._ended.append(cgroup)
         self.clean()

@@ -77,6 +77,6 @@ def _spans(buffer: bytes, secret: bytes) -> Iterator[tuple[int, int]]:
     start = buffer.find(secret)
     while start >= 0:
         yield start, start + size
-        # The last one that overlaps this one covers those between them.
+        # The last occurrence that overlaps this one covers all occurrences in between.
         overlapping = buffer.rfind(secret, start + 1, start + 2 * size - 1)
         start = overlapping if overlapping >= 0 else buffer.find(secret, start + size)

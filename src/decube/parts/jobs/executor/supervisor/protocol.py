@@ -54,7 +54,7 @@ class StartRequest(TypedDict):
 
 
 class AttemptResult(TypedDict):
-    """The result of an attempt. `exit_code` is None if its command did not start or vanished."""
+    """The result of an attempt. `exit_code` is None if it never started or its end is unknown."""
 
     id: str
     cause: EndCause

@@ -117,7 +117,7 @@ class AttemptSlots:
         return slot
 
     def close(self) -> None:
-        """Delete the free slots."""
+        """Delete the files of all free slots."""
         for slot in self.all:
             if not slot.attempt:
                 slot.delete()

@@ -37,16 +37,21 @@ def _unchanged(run: Run) -> Run:
     return run
 
 
-class Assigner:
+class RunAssigner:
     """Writes assignments to the store, and builds the messages for the executor.
 
     `environment` builds a run's environment variables. `server` is this server's `node.id`.
     """
 
     def __init__(
-        self, rows: RunStorage, queue: RunQueue, environment: Environment, clock: Clock, server: str
+        self,
+        storage: RunStorage,
+        queue: RunQueue,
+        environment: Environment,
+        clock: Clock,
+        server: str,
     ) -> None:
-        self._rows = rows
+        self._storage = storage
         self._queue = queue
         self._runs: Cache[RunSummary] = queue.runs
         self._environment = environment
@@ -60,7 +65,7 @@ class Assigner:
         results: Sequence[Run | DecubeError | None] = [None] * len(claims)
         try:
             updates = await self._plan_updates(executor, claims, environments)
-            results = await self._rows.update_all(updates, ExecutorSessions.is_open(executor))
+            results = await self._storage.update_all(updates, ExecutorSessions.is_open(executor))
         except ConditionFailed as error:
             raise session_over(executor.metadata.name) from error
         finally:
@@ -94,7 +99,7 @@ class Assigner:
             )
             if row is not None:
                 try:
-                    run = self._rows.codec.decode(row)
+                    run = self._storage.codec.decode(row)
                     environments[claim.run_id] = await self._environment(run)
                 except NotFound as error:
                     transition = partial(fail_pending, reason=error.message, now=now)
@@ -124,7 +129,7 @@ class Assigner:
             if entry.view.status.state == "ASSIGNED" and self._is_due(entry)
         ]
         # The cache may be stale: the executor may have reported to another server.
-        current = await self._rows.update_all([(update, None) for update in due]) if due else []
+        current = await self._storage.update_all([(update, None) for update in due]) if due else []
         return [
             self._assignment(run, await self._environment(run))
             for run in current

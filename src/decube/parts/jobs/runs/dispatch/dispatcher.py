@@ -17,7 +17,7 @@ from decube.kit.errors import DecubeError, Unavailable
 from decube.model.names import Name
 from decube.objects.cache import Cache
 from decube.parts.jobs.protocol import Session, Verdicts, Work
-from decube.parts.jobs.runs.dispatch.assigner import Assigner
+from decube.parts.jobs.runs.dispatch.assigner import RunAssigner
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
 from decube.parts.jobs.runs.dispatch.pending_reasons import with_pending_reason
 from decube.parts.jobs.runs.dispatch.queue import (
@@ -89,7 +89,7 @@ class Dispatcher:
 
     def __init__(
         self,
-        rows: RunStorage,
+        storage: RunStorage,
         sessions: ExecutorSessions,
         environment: Environment,
         clock: Clock,
@@ -97,7 +97,7 @@ class Dispatcher:
     ) -> None:
         self._server = server
         self.runs: Cache[RunSummary] = Cache(
-            rows.store,
+            storage.store,
             RUNS.scope(),
             view=decode_summary,
             indexes={
@@ -107,10 +107,10 @@ class Dispatcher:
             },
         )
         self.queue = RunQueue(self.runs, clock)
-        self._rows = rows
+        self._storage = storage
         self.sessions = sessions
-        self._assigner = Assigner(rows, self.queue, environment, clock, server)
-        self.reconciler = RollbackReconciler(rows, self.queue, clock, server)
+        self._assigner = RunAssigner(storage, self.queue, environment, clock, server)
+        self.reconciler = RollbackReconciler(storage, self.queue, clock, server)
         self._clock = clock
         # For each session that a rollback ended: when its runs count as lost.
         self._lost_at_s: dict[str, float] = {}
@@ -148,7 +148,7 @@ class Dispatcher:
                 await self.runs.wait_until(Revision(seen))
         cached = sorted(Name(run_id_of(entry)) for entry in self.runs.select("schedule", schedule))
         # The cache can still hold runs that have just finished.
-        return await self._rows.unfinished(cached)
+        return await self._storage.unfinished(cached)
 
     async def wait_until_finished(self, run_id: str, seconds: float) -> None:
         """Wait until a run has finished, or for at most `seconds`.
@@ -158,7 +158,7 @@ class Dispatcher:
         with suppress(TimeoutError):
             async with asyncio.timeout(seconds):
                 if self.runs.get(run_key(run_id)) is None:
-                    run = await self._rows.get(run_id)
+                    run = await self._storage.get(run_id)
                     if is_finished(run):
                         return
                     # The run is newer than the cache, or the server has just started.
@@ -191,7 +191,7 @@ class Dispatcher:
                 raise StaleAttempt("it belongs to another attempt")
             return resume(run, session)
 
-        results = await self._rows.update_all(
+        results = await self._storage.update_all(
             [(RunUpdate(run, resume_latest), None) for run in latest]
         )
         is_stale = dict(zip(latest, _stale_flags(results), strict=True))
@@ -277,7 +277,7 @@ class Dispatcher:
             )
             for report in reports
         ]
-        results = await self._rows.update_all(updates)
+        results = await self._storage.update_all(updates)
         return _stale_flags(results)
 
     async def end(self, name: str, session: str) -> None:
@@ -321,7 +321,7 @@ class Dispatcher:
     async def _update_runs(
         self, entries: Sequence[Entry[RunSummary]], transition: Callable[[Run], Run]
     ) -> None:
-        await self._rows.update_all(
+        await self._storage.update_all(
             [(RunUpdate(run_id_of(entry), transition), entry.row) for entry in entries]
         )
 

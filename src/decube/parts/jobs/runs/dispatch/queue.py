@@ -400,7 +400,7 @@ class _TaskSummary(msgspec.Struct, frozen=True):
     requires: dict[str, str] = {}
 
 
-class _SpecSummary(msgspec.Struct, frozen=True):
+class _RunSpecSummary(msgspec.Struct, frozen=True):
     job: str = ""
     user: str = ""
     schedule: str = ""
@@ -409,7 +409,7 @@ class _SpecSummary(msgspec.Struct, frozen=True):
     task: _TaskSummary = _TaskSummary()
 
 
-class _StatusSummary(msgspec.Struct, frozen=True, gc=False):
+class _RunStatusSummary(msgspec.Struct, frozen=True, gc=False):
     state: State = "PENDING"
     attempt: int = 0
     executor: str = ""
@@ -426,8 +426,8 @@ class _StatusSummary(msgspec.Struct, frozen=True, gc=False):
 class RunSummary(msgspec.Struct, frozen=True):
     """The fields of a run that dispatch depends on."""
 
-    spec: _SpecSummary = _SpecSummary()
-    status: _StatusSummary = _StatusSummary()
+    spec: _RunSpecSummary = _RunSpecSummary()
+    status: _RunStatusSummary = _RunStatusSummary()
 
 
 _SUMMARY_DECODER: Final = msgspec.json.Decoder(RunSummary)

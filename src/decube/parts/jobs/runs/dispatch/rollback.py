@@ -53,9 +53,9 @@ async def no_limits(_job: str) -> dict[str, int]:
 class RollbackReconciler:
     """Resolves runs in doubt from executor registrations. `limits_of` looks up a job's limits."""
 
-    def __init__(self, rows: RunStorage, queue: RunQueue, clock: Clock, server: str) -> None:
+    def __init__(self, storage: RunStorage, queue: RunQueue, clock: Clock, server: str) -> None:
         self.limits_of: LimitsOf = no_limits
-        self._rows = rows
+        self._storage = storage
         self._queue = queue
         self._clock = clock
         self._server = server
@@ -64,7 +64,7 @@ class RollbackReconciler:
         """Resolve the runs in doubt that a registering executor knows. Raises store errors."""
         if not registration.resumed and not registration.results:
             return
-        rows = (await self._rows.store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
+        rows = (await self._storage.store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
         timeline = read_timeline(rows[0].value) if rows else Timeline()
         if not timeline.rolled_back_at:
             return
@@ -76,7 +76,7 @@ class RollbackReconciler:
             is_notified=timeline.cause == "restore",
         )
         latest = {report.run: report for report in registration.results}
-        await self._rows.update_all(
+        await self._storage.update_all(
             [
                 (RunUpdate(run, partial(replay, report=report)), None)
                 for run, report in latest.items()
@@ -92,7 +92,7 @@ class RollbackReconciler:
     ) -> Run | None:
         """Return the run of an attempt, recreating its record if the rollback lost it."""
         try:
-            return await self._rows.get(attempt.run)
+            return await self._storage.get(attempt.run)
         except (Invalid, Corrupt):
             return None
         except NotFound:
@@ -106,7 +106,7 @@ class RollbackReconciler:
             name=validate_run_id(attempt.run), creation_timestamp=rfc3339(created)
         )
         run = mark_in_doubt(Run(metadata, spec), timeline.cause)
-        await self._rows.create(run)
+        await self._storage.create(run)
         return run
 
     async def _adopt(self, run: Run, attempt: AttemptId, executor: Executor) -> None:
@@ -121,10 +121,10 @@ class RollbackReconciler:
             now=self._clock.now(),
         )
         try:
-            await self._rows.update(RunUpdate(attempt.run, partial(transition, slots=slots)))
+            await self._storage.update(RunUpdate(attempt.run, partial(transition, slots=slots)))
         except SlotTaken:
             self._queue.release(RunClaim(attempt.run, slots))
-            await self._rows.update(RunUpdate(attempt.run, partial(transition, slots=())))
+            await self._storage.update(RunUpdate(attempt.run, partial(transition, slots=())))
         except BaseException:
             self._queue.release(RunClaim(attempt.run, slots))
             raise

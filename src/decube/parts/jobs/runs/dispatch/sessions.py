@@ -23,7 +23,7 @@ from decube.objects.codec import Codec
 from decube.objects.companions import Companions
 from decube.objects.kind import Kind
 from decube.objects.objects import Objects
-from decube.parts.jobs.protocol import Runtime
+from decube.parts.jobs.protocol import SESSION_OVER, Runtime
 from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, LeaseId
 
 if TYPE_CHECKING:
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
 
 CAPACITY_MAX: Final = 10_000
 LEASE_S_DEFAULT: Final = 30
-SESSION_OVER: Final = "session_over"
 _RENEWALS_PER_LEASE: Final = 6
 _log = structlog.get_logger("decube.jobs")
 
