@@ -285,13 +285,13 @@ class MemberLifecycle:
             # A learner serves no client requests.
             await self._membership.promote()
             return False
-        self._orders.learn()
+        self._orders.adopt_completed()
         self._bootstrapper.remember_others()
         if status.leader and not self.running.is_set():
             _log.info("etcd runs", member=f"{header.member_id:x}")
             self.running.set()
             await self._membership.correct_address(self._options.local_url)
-            if (order := self._orders.done()) is not None:
+            if (order := self._orders.complete()) is not None:
                 await self._events.record("restored the cluster", order.backup or "without data")
         return bool(status.leader)
 

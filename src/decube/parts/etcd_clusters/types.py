@@ -29,7 +29,7 @@ class MachineStatus(_Value, frozen=True, kw_only=True):
     api_address: str = ""
     version: str = ""
     revision: int = 0
-    # Entries of the raft log that it has not applied yet, compared with the leader.
+    # The number of Raft entries that it has yet to apply, compared with the leader.
     lag: int = 0
     db_size_bytes: int = 0
     db_size_in_use_bytes: int = 0
@@ -56,7 +56,7 @@ class ClusterStatus(_Value, frozen=True, kw_only=True):
     machines: tuple[MachineStatus, ...]
     # Why the next automatic change waits; empty if none is needed.
     waits_for: str = ""
-    # When the newest backup was created, and when one was last restored as a trial (RFC 3339).
+    # When the newest backup was created, and the newest that passed a test restore (RFC 3339).
     last_backup: str = ""
     last_verified: str = ""
     # Why backups fail; empty while they work.

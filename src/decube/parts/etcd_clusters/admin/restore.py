@@ -47,26 +47,28 @@ class RestoreCommand:
         absent = with_absent_data(machines.metadata, machines.others(), remembered)
         pending = self._orders.pending()
         if pending is not None and request.snapshot in ("", pending.backup) and not request.empty:
-            return self._follow(request, pending)
-        backup = None if request.empty else await self._backup(request.snapshot)
+            return self._follow_pending(request, pending)
+        backup = None if request.empty else await self._select_backup(request.snapshot)
         owners = sorted(peer.name for peer in peers if peer.has_data)
-        missing = max(machines.desired_size(0) - len(peers), machines.missing() or 0)
+        missing = max(machines.desired_size(0) - len(peers), machines.missing_count() or 0)
         loses = _describe_data_loss(
             [*owners, *sorted(peer.name for peer in absent)], missing, backup
         )
         if loses and not request.replace_data:
             raise Conflict(f"this would {loses}", hint="--replace-data does it, after a question")
-        order = self._order(backup, peers, absent)
+        order = self._new_order(backup, peers, absent)
         if not request.dry_run:
             # Everything that can fail comes before the first etcd stops.
             if backup is None:
                 await self._backups.create_directory()
             else:
                 await self._restorer.source(backup)
-            self._orders.give(order)
-        return ChangePlan(steps=self._steps(owners, backup), done=not request.dry_run, loses=loses)
+            self._orders.issue(order)
+        return ChangePlan(
+            steps=self._describe_steps(owners, backup), done=not request.dry_run, loses=loses
+        )
 
-    def _follow(self, request: RestoreRequest, pending: RestoreOrder) -> ChangePlan:
+    def _follow_pending(self, request: RestoreRequest, pending: RestoreOrder) -> ChangePlan:
         """Join a restore that was ordered on another machine, setting the local data aside."""
         steps = (
             "etcd stops on this machine, and its data is set aside",
@@ -79,7 +81,7 @@ class RestoreCommand:
             self._orders.follow(pending)
         return ChangePlan(steps=steps, done=not request.dry_run, loses=loses)
 
-    async def _backup(self, backup_id: str) -> Backup:
+    async def _select_backup(self, backup_id: str) -> Backup:
         """Return the backup with an id, or without an id the newest. Raises `NotFound`."""
         if backup_id:
             return await self._restorer.find(backup_id)
@@ -91,7 +93,7 @@ class RestoreCommand:
             )
         return newest
 
-    def _order(
+    def _new_order(
         self,
         backup: Backup | None,
         peers: Sequence[MemberMetadata],
@@ -111,7 +113,7 @@ class RestoreCommand:
             replaces=tuple(sorted(replaces - {0})),
         )
 
-    def _steps(self, owners: Sequence[str], backup: Backup | None) -> tuple[str, ...]:
+    def _describe_steps(self, owners: Sequence[str], backup: Backup | None) -> tuple[str, ...]:
         own = self._context.options.member.name
         steps = []
         if own in owners:

@@ -177,7 +177,7 @@ def _decompressed(source: _ByteReader) -> Iterator[bytes]:
     decompressor = zlib.decompressobj(_GZIP_WINDOW)
     try:
         while not decompressor.eof:
-            # A few bytes can expand to many.
+            # Bound the output, because a few compressed bytes can expand to many.
             piece = decompressor.unconsumed_tail or source.read_some(PIECE_BYTES)
             yield decompressor.decompress(piece, PIECE_BYTES)
     except zlib.error as error:

@@ -98,9 +98,9 @@ class RestoreTool:
         if raise_revision_by:
             flags += [f"--bump-revision={raise_revision_by}", "--mark-compacted"]
         try:
-            await asyncio.to_thread(_prepare, database, to, partial)
+            await asyncio.to_thread(_prepare_directories, database, to, partial)
             await self._run("snapshot", "restore", str(database), *flags)
-            await asyncio.to_thread(_finish, partial, to)
+            await asyncio.to_thread(_publish_directory, partial, to)
         except OSError as error:
             raise failure("write", to, error) from error
         finally:
@@ -134,7 +134,7 @@ class RestoreTool:
 
     def _error_from_output(self, lines: Sequence[str], status: int) -> DecubeError:
         """Convert the output of a failed restore to an error."""
-        # A panic, which damage causes, has its reason in the first line.
+        # A corrupt file causes a panic, whose reason is in the first line.
         errors = [
             line.removeprefix("Error: ") for line in lines if line.startswith(_ERROR_PREFIXES)
         ]
@@ -149,17 +149,17 @@ class RestoreTool:
         return Damaged(message)
 
 
-def _prepare(database: Path, to: Path, partial: Path) -> None:
+def _prepare_directories(database: Path, to: Path, partial: Path) -> None:
     if not database.is_file():
         raise NotFound(f"{database} does not exist")
     if to.exists() and (not to.is_dir() or any(to.iterdir())):
         raise AlreadyExists(f"{to} already exists: rename it before a restore")
-    # A restore that was killed leaves it.
+    # Remove the leftovers of a killed restore.
     shutil.rmtree(partial, ignore_errors=True)
     to.parent.mkdir(parents=True, exist_ok=True)
 
 
-def _finish(partial: Path, to: Path) -> None:
+def _publish_directory(partial: Path, to: Path) -> None:
     """Durably rename the restored directory to its final name, replacing an empty one."""
     partial.rename(to)
     sync_directory(to.parent)
@@ -186,7 +186,7 @@ def _find_tool(etcd: Path, explicit: Path | None) -> tuple[Path, Version]:
     )
 
 
-def _renamed(etcd: Path, name: str) -> Path:
+def _sibling_tool(etcd: Path, name: str) -> Path:
     return etcd.with_name(etcd.name.replace("etcd", name, 1))
 
 
@@ -197,7 +197,7 @@ def _candidates(etcd: Path, name: str) -> Iterator[Path]:
         path
         for program in (located, located.resolve())
         # Versions in one directory have names such as etcd-3.6 and etcdutl-3.6.
-        for path in (program.with_name(name), _renamed(program, name))
+        for path in (program.with_name(name), _sibling_tool(program, name))
     ]
     paths.append(Path(shutil.which(name) or ""))
     yield from dict.fromkeys(path for path in paths if path.is_file())

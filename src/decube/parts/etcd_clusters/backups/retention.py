@@ -30,12 +30,11 @@ def revision_bump(backup: Backup, now: datetime) -> int:
 def expired(
     backups: Iterable[Backup], now: datetime, *, count: int, age_s: float = 0.0
 ) -> Sequence[Backup]:
-    """Return the backups beyond `count`, or older than `age_s` if that is not 0.
+    """Return the backups to prune: those beyond `count`, or older than a non-zero `age_s`.
 
-    A restored cluster has a new cluster id. Each id counts for itself: the backups from before a
-    restore stay, in case it was the wrong one. The newest backup of each id, and its last verified
-    one, never expire. Neither time nor revision is reliable alone, because clocks can be wrong, so
-    the newest by either stays.
+    Each cluster id is treated separately. A restore changes the id, so the backups from before it
+    stay, in case it was a mistake. The newest backup of each id, and its last verified one, never
+    expire. Clocks can be wrong, so both the newest by time and the newest by revision stay.
     """
     clusters: dict[str, list[Backup]] = defaultdict(list)
     for backup in backups:

@@ -91,8 +91,8 @@ class BackupService:
     ) -> Backup:
         """Store the stream of etcd's `Snapshot` RPC as a new backup.
 
-        Raises `Unavailable` for a stream that is cut off or damaged, and what the location raises.
-        After an error there is no backup.
+        Raises `Unavailable` for a truncated or corrupt stream, and any storage error. After an
+        error there is no backup.
         """
         # An idle manager does not need zstd.
         from decube.parts.etcd_clusters.backups import chunks  # noqa: PLC0415
@@ -113,10 +113,9 @@ class BackupService:
         return self._backup(manifest, verified=False)
 
     async def list(self) -> Sequence[Backup]:
-        """List the complete backups, newest first, and then e2d's snapshot file.
+        """List the complete backups, newest first, followed by e2d's snapshot file.
 
-        Damaged ones are logged and left out, unless there is no other. Raises what the location
-        raises, such as `Unavailable`.
+        Damaged backups are logged and skipped, unless there is no other. Storage errors are raised.
         """
         backups = await self._native_backups()
         e2d = await self._e2d.find() if self._e2d is not None else None
@@ -125,10 +124,10 @@ class BackupService:
         return [*backups, *([e2d] if e2d is not None else [])]
 
     async def newest(self) -> Backup | None:
-        """Return the newest complete backup; e2d's snapshot file if that is all there is.
+        """Return the newest complete backup, or e2d's snapshot file if there is no other.
 
-        Raises `Damaged` and `Unimplemented` if the newest cannot be read, because an older one
-        would silently lose the writes since, and what the location raises.
+        Raises `Damaged` or `Unimplemented` if the newest is unreadable, because falling back to an
+        older one would silently lose writes. Storage errors are raised.
         """
         backups = await self._native_backups()
         await self._check_newest()
@@ -139,10 +138,10 @@ class BackupService:
         return await self._e2d.find() if self._e2d is not None else None
 
     async def fetch(self, backup: Backup, to: Path) -> None:
-        """Write the database file with its trailer to `to`, which appears when it is verified.
+        """Download a backup's database and trailer to the file `to`, which appears once verified.
 
         Raises `Damaged`, `Denied` without the right key, `NotFound` if the backup was deleted, and
-        what the location raises.
+        any storage error.
         """
         await asyncio.to_thread(_remove_partial, to)
         with self._using(backup.id):
@@ -150,15 +149,15 @@ class BackupService:
                 await DirectoryLocation(to.parent).write(to.name, pieces)
 
     async def verify(self, backup: Backup, tool: RestoreTool) -> None:
-        """Check the hashes of a backup and restore it in a temporary directory.
+        """Verify a backup's checksums, and test-restore it into a temporary directory.
 
-        The success is recorded in the location, except for e2d's snapshot file. Raises what `fetch`
-        and `RestoreTool.restore` raise.
+        Success is recorded next to the backup, except for e2d's snapshot file. Raises the errors of
+        `fetch` and `RestoreTool.restore`.
         """
         scratch = self._options.scratch / TRIAL
         async with self._verify_lock:
             try:
-                # A manager that was killed leaves it.
+                # Remove the leftovers of a killed manager.
                 await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
                 await self.fetch(backup, scratch / "database")
                 await tool.restore(
@@ -240,9 +239,9 @@ class BackupService:
             )
 
     async def create_directory(self) -> None:
-        """Create the directory of the location, for a cluster that starts without data.
+        """Create the backup directory, for a cluster that is deliberately started without data.
 
-        Nothing else creates it: a missing one can be a disk that is not mounted. Raises
+        Nothing else creates it, because a missing directory can be an unmounted disk. Raises
         `Unavailable`.
         """
         location = self._index.location

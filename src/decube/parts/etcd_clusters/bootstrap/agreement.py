@@ -139,12 +139,15 @@ def _step_for_existing_cluster(
         return Join(tuple(sorted(peer.client_url for peer in running)))
     with_data = sorted(peer.name for peer in others if peer.has_data)
     if with_data:
-        return Wait(f"{_names(with_data)} {_have(with_data)} data, but etcd does not respond there")
+        return Wait(
+            f"{_join_names(with_data)} {_has_or_have(with_data)} data, "
+            "but etcd does not respond there"
+        )
     if restoring:
-        return Wait(f"{_names(restoring)} bootstraps the cluster again")
+        return Wait(f"{_join_names(restoring)} bootstraps the cluster again")
     bootstrapping = sorted(peer.name for peer in others if peer.committed)
     if bootstrapping:
-        return Wait(f"{_names(bootstrapping)} {_have(bootstrapping)} started a cluster")
+        return Wait(f"{_join_names(bootstrapping)} {_has_or_have(bootstrapping)} started a cluster")
     return None
 
 
@@ -160,7 +163,7 @@ def _agreement_step(own: MemberMetadata, others: Sequence[MemberMetadata]) -> Bo
         return Wait(f"found {len(candidates)} of {own.size} machines")
     initial_members = candidates[: own.size]
     if own not in initial_members:
-        return Wait(f"{_names([peer.name for peer in initial_members])} bootstrap the cluster")
+        return Wait(f"{_join_names([peer.name for peer in initial_members])} bootstrap the cluster")
     if own is not initial_members[0]:
         return _acceptor_step(own, initial_members[0])
     return _proposer_step(own, initial_members, others)
@@ -169,7 +172,11 @@ def _agreement_step(own: MemberMetadata, others: Sequence[MemberMetadata]) -> Bo
 def _acceptor_step(own: MemberMetadata, proposer: MemberMetadata) -> BootstrapStep:
     """Accept the proposer's proposal if its round is higher than the last accepted one."""
     proposal = proposer.accepted
-    if proposal is None or proposal.proposer != proposer.name or not _contains(proposal, own):
+    if (
+        proposal is None
+        or proposal.proposer != proposer.name
+        or not _is_initial_member(proposal, own)
+    ):
         return Wait(proposer.reason or f"{proposer.name} proposes the cluster")
     if proposal.round <= own.round:
         return Wait(f"{proposer.name} waits for all machines")
@@ -189,7 +196,7 @@ def _proposer_step(
         return Propose(_next_round(own, others), members)
     if missing:
         reasons = [peer.reason for peer in initial_members if peer.name in missing and peer.reason]
-        return Wait(reasons[0] if reasons else f"{_names(missing)} must accept the cluster")
+        return Wait(reasons[0] if reasons else f"{_join_names(missing)} must accept the cluster")
     return Commit(proposal)
 
 
@@ -197,13 +204,13 @@ def _next_round(own: MemberMetadata, others: Sequence[MemberMetadata]) -> int:
     return max(peer.round for peer in (own, *others)) + 1
 
 
-def _contains(proposal: BootstrapProposal, machine: MemberMetadata) -> bool:
+def _is_initial_member(proposal: BootstrapProposal, machine: MemberMetadata) -> bool:
     return InitialMember(machine.name, machine.peer_url) in proposal.members
 
 
-def _names(names: Sequence[str]) -> str:
+def _join_names(names: Sequence[str]) -> str:
     return ", ".join(names)
 
 
-def _have(names: Sequence[str]) -> str:
+def _has_or_have(names: Sequence[str]) -> str:
     return "has" if len(names) == 1 else "have"

@@ -45,10 +45,10 @@ class BackupRestorer:
         self._backups = backups
         self._directory = context.options.directory / "restore"
 
-    async def choose(self) -> RestoreSource | None:
+    async def choose_source(self) -> RestoreSource | None:
         """Return the backup to bootstrap from, or None to bootstrap an empty cluster.
 
-        Raises `Conflict` if an administrator must decide, and what the location raises.
+        Raises `Conflict` if an administrator must decide, and any storage error.
         """
         if self._context.options.restore == "never":
             return None
@@ -66,7 +66,7 @@ class BackupRestorer:
     async def source(self, backup: Backup) -> RestoreSource:
         """Fetch and verify a backup, and return its checksum and revision bump."""
         checksum = await self._fetch(backup)
-        tool = await self._tool()
+        tool = await self._find_tool()
         raise_by = revision_bump(backup, self._context.clock.now()) if tool.raises_revision else 0
         return RestoreSource(backup=backup.id, checksum=checksum, raise_revision_by=raise_by)
 
@@ -116,7 +116,7 @@ class BackupRestorer:
         restored = options.member.directory / "restored"
         await self.prepare(source)
         await asyncio.to_thread(shutil.rmtree, restored, ignore_errors=True)
-        tool = await self._tool()
+        tool = await self._find_tool()
         await tool.restore(
             self._database(source.backup),
             restored,
@@ -131,7 +131,7 @@ class BackupRestorer:
         await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
         _log.warning("restored a backup", id=source.backup)
 
-    async def _tool(self) -> RestoreTool:
+    async def _find_tool(self) -> RestoreTool:
         return await asyncio.to_thread(RestoreTool.find, self._context.binary.path)
 
     def _database(self, backup_id: str) -> Path:

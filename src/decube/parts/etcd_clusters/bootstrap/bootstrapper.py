@@ -92,7 +92,7 @@ class Bootstrapper:
                 own,
                 self._machines.others(),
                 self._state_file.current.with_data,
-                self._machines.missing(),
+                self._machines.missing_count(),
             )
         ):
             return Wait(reason)
@@ -106,7 +106,7 @@ class Bootstrapper:
         if rival := newer_order(order, others):
             return Wait(f"{rival.machine} bootstraps the cluster again")
         if old := with_old_data(own, others):
-            return Wait(self._orders.remedy(old))
+            return Wait(self._orders.old_data_message(old))
         return Rebootstrap(order)
 
     def remember_others(self) -> None:
@@ -203,7 +203,7 @@ class Bootstrapper:
     async def _propose(self, round_number: int, members: tuple[InitialMember, ...]) -> None:
         """Propose a cluster, based on the newest backup if there is one."""
         try:
-            source = await self._restorer.choose()
+            source = await self._restorer.choose_source()
         except DecubeError as error:
             await self._wait(_message_with_hint(error))
             return
@@ -225,7 +225,7 @@ class Bootstrapper:
         try:
             if proposal.source is not None:
                 await self._restorer.prepare(proposal.source)
-            elif (own := await self._restorer.choose()) is not None:
+            elif (own := await self._restorer.choose_source()) is not None:
                 await self._wait(
                     f"{proposal.proposer} has no backup, but this machine has {own.backup}: run "
                     "`decube cluster restore` here"

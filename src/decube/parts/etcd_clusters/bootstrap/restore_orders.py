@@ -38,7 +38,7 @@ class RestoreOrders:
         self._machines = machines
         self._publish()
 
-    def give(self, order: RestoreOrder) -> None:
+    def issue(self, order: RestoreOrder) -> None:
         """Start a restore order for which this machine bootstraps the new cluster."""
         self._state_file.update(order=order, order_is_own=True, order_step="leave")
         self._publish()
@@ -94,7 +94,7 @@ class RestoreOrders:
             state.order.machine if state.order is not None and state.order_step == "enter" else ""
         )
 
-    def remedy(self, machines: Sequence[str]) -> str:
+    def old_data_message(self, machines: Sequence[str]) -> str:
         """Return a message that names the machines with old data, and what to do there."""
         names = ", ".join(machines)
         if self._machines.are_trusted:
@@ -104,7 +104,7 @@ class RestoreOrders:
             "--replace-data` there, because gossip is not encrypted"
         )
 
-    def learn(self) -> None:
+    def adopt_completed(self) -> None:
         """Adopt the order that created the running cluster, to pass it on to returning machines."""
         state = self._state_file.current
         for peer in self._machines.alive():
@@ -118,7 +118,7 @@ class RestoreOrders:
                 self._publish()
                 return
 
-    def done(self) -> RestoreOrder | None:
+    def complete(self) -> RestoreOrder | None:
         """Mark the restore order as complete. Return it if it was given on this machine."""
         state = self._state_file.current
         if state.order_step == "enter":

@@ -211,7 +211,7 @@ def _ca_options(file: ClusterFile, addresses: Iterable[Address]) -> CaOptions | 
     )
     return CaOptions(
         certificate=Path(file.ca_cert).expanduser().absolute(),
-        # The same file can be on machines without the key.
+        # The same `cluster.yaml` may be used on machines that lack the CA's key.
         key=key if key is not None and key.exists() else None,
         hosts=tuple(dict.fromkeys(hosts)),
     )

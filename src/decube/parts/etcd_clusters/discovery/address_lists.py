@@ -24,7 +24,7 @@ class AddressFile:
     async def find(self) -> tuple[str, ...]:
         """Return the addresses in the file."""
         try:
-            # The directory can be on another machine.
+            # The file may be on a network file system.
             content = await in_network_thread(self._read)
         except OSError as error:
             raise Unavailable(f"cannot read {self._path}: {system_reason(error)}") from error

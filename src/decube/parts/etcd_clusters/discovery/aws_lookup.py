@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
 _TIMEOUTS: Final = Config(connect_timeout=3, read_timeout=10)
-# Later tries cannot succeed before the settings or files change.
+# Retrying these is pointless until the configuration changes.
 _CONFIGURATION_ERRORS: Final = (
     exceptions.ProfileNotFound,
     exceptions.ConfigParseError,
@@ -97,7 +97,7 @@ class InstanceLookup:
     def _group_instance_ids(self, group: str) -> list[str]:
         """Return the ids of an Auto Scaling group's instances that are in service or pending.
 
-        A group can wait until its new machines work, for which they must find each other.
+        Pending ones count, because a lifecycle hook may hold them until they have found each other.
         """
         pages = self._client("autoscaling").get_paginator("describe_auto_scaling_groups")
         groups = [

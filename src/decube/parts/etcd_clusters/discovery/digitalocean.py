@@ -34,7 +34,7 @@ _IDLE_S_MAX: Final = 10.0
 _RESPONSE_BYTES_MAX: Final = 16 << 20
 _TOO_MANY_REQUESTS: Final = 429
 _UNAUTHORIZED: Final = 401
-# DigitalOcean counts the requests of a minute.
+# DigitalOcean's rate limit is per minute.
 _PAUSE_S: Final = 60.0
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.cluster")

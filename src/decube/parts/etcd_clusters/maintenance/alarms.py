@@ -81,7 +81,7 @@ class AlarmHandler:
         try:
             await context.etcd.compact(url, max(1, status.header.revision - kept))
         except Invalid as error:
-            # The history is already shorter.
+            # The history was already compacted beyond this revision.
             _log.debug("nothing to compact", error=error.message)
         followers = [member.client_urls for member in state.others if member.status is not None]
         for urls in (*followers, (url,)):

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.machine.context import ManagerContext
 
 _POLL_S: Final = 0.2
-# A member can lag this many entries while clients write.
+# The number of Raft entries by which a caught-up member may trail while clients write.
 _LAG_MAX: Final = 1000
 _log = structlog.get_logger("decube.cluster")
 

@@ -26,8 +26,8 @@ T = TypeVar("T")
 class GossipOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The addresses, keys and timeouts of gossip. The defaults are memberlist's for a LAN.
 
-    The first key encrypts, all decrypt; without keys everything is plain text. A port 0 in `listen`
-    selects a free port, and a port 0 in `advertise` stands for that one.
+    The first key encrypts, and all keys decrypt; without keys, traffic is plain text. Port 0 in
+    `listen` selects a free port, and port 0 in `advertise` means the port that was selected.
     """
 
     listen: str

@@ -86,7 +86,7 @@ class GossipView:
             if machine.metadata is not None and machine.state == "alive"
         ]
 
-    def missing(self) -> int | None:
+    def missing_count(self) -> int | None:
         """Return a lower bound for the number of discovered machines that gossip cannot reach.
 
         Returns None before the first discovery. A machine can be discovered under another address

@@ -34,10 +34,10 @@ class ProcessResult(NamedTuple):
 async def run(
     command: Sequence[str], environment: Mapping[str, str], *, output_bytes_max: int
 ) -> ProcessResult:
-    """Run a program without a shell. Raises `OSError` if it cannot start.
+    """Run a program without a shell, and capture its output. Raises `OSError` if it cannot start.
 
-    With more output than the limit it is killed, and one byte more than the limit is returned. If
-    this is cancelled, the program and those that it started are killed.
+    A program that exceeds the output limit is killed, and one byte more than the limit is returned.
+    On cancellation, its whole process group is killed.
     """
     process = subprocess.Popen(  # noqa: ASYNC220, S603 - the start is short; a program of the settings
         command,

@@ -37,7 +37,7 @@ _LEVELS: Final = {
     "panic": "critical",
     "fatal": "critical",
 }
-# Warnings and errors about what DeCube does on purpose.
+# etcd's warnings and errors that the manager's normal operation causes.
 _EXPECTED: Final = (
     "Running http and grpc server on single port",
     "found invalid file under data directory",

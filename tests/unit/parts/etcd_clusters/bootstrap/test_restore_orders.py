@@ -67,7 +67,7 @@ def test_data_of_a_replaced_cluster_is_left_once(tmp_path: Path) -> None:
     assert orders.to_bootstrap is None
     assert orders.waits_for == "m1"
     assert machines.metadata.order == ORDER
-    assert orders.done() is None
+    assert orders.complete() is None
     assert orders.waits_for == ""
 
 
@@ -82,12 +82,12 @@ def test_other_data_is_never_left(tmp_path: Path, cluster_id: int, *, are_truste
 def test_only_the_machine_of_the_order_bootstraps(tmp_path: Path) -> None:
     machines = FakeGossipView(metadata("m1"))
     orders = orders_of(tmp_path, machines, OLD)
-    orders.give(ORDER)
+    orders.issue(ORDER)
     assert machines.metadata.restores
     assert orders.must_set_data_aside()
     orders.mark_data_set_aside()
     assert orders.to_bootstrap == ORDER
-    assert orders.done() == ORDER
+    assert orders.complete() == ORDER
     assert not machines.metadata.restores
 
 
