@@ -38,8 +38,7 @@ from decube.parts.snapshots.dependencies import ServerRole
 from decube.parts.snapshots.part import SnapshotsPart
 from decube.parts.web.part import WebPart
 from decube.serving.rest.openapi.docs_page import DocsRoutes
-from decube.serving.rest.permissions import PERMISSION
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:
@@ -110,20 +109,14 @@ COMMANDS: Final[Mapping[str, tuple[str, ...]]] = {
 
 
 def routes(*, optional: bool = False) -> list[tuple[str, str, RoutePermission]]:
-    """Return method, path and needs of REST routes; `optional` adds those that settings enable."""
+    """Return method, path and permission of REST routes; `optional` adds the disabled ones."""
     streams = RestStreams(drain=Drain(), bookmark_interval_s=1.0)
-    described = [each for part in parts(optional=optional) if (each := part.rest(streams))]
-    handlers = [handler for each in described for handler in each.handlers]
-    if optional:
-        handlers += RestRoutes(MubeRoutes(_NOTHING, _NOTHING, SystemClock())).handlers
+    extra = [MubeRoutes(_NOTHING, _NOTHING, SystemClock())] if optional else []
+    all_routes = [part.rest(streams) for part in parts(optional=optional)]
     return [
-        (
-            min(str(name) for name in handler.http_methods),
-            path.replace(":str}", "}"),
-            handler.opt[PERMISSION],
-        )
-        for handler in (*handlers, *RestRoutes(DocsRoutes("", ())).handlers)
-        for path in handler.paths
+        (endpoint.route.method, endpoint.route.path, endpoint.route.permission)
+        for part_routes in filter(None, (*all_routes, RestRoutes(*extra, DocsRoutes("", ()))))
+        for endpoint in part_routes.endpoints
     ]
 
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from grpc.aio import ServicerContext
 
     from decube.access.permissions import Permission
-    from decube.serving.rest.routes import RestRoutes, RestStreams
+    from decube.serving.rest.routing import RestRoutes, RestStreams
 
     Call = Callable[[Any], Awaitable[Any]]
     CallWithContext = Callable[[Any, ServicerContext[Any, Any]], Awaitable[Any]]

@@ -20,7 +20,7 @@ from decube.parts.jobs.logs.run_lookup import RunState
 from decube.serving.part import Part
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 from decube.serving.rest.server import RestServer
 
 if TYPE_CHECKING:

@@ -7,21 +7,15 @@ from typing import TYPE_CHECKING, Any
 import httpx2
 import msgspec
 import pytest
-from litestar import post
-from litestar.params import RawBody
-from litestar.types import ASGIApp, Scope
 from prometheus_client import CollectorRegistry
 from tests.support.api import ANY_PORT
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Denied
 from decube.serving.part import Part
-from decube.serving.rest.app import IS_DIRECT
-from decube.serving.rest.bodies import BodyReader
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
 from decube.serving.rest.permissions import PUBLIC_ROUTE
-from decube.serving.rest.responses import json_response
-from decube.serving.rest.routes import Description, RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams, post
 from decube.serving.rest.server import RestServer
 
 if TYPE_CHECKING:
@@ -37,17 +31,14 @@ class Greeting(msgspec.Struct):
     text: str
 
 
-_greetings = BodyReader(Greeting)
-
-
-async def greet(scope: Scope, body: RawBody) -> ASGIApp:
+async def greet(name: str, body: Greeting) -> Greeting:
     """Return the greeting with the name, or fail."""
-    text, name = _greetings.read(scope, body).text, scope["path_params"]["name"]
+    text = body.text
     if text == "denied":
         raise Denied("no")
     if text == "defect":
         raise ValueError(text)
-    return json_response(200, Greeting(f"{text} {name}"))
+    return Greeting(f"{text} {name}")
 
 
 class Greetings(Part):
@@ -55,11 +46,10 @@ class Greetings(Part):
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the routes."""
-        handlers = [
-            post("/direct/{name:str}/greet", status_code=200, opt=PUBLIC_ROUTE | IS_DIRECT)(greet),
-            post("/framed/{name:str}/greet", status_code=200, opt=PUBLIC_ROUTE)(greet),
-        ]
-        return RestRoutes(handlers=handlers, description=Description(operations=(), types=()))
+        return RestRoutes(
+            post("/direct/{name}/greet", PUBLIC_ROUTE, fast_path=True).bind(greet),
+            post("/framed/{name}/greet", PUBLIC_ROUTE).bind(greet),
+        )
 
 
 @pytest.fixture

@@ -16,7 +16,7 @@ from tests.support.effort import EFFORT
 from tools.permission_tables import parts
 
 from decube.serving.rest.openapi.document import openapi_json
-from decube.serving.rest.routes import RestStreams
+from decube.serving.rest.routing import RestStreams
 from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:

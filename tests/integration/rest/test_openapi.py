@@ -14,7 +14,7 @@ from decube.access.guard import Open
 from decube.serving.rest.access import RestAccess
 from decube.serving.rest.app import create_app
 from decube.serving.rest.dependencies import RestOptions
-from decube.serving.rest.routes import RestStreams
+from decube.serving.rest.routing import RestStreams
 from decube.serving.rest.streams import Drain
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.daemon.api.rest import NodeRoutes
 from decube.serving.part import Part
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry

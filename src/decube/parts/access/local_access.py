@@ -13,8 +13,7 @@ from decube.serving.rest.parameters import (
     Query,
 )
 from decube.serving.rest.permissions import PUBLIC_ROUTE
-from decube.serving.rest.routes import RestRoutes, RestStreams
-from decube.serving.rest.routing import get
+from decube.serving.rest.routing import RestRoutes, RestStreams, get
 from decube.serving.rest.transport.connection import is_owner
 
 if TYPE_CHECKING:

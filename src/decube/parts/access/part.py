@@ -11,7 +11,7 @@ from decube.parts.access.reviews import AccessReviews
 from decube.parts.access.service import AccessSwitch
 from decube.parts.access.tokens import SignedTokens, Tokens
 from decube.serving.part import Part
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

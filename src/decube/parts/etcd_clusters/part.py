@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.parts.etcd_clusters.api.rest import ClusterRoutes
 from decube.serving.part import Part
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache

@@ -38,7 +38,7 @@ from decube.parts.jobs.schedules.service import ScheduleService
 from decube.parts.jobs.schedules.types import SCHEDULES
 from decube.serving.part import Part, Task
 from decube.serving.rest.cors import Cors
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from decube.parts.keys.api.rest import KeyRoutes
 from decube.parts.keys.service import Keys
 from decube.serving.part import Part
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard

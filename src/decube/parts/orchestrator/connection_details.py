@@ -12,8 +12,7 @@ from decube.kit.addresses import Address
 from decube.kit.errors import Unavailable
 from decube.serving.part import Part
 from decube.serving.rest.permissions import PUBLIC_ROUTE
-from decube.serving.rest.routes import RestRoutes, RestStreams
-from decube.serving.rest.routing import get
+from decube.serving.rest.routing import RestRoutes, RestStreams, get
 from decube.serving.rest.transport.connection import address_of, is_owner
 
 if TYPE_CHECKING:

@@ -8,7 +8,7 @@ from decube.access.permissions import Permission
 from decube.parts.pods.api.rest import PodRoutes, refine_schemas
 from decube.parts.pods.service import Pods
 from decube.serving.part import GrpcCall, Part
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

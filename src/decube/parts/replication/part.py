@@ -9,7 +9,7 @@ from decube.parts.replication.api.rest import ReplicationRoutes
 from decube.parts.replication.metrics import ReplicationMetrics
 from decube.parts.replication.service import Roles
 from decube.serving.part import GrpcCall, Part, Task
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

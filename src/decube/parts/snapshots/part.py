@@ -17,7 +17,7 @@ from decube.parts.snapshots.metrics import SnapshotMetrics
 from decube.parts.snapshots.service import Snapshots
 from decube.parts.snapshots.tasks.schedule import SchedulePlan, SnapshotSchedule
 from decube.serving.part import GrpcCall, Part, Task
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

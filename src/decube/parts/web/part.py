@@ -8,7 +8,7 @@ from decube.parts.web.api.live import LiveRoutes
 from decube.parts.web.api.rest import WebRoutes
 from decube.parts.web.api.sign_in import SignInRoutes
 from decube.serving.part import Part
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard

@@ -18,8 +18,9 @@ from decube.kit.errors import DecubeError, Unauthenticated
 from decube.serving.open_streams import Permit
 from decube.serving.rest.errors import DENIAL_KEY, REQUEST_ID_KEY
 from decube.serving.rest.headers import HEADERS_KEY
-from decube.serving.rest.permissions import PERMISSION, attributes_of
+from decube.serving.rest.permissions import attributes_of
 from decube.serving.rest.responses import Deleted, json_response
+from decube.serving.rest.routing import endpoint_of
 from decube.serving.rest.transport.connection import (
     address_of,
     certificate_of,
@@ -86,7 +87,7 @@ class RestAccess:
 
     async def authorize(self, request: Request[Any, Any, Any]) -> None:
         """Check the permission that the route declares. Raises `Denied` and `Unauthenticated`."""
-        required = request.route_handler.opt[PERMISSION]
+        required = endpoint_of(request.scope).route.permission
         mode = None if is_open(required.permission) else self._mode
         if not self._guard.is_on and self._guard.audit is None and mode is None:
             return
@@ -102,7 +103,7 @@ class RestAccess:
         if audit is None or not audit.has_bodies:
             return
         state = request.scope["state"]
-        has_body = "body" in request.route_handler.parsed_fn_signature.parameters
+        has_body = endpoint_of(request.scope).body_type is not None
         if has_body and audit.has_request_body(user_of(request.scope), state[_ATTRIBUTES_KEY]):
             state[_BODY_KEY] = await request.body()
 

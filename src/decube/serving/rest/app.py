@@ -3,80 +3,94 @@
 from __future__ import annotations
 
 import re
-from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
+from typing import TYPE_CHECKING, Any, Final
 
-from litestar import Litestar, Request, route
-from litestar.types import ASGIApp
+from litestar import Litestar, Request
+from litestar.handlers import HTTPRouteHandler
+from litestar.params import RawBody
+from litestar.types import ASGIApp, Scope
 
-from decube.kit.errors import require
-from decube.serving.rest.bodies import validate_before_body
+from decube.serving.rest.bodies import validate_media_type
 from decube.serving.rest.errors import HttpError, exception_handler, handler_error_response
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.docs_page import DocsRoutes
-from decube.serving.rest.permissions import PERMISSION
 from decube.serving.rest.preconditions import (
     IF_MATCH,
     IF_NONE_MATCH,
     reject_unsupported_preconditions,
 )
 from decube.serving.rest.responses import Response
-from decube.serving.rest.routes import RestRoutes
+from decube.serving.rest.routing import ENDPOINT_KEY, RestRoutes, endpoint_of
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+    from collections.abc import Iterable, Mapping, Sequence
 
-    from litestar.handlers import HTTPRouteHandler
-    from litestar.types import HTTPScope, Receive, Scope, Send
+    from litestar.types import HTTPScope, Receive, Send
 
     from decube.serving.rest.access import RestAccess
     from decube.serving.rest.dependencies import RestOptions
+    from decube.serving.rest.routing import Endpoint
 
-_READS: Final = frozenset({"GET", "OPTIONS"})
 _NO_CONTENT = 204
-_DIRECT: Final = "direct"
-IS_DIRECT: Final = {_DIRECT: True}
-"""The option for a handler of POST requests that are served without the framework."""
-_PARAMETER: Final = re.compile(r"\{(\w+):str\}")
+_PARAMETER: Final = re.compile(r"\{(\w+)\}")
 _HEADERS_FOR_LITESTAR: Final = frozenset({b"expect", b"if-match", b"if-none-match"})
 _BAD_REQUEST: Final = 400
 
 
 def create_app(
     routes: Sequence[RestRoutes], options: RestOptions, version: str, access: RestAccess
-) -> Litestar:
-    """Create the Litestar application. `version` appears in the OpenAPI document."""
+) -> tuple[Litestar, FastPath]:
+    """Create the Litestar application and its fast path. `version` is for the OpenAPI document."""
     docs = RestRoutes(DocsRoutes(version, routes))
-    handlers = [handler for part in (*routes, docs) for handler in part.handlers]
-
-    async def check_write(request: Request[Any, Any, Any]) -> None:
-        await access.authorize(request)
-        _validate_headers(request)
-        await access.keep_body(request)
-
-    for handler in handlers:
-        require(PERMISSION in handler.opt, f"{handler.paths} declares no permission")
-        is_read = handler.http_methods & _READS
-        handler.before_request = access.authorize if is_read else check_write
-    handlers = _with_options_handlers(handlers)
-    return Litestar(
-        handlers,
+    endpoints = [endpoint for part in (*routes, docs) for endpoint in part.endpoints]
+    handlers = {endpoint: _litestar_handler(endpoint, access) for endpoint in endpoints}
+    app = Litestar(
+        _with_options_handlers(handlers.values()),
         exception_handlers={Exception: exception_handler(options.body_bytes_max)},
         openapi_config=None,
         logging_config=None,
         request_max_body_size=options.body_bytes_max,
     )
+    return app, FastPath(handlers, access, options.body_bytes_max)
 
 
-def _validate_headers(request: Request[Any, Any, Any]) -> None:
+def _litestar_handler(endpoint: Endpoint, access: RestAccess) -> HTTPRouteHandler:
+    """Wrap an endpoint for Litestar, which matches the path and reads the body."""
+
+    async def before_write(request: Request[Any, Any, Any]) -> None:
+        await access.authorize(request)
+        _validate_headers(request.scope)
+        await access.keep_body(request)
+
+    async def with_body(scope: Scope, body: RawBody) -> ASGIApp:
+        return await endpoint.handle(scope, body)
+
+    async def without_body(scope: Scope) -> ASGIApp:
+        return await endpoint.handle(scope)
+
+    route = endpoint.route
+    handler = HTTPRouteHandler(
+        _PARAMETER.sub(r"{\1:str}", route.path),
+        http_method=route.method,
+        # The response sets its own status.
+        status_code=200,
+        opt={ENDPOINT_KEY: endpoint},
+        before_request=access.authorize if route.method == "GET" else before_write,
+    )
+    return handler(with_body if endpoint.body_type else without_body)
+
+
+def _validate_headers(scope: Scope) -> None:
     """Validate the headers of a write, after routing and before its body is read.
 
     Litestar's guards could do this, but it copies the handler for each guard.
     """
-    headers = headers_of(request.scope)
-    if IF_MATCH in headers or IF_NONE_MATCH in headers:
-        reject_unsupported_preconditions(request)
-    if b"expect" in headers:
-        validate_before_body(request)
+    headers, endpoint = headers_of(scope), endpoint_of(scope)
+    if (IF_MATCH in headers or IF_NONE_MATCH in headers) and not endpoint.route.conditional:
+        reject_unsupported_preconditions(scope)
+    # `Expect: 100-continue` asks for an error before the body is sent (RFC 9110, 10.1.1).
+    if b"expect" in headers and endpoint.body_type is not None:
+        validate_media_type(headers)
 
 
 def _with_options_handlers(handlers: Iterable[HTTPRouteHandler]) -> list[HTTPRouteHandler]:
@@ -101,13 +115,7 @@ def _options_handler(path: str, methods: list[str]) -> HTTPRouteHandler:
         return Response(_NO_CONTENT, b"", (header,))
 
     # Litestar accepts no 204 from a handler that returns an application: `Response` sets it.
-    return route(path, http_method=["OPTIONS"], status_code=200)(options)
-
-
-class _Route(NamedTuple):
-    path: re.Pattern[str]
-    template: str
-    handler: HTTPRouteHandler
+    return HTTPRouteHandler(path, http_method=["OPTIONS"], status_code=200)(options)
 
 
 class FastPath:
@@ -118,27 +126,22 @@ class FastPath:
     """
 
     def __init__(
-        self, handlers: Iterable[HTTPRouteHandler], access: RestAccess, body_bytes_max: int
+        self, handlers: Mapping[Endpoint, HTTPRouteHandler], access: RestAccess, body_bytes_max: int
     ) -> None:
         self._access = access
         self._body_bytes_max = body_bytes_max
         self._routes = [
-            _Route(
-                re.compile(_PARAMETER.sub(r"(?P<\1>[^/]+)", path)),
-                _PARAMETER.sub(r"{\1}", path),
-                handler,
-            )
-            for handler in handlers
-            if _DIRECT in handler.opt
-            for path in handler.paths
+            (re.compile(_PARAMETER.sub(r"(?P<\1>[^/]+)", route.path)), route.path, handler)
+            for endpoint, handler in handlers.items()
+            if (route := endpoint.route).fast_path
         ]
 
     def find(self, scope: HTTPScope, headers: Mapping[bytes, bytes]) -> ASGIApp | None:
         """Return the application for a request, or None if Litestar must serve it."""
         if scope["method"] != "POST":
             return None
-        for path, template, handler in self._routes:
-            if (match := path.fullmatch(scope["path"])) is None:
+        for pattern, template, handler in self._routes:
+            if (match := pattern.fullmatch(scope["path"])) is None:
                 continue
             size = headers.get(b"content-length", b"")
             is_small_enough = size.isdigit() and int(size) <= self._body_bytes_max
@@ -152,11 +155,9 @@ class FastPath:
         return None
 
     async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
-        handler = cast("HTTPRouteHandler", scope["route_handler"])
-        handle = cast("Callable[[Scope, bytes], Awaitable[ASGIApp]]", handler.fn)
         try:
             await self._access.authorize(Request(scope))
-            response = await handle(scope, await _read_body(receive))
+            response = await endpoint_of(scope).handle(scope, await _read_body(receive))
         except Exception as error:  # noqa: BLE001 - the root of the request
             response = handler_error_response(scope, error, self._body_bytes_max)
         await response(scope, receive, send)

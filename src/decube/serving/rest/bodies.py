@@ -14,7 +14,7 @@ import codecs
 import json
 import re
 from functools import cache
-from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, NamedTuple, TypeVar
 
 import msgspec
 from msgspec import inspect
@@ -28,7 +28,6 @@ from decube.serving.rest.parameters import spelling_hint
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from litestar import Request
     from litestar.types import Scope
 
 S = TypeVar("S", bound=msgspec.Struct)
@@ -99,7 +98,7 @@ class BodyReader(Generic[S]):
     def read(self, scope: Scope, body: bytes) -> S:
         """Decode a body. Raises `HttpError`."""
         headers = headers_of(scope)
-        _validate_media_type(headers)
+        validate_media_type(headers)
         body = to_utf8(body, headers[b"content-type"].decode("latin-1"))
         try:
             decoded = self._decoder.decode(body)
@@ -136,17 +135,8 @@ _validate_unique_keys = json.JSONDecoder(
 ).decode
 
 
-def validate_before_body(request: Request[Any, Any, Any]) -> None:
-    """Validate the content type of a request that has `Expect: 100-continue`.
-
-    `Expect: 100-continue` requires the final response at this point (RFC 9110, 10.1.1). Raises
-    `HttpError`.
-    """
-    if "body" in request.route_handler.parsed_fn_signature.parameters:
-        _validate_media_type(headers_of(request.scope))
-
-
-def _validate_media_type(headers: Mapping[bytes, bytes]) -> None:
+def validate_media_type(headers: Mapping[bytes, bytes]) -> None:
+    """Require uncompressed `application/json`. Raises `HttpError`."""
     encoding = headers.get(b"content-encoding", b"identity").decode("latin-1").strip()
     if encoding.lower() not in ("identity", ""):
         raise HttpError(

@@ -1,8 +1,8 @@
-"""The permission that each route declares, and the attributes of a request to it.
+"""The permission that each route declares, and the authorization attributes of a request to it.
 
-    get(POD_PATH, opt=needs("get", "pods", group="", name="name", namespace="query"))
+    @get("/api/v1/pods/{name}", needs("get", "pods", group="", name="name", namespace="query"))
 
-A route without one is refused at the start of the server, so none can be forgotten.
+It is a required argument of every route, so none can be left open by mistake.
 """
 
 from __future__ import annotations
@@ -28,8 +28,6 @@ from decube.serving.rest.parameters import is_false
 if TYPE_CHECKING:
     from litestar import Request
 
-PERMISSION: Final = "permission"
-"""The option of a handler that has its `RoutePermission`."""
 NamespaceSource = Literal["", "query", "body", "path"]
 
 
@@ -55,14 +53,14 @@ def needs(  # noqa: PLR0913 - it declares a whole permission
     name: str = "",
     namespace: NamespaceSource = "",
     can_watch: bool = False,
-) -> dict[str, RoutePermission]:
-    """Return the option for a handler."""
+) -> RoutePermission:
+    """Declare the permission that a route requires."""
     permission = Permission(verb, resource, group)
-    return {PERMISSION: RoutePermission(permission, name, namespace, can_watch)}
+    return RoutePermission(permission, name, namespace, can_watch)
 
 
-PUBLIC_ROUTE: Final = {PERMISSION: RoutePermission(PUBLIC)}
-"""The option for a route that everybody may use, also while access control is on."""
+PUBLIC_ROUTE: Final = RoutePermission(PUBLIC)
+"""The permission of a route that everybody may use, also while access control is on."""
 
 
 class _NamespaceField(msgspec.Struct):

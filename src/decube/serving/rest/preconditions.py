@@ -27,13 +27,9 @@ from decube.serving.rest.responses import Response
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from litestar import Request
     from litestar.types import Message, Receive, Scope, Send
 
     from decube.model.metadata import Resource
-
-CHECKS_CONDITIONS: Final = "checks_conditions"
-"""Option of handlers that check the conditions of a write themselves."""
 
 IF_MATCH: Final = b"if-match"
 IF_NONE_MATCH: Final = b"if-none-match"
@@ -98,18 +94,15 @@ def _malformed(field: bytes, value: bytes) -> HttpError:
     return HttpError(_BAD_REQUEST, "invalid", message, field=name)
 
 
-def reject_unsupported_preconditions(request: Request[Any, Any, Any]) -> None:
+def reject_unsupported_preconditions(scope: Scope) -> None:
     """Reject a write whose route cannot evaluate its precondition. Raises `HttpError`."""
-    headers = headers_of(request.scope)
-    method = request.scope["method"]
-    if method in ("GET", "OPTIONS") or request.route_handler.opt.get(CHECKS_CONDITIONS):
-        return
+    headers = headers_of(scope)
     expected = read_tags(headers, IF_MATCH)
     excluded = read_tags(headers, IF_NONE_MATCH)
     if expected is not None and not expected.is_any:
         raise precondition_failed("If-Match cannot be met: this resource has no ETag")
     # A POST or PUT without ETags only creates, which is the meaning of `*`.
-    if method == "DELETE" and excluded is not None and excluded.is_any:
+    if scope["method"] == "DELETE" and excluded is not None and excluded.is_any:
         raise precondition_failed("If-None-Match: * allows no deletion")
 
 

@@ -18,6 +18,7 @@ handler, summary and description from its docstring, and the schemas from its ty
 
 from __future__ import annotations
 
+import asyncio
 from dataclasses import KW_ONLY, dataclass
 from functools import partial
 from types import NoneType, UnionType
@@ -26,6 +27,7 @@ from typing import (
     Annotated,
     Any,
     Final,
+    Literal,
     NamedTuple,
     TypeVar,
     Union,
@@ -49,6 +51,15 @@ from decube.serving.rest.parameters import (
 from decube.serving.rest.responses import json_response
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Mapping
+
+    from litestar.types import ASGIApp, Scope
+
+    from decube.serving.open_streams import Revocation
+    from decube.serving.rest.parameters import Schema
+    from decube.serving.rest.streams import Drain
+
+if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping
 
     from litestar.types import ASGIApp, Scope
@@ -63,6 +74,9 @@ H = TypeVar("H", bound="Handler")
 STORE_ERRORS: Final = (429, 503)
 """The error statuses of every route that uses the store."""
 
+ENDPOINT_KEY: Final = "endpoint"
+"""The key of the `Endpoint` among the options of a Litestar handler."""
+
 _ROUTES_ATTRIBUTE: Final = "__routes__"
 _PARSERS: Final[Mapping[type, Callable[[str, str], object]]] = {
     str: lambda _, value: value,
@@ -75,10 +89,10 @@ _PARSERS: Final[Mapping[type, Callable[[str, str], object]]] = {
 class Route:
     """The declaration of a route: a decorator, created by `get`, `post`, `put` or `delete`."""
 
-    method: str
+    method: Literal["GET", "POST", "PUT", "DELETE"]
     path: str
     """With parameters like `{id}`; `{file:path}` also matches slashes."""
-    needs: Mapping[str, RoutePermission]
+    permission: RoutePermission
     _: KW_ONLY
     status: int = 200
     other_statuses: tuple[int, ...] = ()
@@ -160,6 +174,10 @@ class Endpoint:
             else:
                 self._query_parsers[name] = (keyword, parameter.parse or _PARSERS[value_type])
 
+    def __deepcopy__(self, _memo: object) -> Endpoint:
+        """Return itself: Litestar copies the options of a handler, but services must be shared."""
+        return self
+
     async def handle(self, scope: Scope, body: bytes = b"") -> ASGIApp:
         """Parse a request, call the handler, and return its response."""
         arguments = dict(self._fixed_arguments)
@@ -184,6 +202,62 @@ class Endpoint:
         return result
 
 
+class RestRoutes:
+    """The REST routes of a part: objects with decorated handlers, or endpoints from `Route.bind`.
+
+    `refine_schemas` adds constraints that the types do not express to the OpenAPI schemas, such as
+    patterns of names. Request bodies for paths that end with one of `streamed_suffixes` can have
+    any size and duration. `mounts` are ASGI applications by path prefix, which authenticate and
+    authorize requests themselves.
+    """
+
+    def __init__(
+        self,
+        *routes: object,
+        refine_schemas: Callable[[dict[str, Schema]], None] | None = None,
+        streamed_suffixes: tuple[bytes, ...] = (),
+        mounts: Mapping[str, ASGIApp] | None = None,
+    ) -> None:
+        self.endpoints = [
+            endpoint
+            for source in routes
+            for endpoint in ((source,) if isinstance(source, Endpoint) else endpoints_of(source))
+        ]
+        self.refine_schemas = refine_schemas
+        self.streamed_suffixes = streamed_suffixes
+        self.mounts = mounts or {}
+
+
+async def _always_allowed(_: Scope) -> None:
+    """Accept any request; the default without access control."""
+
+
+def _never_revoked(_: Scope) -> Revocation:
+    """Return a revocation that never resolves; the default without access control."""
+    return asyncio.get_running_loop().create_future()
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class RestStreams:
+    """What long-running responses need: the signals that end them, and the bookmark interval.
+
+    A handler that has waited calls `recheck` before it responds, which raises `Unauthenticated` or
+    `Denied` if the user has lost access. Chunks of a stream are rechecked automatically, but an
+    idle stream must also await `revocation_of`; see `serving.open_streams`.
+    """
+
+    drain: Drain
+    bookmark_interval_s: float
+    recheck: Callable[[Scope], Awaitable[None]] = _always_allowed
+    revocation_of: Callable[[Scope], Revocation] = _never_revoked
+
+
+def endpoint_of(scope: Scope) -> Endpoint:
+    """Return the endpoint that a request was routed to."""
+    endpoint: Endpoint = scope["route_handler"].opt[ENDPOINT_KEY]
+    return endpoint
+
+
 def endpoints_of(instance: object) -> Iterator[Endpoint]:
     """Yield an endpoint for each route that decorates a method of an object, in source order."""
     for name, member in vars(type(instance)).items():
@@ -200,7 +274,7 @@ def _argument(route: Route, keyword: str, hint: Any) -> Argument:  # noqa: ANN40
         parameter = Path() if _has_path_parameter(route, keyword) else Query()
     name = parameter.name or keyword
     is_declared_in_path = isinstance(parameter, Path)
-    require(is_declared_in_path == _has_path_parameter(route, name), f"{route.path}: check {name}")
+    require(is_declared_in_path == _has_path_parameter(route, name), f"{name} fits {route.path}")
     return Argument(keyword, name, hint, parameter)
 
 

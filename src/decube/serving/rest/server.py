@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING
 
 from decube.serving.open_streams import OpenStreams
 from decube.serving.rest.access import RestAccess
-from decube.serving.rest.app import FastPath, create_app
+from decube.serving.rest.app import create_app
 from decube.serving.rest.middleware import RestMiddleware
-from decube.serving.rest.routes import RestStreams
+from decube.serving.rest.routing import RestStreams
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
 from decube.serving.rest.transport.protocol import ConnectionLimits
@@ -21,7 +21,7 @@ from decube.serving.rest.transport.protocol import ConnectionLimits
 if TYPE_CHECKING:
     from decube.kit.addresses import Address
     from decube.serving.rest.dependencies import RestDependencies
-    from decube.serving.rest.routes import RestRoutes
+    from decube.serving.rest.routing import RestRoutes
 
 
 class RestServer:
@@ -53,10 +53,10 @@ class RestServer:
         routes = [
             part_routes for part in self._dependencies.parts if (part_routes := part.rest(streams))
         ]
-        handlers = [handler for part in routes for handler in part.handlers]
+        litestar, fast_path = create_app(routes, options, self._dependencies.version, access)
         app = RestMiddleware(
-            create_app(routes, options, self._dependencies.version, access),
-            FastPath(handlers, access, options.body_bytes_max),
+            litestar,
+            fast_path,
             {prefix: mounted for part in routes for prefix, mounted in part.mounts.items()},
             self._dependencies,
         )

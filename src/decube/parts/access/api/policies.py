@@ -127,7 +127,7 @@ class _PolicyRoutes:
         namespace = self._with_default(namespace)
         return Deleted(await self._policies.delete(self._kind.resource, namespace, name))
 
-    def _needs(self, verb: Verb, name: str = "name") -> dict[str, RoutePermission]:
+    def _needs(self, verb: Verb, name: str = "name") -> RoutePermission:
         kind = self._kind
         return needs(
             verb,

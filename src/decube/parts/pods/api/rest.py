@@ -46,7 +46,7 @@ if TYPE_CHECKING:
     from decube.parts.pods.service import Pods
     from decube.parts.pods.types import Pod
     from decube.serving.rest.permissions import RoutePermission
-    from decube.serving.rest.routes import RestStreams
+    from decube.serving.rest.routing import RestStreams
 
 
 def _parse_consistency(name: str, value: str) -> bool:
@@ -96,7 +96,7 @@ WatchVersion = Annotated[
 ]
 
 
-def _needs_pod(verb: Verb) -> dict[str, RoutePermission]:
+def _needs_pod(verb: Verb) -> RoutePermission:
     return needs(verb, "pods", group="", name="name", namespace="query")
 
 

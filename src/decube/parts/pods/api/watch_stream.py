@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from litestar.types import Receive, Scope, Send
 
     from decube.objects.watching import Change, Changes
-    from decube.serving.rest.routes import RestStreams
+    from decube.serving.rest.routing import RestStreams
 
 _log = structlog.get_logger("decube.api.rest")
 _encode_lines = msgspec.json.Encoder(enc_hook=str).encode_lines

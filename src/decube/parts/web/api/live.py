@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from litestar.types import Receive, Send
 
     from decube.parts.web.live import LiveUpdates
-    from decube.serving.rest.routes import RestStreams
+    from decube.serving.rest.routing import RestStreams
 
 _HEADERS: Final = (NDJSON, (b"cache-control", b"no-store"), STREAMED)
 _encode_lines = msgspec.json.Encoder().encode_lines

@@ -23,7 +23,7 @@ from decube.serving.rest.routing import get
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.serving.rest.routes import RestRoutes
+    from decube.serving.rest.routing import RestRoutes
 
 STATIC = Path(__file__).parents[1] / "static"
 ASSETS = {

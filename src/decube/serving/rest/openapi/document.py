@@ -11,8 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.serving.rest.errors import ErrorBody
-from decube.serving.rest.openapi.schemas import ANNOTATIONS, BINARY
-from decube.serving.rest.operations import COMMON_PARAMETERS, Operation, ref
+from decube.serving.rest.openapi.schemas import BINARY
 from decube.serving.rest.parameters import Path
 from decube.serving.rest.routing import STORE_ERRORS
 
@@ -20,8 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
     from decube.serving.rest.parameters import Schema
-    from decube.serving.rest.routes import RestRoutes
-    from decube.serving.rest.routing import Argument, Endpoint, Route
+    from decube.serving.rest.routing import Argument, Endpoint, RestRoutes, Route
 
 _ERROR_DESCRIPTIONS: Final = {
     304: "`If-None-Match` contains the ETag",
@@ -78,17 +76,8 @@ def openapi_json(version: str, parts: Sequence[RestRoutes]) -> bytes:
             if (route := endpoint.route).documented:
                 paths.setdefault(route.path, {})[route.method.lower()] = _operation(endpoint)
     types: dict[type, None] = {}
-    descriptions = [part.description for part in parts if part.description]
-    parameters = dict(COMMON_PARAMETERS)
-    for description in descriptions:
-        parameters.update(description.parameters)
-        types.update(dict.fromkeys(description.types))
-        for old in description.operations:
-            paths.setdefault(old.path, {})[old.method] = _old_operation(old, parameters)
     paths = _resolve_types(paths, types)
     _, schemas = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
-    for description in descriptions:
-        description.add_rules(schemas, ANNOTATIONS)
     for part in parts:
         if part.refine_schemas is not None:
             part.refine_schemas(schemas)
@@ -214,34 +203,3 @@ def _without_empty(fields: Schema) -> Schema:
 def _camel_case(snake_case: str) -> str:
     first, *rest = snake_case.split("_")
     return first + "".join(word.capitalize() for word in rest)
-
-
-def _old_operation(operation: Operation, parameters: dict[str, Schema]) -> Schema:
-    answer: Schema = {
-        "description": operation.summary,
-        "content": {media_type: {"schema": schema} for media_type, schema in operation.answers},
-    }
-    if operation.has_etag:
-        tag = {"description": "The resource version", "schema": {"type": "string"}}
-        answer["headers"] = {"ETag": tag}
-    described: Schema = {
-        "operationId": operation.name,
-        "summary": operation.summary,
-        "responses": {
-            **{str(s): answer for s in (operation.status, *operation.also)},
-            **{str(s): _error_response(s) for s in sorted((*_COMMON_ERRORS, *operation.errors))},
-        },
-    }
-    if operation.description:
-        described["description"] = operation.description
-    if operation.parameters:
-        described["parameters"] = [parameters[name] for name in operation.parameters]
-    if operation.body is not None:
-        content: Schema = {"application/json": {"schema": ref(operation.body)}}
-        if operation.example is not None:
-            content["application/json"]["example"] = operation.example
-        described["requestBody"] = {"required": operation.body_required, "content": content}
-    if operation.raw_body:
-        content = {operation.raw_body: {"schema": BINARY}}
-        described["requestBody"] = {"required": True, "content": content}
-    return described

@@ -17,7 +17,7 @@ from decube.parts.jobs.api.rest.schedules import ScheduleRoutes
 from decube.serving.part import Part
 from decube.serving.rest.access import set_user
 from decube.serving.rest.dependencies import RestDependencies, RestOptions
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 from decube.serving.rest.server import RestServer
 
 if TYPE_CHECKING:

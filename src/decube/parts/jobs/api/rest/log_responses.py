@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.logs.blocks import LogId
     from decube.serving.rest.cors import Cors
     from decube.serving.rest.responses import Header
-    from decube.serving.rest.routes import RestStreams
+    from decube.serving.rest.routing import RestStreams
     from decube.serving.rest.websocket import WebSocket
 
 PLAIN_TEXT_HEADERS: Final = (

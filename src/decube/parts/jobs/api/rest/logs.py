@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.protocol import LogAppend
     from decube.serving.rest.cors import Cors
     from decube.serving.rest.responses import Header
-    from decube.serving.rest.routes import RestStreams
+    from decube.serving.rest.routing import RestStreams
 ATTEMPT_MAX: Final = 1_000_000
 OFFSET_MAX: Final = 1 << 53
 _DIGITS_MAX: Final = 18

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from decube.parts.jobs.compat.proctor.rest import ProctorRoutes
 from decube.parts.jobs.compat.proctor.schedules import V1, V2, ProctorScheduleRoutes
 from decube.serving.part import Part
-from decube.serving.rest.routes import RestRoutes, RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from decube.parts.jobs.api.services import JobServices

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.logs.reader import SelectedLog
     from decube.parts.jobs.runs.types import Run
     from decube.serving.rest.cors import Cors
-    from decube.serving.rest.routes import RestStreams
+    from decube.serving.rest.routing import RestStreams
 
 NOT_A_NUMBER: Final = "Failed to translate path parameter to uint64"
 

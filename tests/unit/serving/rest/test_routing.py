@@ -1,0 +1,79 @@
+"""One declaration decides how a request is parsed and what the OpenAPI document says."""
+
+from __future__ import annotations
+
+import json
+from typing import Annotated, Any, cast
+
+import msgspec
+import pytest
+
+from decube.kit.errors import Internal, Invalid
+from decube.serving.rest.openapi.document import openapi_json
+from decube.serving.rest.parameters import Limit, Path, Query
+from decube.serving.rest.permissions import needs
+from decube.serving.rest.responses import Response
+from decube.serving.rest.routing import RestRoutes, get
+
+
+class Shelf(msgspec.Struct):
+    """The arguments that the handler received."""
+
+    id: str
+    limit: int
+    is_sorted: bool | None
+
+
+class ShelfRoutes:
+    @get("/shelves/{id}", needs("get", "shelves", name="id"), errors=(404,))
+    async def get_shelf(
+        self,
+        shelf_id: Annotated[str, Path("The shelf's id.", name="id")],
+        *,
+        limit: Limit = 0,
+        is_sorted: Annotated[bool, Query("Whether to sort.", name="sorted")] | None = None,
+    ) -> Shelf:
+        """Read a shelf.
+
+        It can be
+        empty.
+        """
+        return Shelf(shelf_id, limit, is_sorted)
+
+
+async def request(query: bytes) -> object:
+    (endpoint,) = RestRoutes(ShelfRoutes()).endpoints
+    scope = {"path_params": {"id": "top"}, "query_string": query}
+    return json.loads(cast(Response, await endpoint.handle(cast(Any, scope))).body)
+
+
+async def test_parameters_are_parsed_by_their_types() -> None:
+    assert await request(b"limit=3&sorted=yes") == {"id": "top", "limit": 3, "is_sorted": True}
+
+
+async def test_absent_parameters_have_their_defaults() -> None:
+    assert await request(b"") == {"id": "top", "limit": 0, "is_sorted": None}
+
+
+async def test_an_undeclared_parameter_is_rejected() -> None:
+    with pytest.raises(Invalid, match="did you mean sorted"):
+        await request(b"sortet=1")
+
+
+def test_a_path_parameter_must_be_in_the_path() -> None:
+    with pytest.raises(Internal, match="id"):
+        get("/shelves", needs("get", "shelves")).bind(ShelfRoutes().get_shelf)
+
+
+def test_the_document_is_derived_from_the_handler() -> None:
+    document = json.loads(openapi_json("1", [RestRoutes(ShelfRoutes())]))
+    operation = document["paths"]["/shelves/{id}"]["get"]
+    assert operation["operationId"] == "getShelf"
+    assert (operation["summary"], operation["description"]) == ("Read a shelf", "It can be empty.")
+    assert [(parameter["in"], parameter["name"]) for parameter in operation["parameters"]] == [
+        ("path", "id"),
+        ("query", "limit"),
+        ("query", "sorted"),
+    ]
+    assert {"200", "404"} <= operation["responses"].keys()
+    assert "Shelf" in document["components"]["schemas"]
