@@ -29,6 +29,7 @@ class Destination(NamedTuple):
     """Equivalent servers that replace `host` and `port`, each certified for its own address."""
     proxy: str = ""
     """The URL of an HTTP proxy."""
+    connect_timeout_s: float = 10.0
 
 
 class ServerAddress(NamedTuple):

@@ -32,7 +32,6 @@ if TYPE_CHECKING:
 
 _IDLE_CONNECTIONS_MAX: Final = 256
 _HTTP_PORT, _HTTPS_PORT = 80, 443
-_CONNECT_TIMEOUT_S: Final = 10.0
 _BUFFERED_BYTES_MAX: Final = 1 << 20
 _DEAD_PEER_TIMEOUT_S: Final = 20
 _ERROR_STATUS_MIN: Final = 300
@@ -193,25 +192,25 @@ class HttpClient:
             raise unexpected_response("something that is not HTTP") from error
 
     async def _connect(self, connection: ConnectionT) -> ConnectionT:
-        destination = self._destination
+        destination, timeout_s = self._destination, self._destination.connect_timeout_s
         if (failover := destination.failover) is None:
             port = destination.port or (_HTTPS_PORT if destination.context else _HTTP_PORT)
-            await self._connect_to(ServerAddress(destination.host, port), connection)
+            await self._connect_to(ServerAddress(destination.host, port), connection, timeout_s)
             return connection
         *preferred, last = failover.all()
         for server in preferred:
             try:
-                await self._connect_to(server, connection, _CONNECT_TIMEOUT_S / 3)
+                await self._connect_to(server, connection, timeout_s / 3)
             except OSError:  # also a timeout
                 continue
             failover.prefer(server)
             return connection
-        await self._connect_to(last, connection)
+        await self._connect_to(last, connection, timeout_s)
         failover.prefer(last)
         return connection
 
     async def _connect_to(
-        self, server: ServerAddress, connection: _Connection, timeout_s: float = _CONNECT_TIMEOUT_S
+        self, server: ServerAddress, connection: _Connection, timeout_s: float
     ) -> None:
         loop, destination = asyncio.get_running_loop(), self._destination
         tls, name = destination.context, destination.name

@@ -32,6 +32,7 @@ if TYPE_CHECKING:
 
     from decube.client.http_client import Response
 
+CONNECT_S_MAX: Final = 30.0
 CALL_S_MAX: Final = 60.0
 STREAM_S_MAX: Final = 60.0
 """The time until a silent stream is opened again, because its connection may be dead."""
@@ -120,6 +121,7 @@ def _client_config(context: SingleConfig) -> ClientConfig:
         context=verify_cluster(context.cluster, user, context.abs_file) if is_secure else None,
         socket=None,
         proxy=proxy if not proxy or "://" in proxy else f"http://{proxy}",
+        connect_timeout_s=CONNECT_S_MAX,
     )
     authorization = partial(_fetch_authorization, user) if user_auth(user) else None
     return ClientConfig(destination, "", context.namespace, authorization)
