@@ -1,4 +1,4 @@
-"""Services with endpoints, and the answers about their names as dnspython reads them."""
+"""Services with endpoints, and the DNS responses for their names, parsed by dnspython."""
 
 from __future__ import annotations
 
@@ -47,13 +47,13 @@ def zone_of(*services: tuple[dict[str, Any], list[dict[str, Any]]]) -> Zone:
 
 
 def question(name: str, kind: str = "A", payload: int = 0) -> Query:
-    """Return a question as the server reads it; `payload` is the size that EDNS allows."""
+    """Return a query as the server parses it; `payload` is the size that EDNS allows."""
     message = dns.message.make_query(name, kind, use_edns=0 if payload else False, payload=payload)
     return parse_query(message.to_wire())
 
 
 def ask(zone: Zone, name: str, kind: str = "A", payload: int = 0) -> Message:
-    """Return the answer of a zone as it is sent by UDP."""
+    """Return the response of a zone as it is sent over UDP."""
     asked = question(name, kind, payload)
     answer = zone.lookup(asked)
     assert answer is not None, f"{name} is not a name of the cluster"
@@ -61,7 +61,7 @@ def ask(zone: Zone, name: str, kind: str = "A", payload: int = 0) -> Message:
 
 
 def texts(message: Message) -> list[str]:
-    """Return the code of an answer if it is an error, and its records without owners."""
+    """Return the error code of a response, or its records without owners."""
     code = dns.rcode.to_text(message.rcode())
     records = [f"{found.to_text()}" for group in message.answer for found in group]
     return sorted(records) if code == "NOERROR" else [code]

@@ -13,7 +13,7 @@ CREATED = "2026-01-01T00:00:00Z"
 
 
 def service(name: str = "web", address: str = ADDRESS, **spec: Any) -> Object:  # noqa: ANN401
-    """Return a Service that leads from port 80 to 8080."""
+    """Return a Service with port 80 and target port 8080."""
     ports = [{"port": 80, "protocol": "TCP", "targetPort": 8080}]
     return {
         "metadata": {"namespace": "default", "name": name, "creationTimestamp": CREATED},

@@ -53,7 +53,7 @@ class UpstreamDns(asyncio.DatagramProtocol):
             self._transport.sendto(answer, addr)
 
     async def serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Answer one question by TCP."""
+        """Respond to one query over TCP."""
         size = int.from_bytes(await reader.readexactly(2), "big")
         question = dns.message.from_wire(await reader.readexactly(size))
         answer = self._answer(question).to_wire(max_size=65535)

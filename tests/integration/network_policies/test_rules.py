@@ -130,7 +130,7 @@ def test_ports(cluster: Cluster, port: dict[str, Any], is_allowed: bool) -> None
     assert cluster.reaches(cluster.pods["friend"], "web") is is_allowed
 
 
-def test_a_range_of_addresses_has_exceptions(cluster: Cluster) -> None:
+def test_an_ip_block_has_exceptions(cluster: Cluster) -> None:
     block = {"cidr": "10.244.0.0/16", "except": ["10.244.2.0/24"]}
     cluster.apply(of_web({"from": [{"ipBlock": block}]}))
     assert cluster.sources() == "friend"

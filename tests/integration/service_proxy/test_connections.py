@@ -129,7 +129,7 @@ def test_more_endpoints_than_usual_are_all_used(cluster: Cluster) -> None:
     assert answers(cluster.pods[2], ADDRESS, 80, 1000).keys() == set(addresses)
 
 
-def test_a_service_without_endpoints_refuses_at_once(cluster: Cluster) -> None:
+def test_a_service_without_endpoints_rejects_at_once(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(0, ready=False)),))
     for place in (cluster.pods[0], cluster.network.machines[0]):
         with pytest.raises(ConnectionRefusedError):
@@ -144,7 +144,7 @@ def test_an_ending_pod_serves_until_another_is_ready(cluster: Cluster) -> None:
     assert answers(cluster.pods[3], ADDRESS, 80).keys() == {cluster.pods[1].address}
 
 
-def test_node_ports_answer_on_each_node(cluster: Cluster) -> None:
+def test_node_ports_respond_on_each_node(cluster: Cluster) -> None:
     ports = [{"port": 80, "protocol": "TCP", "nodePort": 30080}]
     part = slice_of("web", *cluster.endpoints(0))
     cluster.apply(service(type="NodePort", ports=ports), slices=(part,))
@@ -191,7 +191,7 @@ def test_a_load_balancer_serves_its_port_on_nodes_and_its_address(cluster: Clust
         ask(second, first.address, 80)
 
 
-def test_external_addresses_lead_to_pods(cluster: Cluster) -> None:
+def test_external_ips_reach_pods(cluster: Cluster) -> None:
     made = service(externalIPs=["192.0.2.2"])
     cluster.apply(made, slices=(slice_of("web", *cluster.endpoints(0)),))
     assert ask(cluster.pods[3], "192.0.2.2", 80)[0] == cluster.pods[0].address

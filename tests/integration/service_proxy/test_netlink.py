@@ -63,7 +63,7 @@ def desired() -> DesiredState:
     return found
 
 
-def test_both_ways_lead_to_the_same_elements(machine: LoopbackOnly) -> None:
+def test_netlink_and_nft_create_the_same_elements(machine: LoopbackOnly) -> None:
     """The second table replaces the first entry, which only `nft` does."""
     with machine.entered():
         rules, services = NftablesProxier(), desired()
@@ -77,7 +77,7 @@ def test_both_ways_lead_to_the_same_elements(machine: LoopbackOnly) -> None:
         assert elements() == directly
 
 
-def test_a_refused_change_changes_nothing(machine: LoopbackOnly) -> None:
+def test_a_rejected_change_changes_nothing(machine: LoopbackOnly) -> None:
     with machine.entered():
         asyncio.run(NftablesProxier().sync(desired()))
         before = elements()

@@ -1,4 +1,4 @@
-"""The proxy follows a real server, and its rules outlive it."""
+"""The proxy watches a real server, and its rules outlive it."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ async def wait_until_answered(client: Pod, expected: str) -> None:
 
 
 async def check(access: ClientConfig, machine: str, pods: list[Pod]) -> None:
-    """Create a Service, let it lead to another pod, and remove its rules."""
+    """Create a Service, change its endpoint, and remove its rules."""
     api = KubernetesClient(access)
     await api.call("POST", NODES.path(), node("one", machine, "10.244.1.0/24"))
     await api.call("POST", SERVICES.path("default"), service())
@@ -74,7 +74,7 @@ async def check(access: ClientConfig, machine: str, pods: list[Pod]) -> None:
         ask(pods[0], ADDRESS, 80)
 
 
-def test_the_proxy_follows_the_server(network: PodNetwork, tmp_path: Path) -> None:
+def test_the_proxy_syncs_with_the_server(network: PodNetwork, tmp_path: Path) -> None:
     machine, pods = network.machines[0], [network.add_pod(1, number) for number in (2, 3)]
     with machine.entered(), Orchestrator(tmp_path) as server:
         server.ensure_started()

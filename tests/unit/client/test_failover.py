@@ -1,4 +1,4 @@
-"""A client of several equal servers goes on with those that it can reach."""
+"""A client fails over between equivalent servers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> 
     writer.close()
 
 
-async def test_the_next_server_answers_if_one_is_gone() -> None:
+async def test_the_next_server_responds_if_one_is_gone() -> None:
     lost, left = free_port(), free_port()
     servers = FailoverList([ServerAddress("127.0.0.1", lost), ServerAddress("127.0.0.1", left)])
     http = HttpClient(Destination("the servers", "", None, "", None, None, failover=servers))

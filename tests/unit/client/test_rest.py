@@ -78,7 +78,7 @@ def test_a_download_without_a_length_is_complete() -> None:
         b"".join(pieces)
 
 
-def test_a_download_whose_end_cannot_be_seen_is_refused() -> None:
+def test_a_download_whose_end_cannot_be_seen_is_rejected() -> None:
     with (
         answering(b"HTTP/1.0 200 OK\r\n\r\nabc") as client,
         pytest.raises(Unavailable, match="without a length"),
@@ -87,7 +87,7 @@ def test_a_download_whose_end_cannot_be_seen_is_refused() -> None:
         pass
 
 
-def test_a_stream_may_be_silent_for_longer_than_a_request() -> None:
+def test_a_stream_may_be_idle_for_longer_than_a_request() -> None:
     """Through a proxy that closes each connection, an idle watch broke after the timeout."""
 
     def respond(request: BaseHTTPRequestHandler) -> None:

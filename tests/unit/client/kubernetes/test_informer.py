@@ -1,4 +1,4 @@
-"""Several readers of one watch."""
+"""A shared informer serves several listeners with one watch."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def seen(changes: list[Change]) -> dict[str, str | None]:
     }
 
 
-async def test_each_reader_sees_all_objects_and_the_last_version_of_changes() -> None:
+async def test_each_listener_sees_all_objects_and_the_last_version_of_changes() -> None:
     api = Api()
     shared = SharedInformer(Informer(cast("KubernetesClient", api), Resource("v1", "services")))
     early = aiter(shared.changes())

@@ -28,7 +28,7 @@ def config(**user: Any) -> dict[str, Any]:  # noqa: ANN401 - what YAML holds
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_access_follows_from_the_current_context(tmp_path: Path, encoding: str) -> None:
+def test_the_current_context_is_loaded(tmp_path: Path, encoding: str) -> None:
     file = tmp_path / "config"
     file.write_bytes(yaml.safe_dump(config(token="t")).replace("\n", "\r\n").encode(encoding))  # noqa: S106 - no secret
     access = load_client_config(file)

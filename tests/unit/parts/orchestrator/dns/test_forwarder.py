@@ -45,7 +45,7 @@ async def two() -> AsyncIterator[Two]:
         yield Two(first, second)
 
 
-async def test_answer_is_remembered_as_long_as_it_is_valid(two: Two) -> None:
+async def test_a_response_is_cached_until_its_ttl_expires(two: Two) -> None:
     assert [record.ttl_s for record in (await two.ask("www.test")).answers] == [60]
     await two.clock.advance(59)
     assert [record.ttl_s for record in (await two.ask("WWW.test")).answers] == [1]
@@ -55,7 +55,7 @@ async def test_answer_is_remembered_as_long_as_it_is_valid(two: Two) -> None:
     assert len(two.first.questions) == 2
 
 
-async def test_missing_names_are_remembered_as_long_as_the_zone_says(two: Two) -> None:
+async def test_nxdomain_is_cached_for_the_ttl_of_the_soa(two: Two) -> None:
     two.first.negative_ttl_s = 20
     for name, kind, code in (("no.test", "A", NXDOMAIN), ("www.test", "AAAA", NOERROR)):
         two.first.questions.clear()
@@ -66,13 +66,13 @@ async def test_missing_names_are_remembered_as_long_as_the_zone_says(two: Two) -
             assert len(two.first.questions) == count
 
 
-async def test_equal_questions_are_asked_once(two: Two) -> None:
+async def test_identical_queries_share_one_upstream_query(two: Two) -> None:
     answers = await asyncio.gather(*(two.ask("www.test") for _ in range(50)))
     assert {answer.rcode for answer in answers} == {NOERROR}
     assert len(two.first.questions) == 1
 
 
-async def test_large_answer_comes_by_tcp(two: Two) -> None:
+async def test_a_large_response_is_fetched_over_tcp(two: Two) -> None:
     two.first.records["many.test"] = [f"60 IN A 192.0.2.{number}" for number in range(100)]
     assert len((await two.ask("many.test")).answers) == 100
 
@@ -83,7 +83,7 @@ async def test_server_without_edns_is_asked_without_it(two: Two) -> None:
     assert len(two.first.questions) == 2
 
 
-async def test_next_server_answers_for_a_silent_one(two: Two) -> None:
+async def test_the_next_server_is_queried_if_one_is_unresponsive(two: Two) -> None:
     two.first.is_silent = True
     assert (await two.ask("www.test")).answers[0].rtype == A
     two.second.records["other.test"] = ["60 IN A 192.0.2.2"]
@@ -91,7 +91,7 @@ async def test_next_server_answers_for_a_silent_one(two: Two) -> None:
     assert two.first.questions == ["www.test. IN A"]
 
 
-async def test_names_fail_sooner_while_all_servers_are_silent(two: Two) -> None:
+async def test_queries_time_out_sooner_while_all_servers_are_unresponsive(two: Two) -> None:
     """Resolvers ask for each name several times, which took 10 seconds without a network."""
     two.first.is_silent = two.second.is_silent = True
     forwarder = Forwarder(lambda: two.servers, two.clock, timeout_s=1.0)
@@ -117,7 +117,7 @@ async def test_one_slow_name_leaves_the_others_their_time(two: Two) -> None:
     assert loop.time() - begun_s >= 1.0
 
 
-async def test_many_questions_wait_for_their_turn(two: Two) -> None:
+async def test_many_queries_wait_for_their_turn(two: Two) -> None:
     answers = await asyncio.gather(*(two.ask(f"{number}.test") for number in range(10)))
     assert {answer.rcode for answer in answers} == {NXDOMAIN}
 

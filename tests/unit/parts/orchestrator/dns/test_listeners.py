@@ -1,4 +1,4 @@
-"""The sockets of the server: any bytes, many questions, and many connections."""
+"""The sockets of the server: any bytes, many queries, and many connections."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ async def upstream() -> AsyncIterator[UpstreamDns]:
         (lambda message: message[:4] + b"\0\2" + message[6:], "FORMERR"),
     ],
 )
-async def test_invalid_messages_are_refused(
+async def test_invalid_messages_are_rejected(
     upstream: UpstreamDns, change: Callable[[bytes], bytes], code: str
 ) -> None:
     async with serving(upstream) as port:
@@ -76,7 +76,7 @@ async def test_invalid_messages_are_refused(
             assert dns.rcode.to_text(dns.message.from_wire(answer).rcode()) == code
 
 
-async def test_a_connection_can_have_many_questions(upstream: UpstreamDns) -> None:
+async def test_a_connection_can_have_many_queries(upstream: UpstreamDns) -> None:
     async with serving(upstream) as port:
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
         for name, expected in ((WEB, ["10.96.0.7"]), ("no.test", ["NXDOMAIN"])) * 2:
@@ -88,8 +88,8 @@ async def test_a_connection_can_have_many_questions(upstream: UpstreamDns) -> No
         await writer.wait_closed()
 
 
-async def test_questions_beyond_the_limit_fail_at_once(upstream: UpstreamDns) -> None:
-    """Names of the cluster have answers even then."""
+async def test_queries_beyond_the_limit_fail_at_once(upstream: UpstreamDns) -> None:
+    """Cluster names are still resolved."""
     upstream.is_silent = True
     async with serving(upstream) as port:
         loop = asyncio.get_running_loop()

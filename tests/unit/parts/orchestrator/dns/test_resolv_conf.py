@@ -1,4 +1,4 @@
-"""The machine's name servers are those of its file, at any time."""
+"""The upstream name servers are reloaded from resolv.conf."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_lines_without_an_address_are_ignored() -> None:
     assert parse_name_servers(text) == (NameServer("192.0.2.1"), NameServer("fe80::1%eth0"))
 
 
-async def test_changes_of_the_file_are_followed(tmp_path: Path) -> None:
+async def test_a_changed_file_is_reloaded(tmp_path: Path) -> None:
     clock, path = ManualClock(), tmp_path / "resolv.conf"
     found = ResolvConf(path, clock)
     assert found.servers() == ()

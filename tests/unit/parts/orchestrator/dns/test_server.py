@@ -1,4 +1,4 @@
-"""What the server of a node is made of."""
+"""The upstream servers of cluster DNS."""
 
 from __future__ import annotations
 

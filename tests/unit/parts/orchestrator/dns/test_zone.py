@@ -1,4 +1,4 @@
-"""What a zone answers besides records, and how it changes."""
+"""Negative responses, truncation and updates of the zone."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ WEB = service("web", {"name": "http", "port": 80}, clusterIP="10.96.0.7")
         ("example.com", "NXDOMAIN"),
     ],
 )
-def test_answers_without_records_have_the_start_of_the_zone(name: str, code: str) -> None:
+def test_negative_responses_have_the_soa(name: str, code: str) -> None:
     answer = ask(zone_of((WEB, [])), f"{name}.cluster.local", "MX")
     assert texts(answer) == ([] if code == "NOERROR" else [code])
     (start,) = answer.authority
@@ -68,7 +68,7 @@ def test_a_name_is_only_missing_once_all_are_known() -> None:
     assert texts(ask(zone, "web.default.svc.cluster.local")) == ["10.96.0.7"]
 
 
-def test_large_answers_are_cut_to_what_the_client_accepts() -> None:
+def test_large_responses_are_truncated_to_the_size_of_the_client() -> None:
     slices = [endpoint_slice(*(endpoint(f"10.244.1.{number}") for number in range(200)))]
     item = service("many", clusterIP="None")
     zone = zone_of((item, slices))

@@ -1,4 +1,4 @@
-"""Addresses of Services lead to the right endpoints, on one node."""
+"""The frontends of Services get the right endpoints on one node."""
 
 from __future__ import annotations
 

@@ -46,7 +46,7 @@ def test_only_slots_that_differ_change() -> None:
     check(Frontend((A, B)), Frontend((A, B), has_cluster_endpoints=True))
 
 
-def test_a_service_without_endpoints_refuses_or_drops() -> None:
+def test_a_service_without_endpoints_rejects_or_drops() -> None:
     check(None, Frontend(()), "add services { W : goto refuse }")
     check(None, Frontend((), has_cluster_endpoints=True), "add services { W : drop }")
 
