@@ -13,7 +13,7 @@ from decube.parts.orchestrator.dns.zone import Zone, service_records
 if TYPE_CHECKING:
     from dns.message import Message
 
-    from decube.parts.orchestrator.dns.messages import Query
+    from decube.parts.orchestrator.dns.messages import DnsQuery
 
 
 def service(name: str, *ports: dict[str, Any], **spec: Any) -> dict[str, Any]:  # noqa: ANN401
@@ -46,7 +46,7 @@ def zone_of(*services: tuple[dict[str, Any], list[dict[str, Any]]]) -> Zone:
     return zone
 
 
-def question(name: str, kind: str = "A", payload: int = 0) -> Query:
+def question(name: str, kind: str = "A", payload: int = 0) -> DnsQuery:
     """Return a query as the server parses it; `payload` is the size that EDNS allows."""
     message = dns.message.make_query(name, kind, use_edns=0 if payload else False, payload=payload)
     return parse_query(message.to_wire())

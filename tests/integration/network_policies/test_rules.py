@@ -17,8 +17,8 @@ from decube.parts.orchestrator.agent.network.policy_table import (
     plan_chains,
 )
 from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
+    PeerPod,
     PodGroupIndex,
-    PodInfo,
     Subscriber,
 )
 from decube.parts.orchestrator.policies.rules import groups_of
@@ -46,7 +46,7 @@ class Cluster:
         for name, pod in self.pods.items():
             ports = (("http", "TCP", PORT),)
             self._groups.set_pod(
-                ("default", name), PodInfo({"app": name}, "one", (pod.address,), ports)
+                ("default", name), PeerPod({"app": name}, "one", (pod.address,), ports)
             )
 
     def apply(self, *specs: dict[str, Any]) -> None:

@@ -9,8 +9,8 @@ from tests.support.effort import EFFORT
 
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.dns.messages import (
+    DnsRecord,
     DnsResponse,
-    Record,
     encode_error,
     encode_name,
     encode_response,
@@ -22,12 +22,12 @@ NAMES = st.sampled_from(["web.default.svc.cluster.local", "a.test", "b.a.test"])
 RECORDS = st.lists(
     st.one_of(
         st.builds(
-            lambda owner, data: Record(encode_name(owner), 1, 5, data),
+            lambda owner, data: DnsRecord(encode_name(owner), 1, 5, data),
             NAMES,
             st.binary(min_size=4, max_size=4),
         ),
         st.builds(
-            lambda owner, name: Record(encode_name(owner), 5, 5, encode_name(name)), NAMES, NAMES
+            lambda owner, name: DnsRecord(encode_name(owner), 5, 5, encode_name(name)), NAMES, NAMES
         ),
     ),
     max_size=60,
@@ -50,7 +50,7 @@ def test_any_bytes_are_a_question_or_refused(content: bytes, start: int, end: in
 
 @settings(max_examples=100 * EFFORT, deadline=None)
 @given(RECORDS, st.integers(512, 1232))
-def test_others_can_read_all_answers(records: list[Record], size_max: int) -> None:
+def test_others_can_read_all_answers(records: list[DnsRecord], size_max: int) -> None:
     message = encode_response(parse_query(QUESTION), DnsResponse(0, tuple(records)), size_max)
     assert len(message) <= size_max
     answer = dns.message.from_wire(message, one_rr_per_rrset=True)

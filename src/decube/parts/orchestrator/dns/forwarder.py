@@ -28,9 +28,9 @@ from decube.parts.orchestrator.dns.messages import (
     SERVFAIL_RESPONSE,
     SOA,
     UDP_SIZE_MAX,
+    DnsQuery,
+    DnsRecord,
     DnsResponse,
-    Query,
-    Record,
 )
 
 if TYPE_CHECKING:
@@ -80,11 +80,11 @@ class Forwarder:
         self._offline_until_s = 0.0
         self._last_response_s = -inf
 
-    def cached(self, query: Query) -> DnsResponse | None:
+    def cached(self, query: DnsQuery) -> DnsResponse | None:
         """Return the cached response to a query, unless it has expired."""
         return self._cache.get(_cache_key(query))
 
-    async def forward(self, query: Query) -> DnsResponse:
+    async def forward(self, query: DnsQuery) -> DnsResponse:
         """Return the cached or upstream response to a query, or SERVFAIL."""
         key = _cache_key(query)
         if cached := self._cache.get(key):
@@ -111,7 +111,7 @@ class Forwarder:
             self._in_flight.pop(key).set_result(response)
         return response
 
-    async def _first_response(self, query: Query) -> DnsResponse:
+    async def _first_response(self, query: DnsQuery) -> DnsResponse:
         """Send hedged queries to one server after another, and return the first success."""
         now_s = self._clock.monotonic_s()
         servers = list(self._servers())
@@ -146,7 +146,7 @@ class Forwarder:
         return SERVFAIL_RESPONSE
 
 
-async def _query_upstream(server: NameServer, query: Query) -> DnsResponse | None:
+async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | None:
     """Return the response of one upstream server, or None if it is unreachable."""
     name, _ = dns.name.from_wire(query.name, 0)
     message = dns.message.make_query(
@@ -179,9 +179,9 @@ async def _exchange(message: Message, server: NameServer) -> Message:
     return response
 
 
-def _records(rrsets: Iterable[RRset]) -> tuple[Record, ...]:
+def _records(rrsets: Iterable[RRset]) -> tuple[DnsRecord, ...]:
     return tuple(
-        Record(rrset.name.to_wire() or b"", rrset.rdtype, rrset.ttl, rdata.to_wire() or b"")
+        DnsRecord(rrset.name.to_wire() or b"", rrset.rdtype, rrset.ttl, rdata.to_wire() or b"")
         for rrset in rrsets
         for rdata in rrset
     )
@@ -236,12 +236,14 @@ class _ResponseCache:
             self._size_bytes -= entry.size_bytes
 
 
-def _cache_key(query: Query) -> _CacheKey:
+def _cache_key(query: DnsQuery) -> _CacheKey:
     return query.lower_name, query.qtype, query.is_dnssec_ok, query.is_checking_disabled
 
 
-def _reduce_ttls(records: tuple[Record, ...], age_s: int) -> tuple[Record, ...]:
-    return tuple([Record(name, rtype, ttl_s - age_s, data) for name, rtype, ttl_s, data in records])
+def _reduce_ttls(records: tuple[DnsRecord, ...], age_s: int) -> tuple[DnsRecord, ...]:
+    return tuple(
+        [DnsRecord(name, rtype, ttl_s - age_s, data) for name, rtype, ttl_s, data in records]
+    )
 
 
 def _cache_ttl_s(response: DnsResponse) -> int:

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.dns.messages import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.dns.messages import Query
+    from decube.parts.orchestrator.dns.messages import DnsQuery
     from decube.parts.orchestrator.dns.resolver import Resolver
 
 _ClientAddress: TypeAlias = tuple[str | int, ...]
@@ -102,7 +102,7 @@ class UdpListener:
                     client,
                 )
 
-    async def _forward(self, query: Query, client: _ClientAddress) -> None:
+    async def _forward(self, query: DnsQuery, client: _ClientAddress) -> None:
         response = await self._resolver.resolve(query)
         self._send(encode_response(query, response, query.udp_size_max), client)
 

@@ -35,7 +35,7 @@ _NAME_LENGTH_MAX: Final = 255
 _COMPRESSION_POINTER: Final = 0xC000
 
 
-class Query(NamedTuple):
+class DnsQuery(NamedTuple):
     """A DNS query with one question."""
 
     id: int
@@ -58,7 +58,7 @@ class Query(NamedTuple):
         return self.opt_record[7:8] == b"\x80"
 
 
-class Record(NamedTuple):
+class DnsRecord(NamedTuple):
     """A DNS resource record. An empty `owner` stands for the name in the query."""
 
     owner: bytes
@@ -71,8 +71,8 @@ class DnsResponse(NamedTuple):
     """The response code, answer section and authority section of a DNS response."""
 
     rcode: int
-    answers: tuple[Record, ...] = ()
-    authority: tuple[Record, ...] = ()
+    answers: tuple[DnsRecord, ...] = ()
+    authority: tuple[DnsRecord, ...] = ()
     is_authoritative: bool = False
 
 
@@ -93,7 +93,7 @@ def subdomain(labels: str, parent: bytes) -> bytes:
     return encode_name(labels)[:-1] + parent
 
 
-def parse_query(message: bytes) -> Query:
+def parse_query(message: bytes) -> DnsQuery:
     """Parse a DNS query. Raises `Invalid`."""
     try:
         query_id, flags, questions, answers, authorities, additional = HEADER.unpack_from(message)
@@ -115,7 +115,7 @@ def parse_query(message: bytes) -> Query:
     is_standard = not flags & (_RESPONSE | _OPCODE) and qclass == _CLASS_IN
     if not is_standard or questions != 1 or answers or authorities or len(name) > _NAME_LENGTH_MAX:
         raise Invalid("the message is not a single question")
-    return Query(query_id, name, name.lower(), qtype, flags, udp_size_max, opt_record)
+    return DnsQuery(query_id, name, name.lower(), qtype, flags, udp_size_max, opt_record)
 
 
 def encode_error(message: bytes) -> bytes:
@@ -130,7 +130,7 @@ def encode_error(message: bytes) -> bytes:
     return HEADER.pack(query_id, _RESPONSE | flags | rcode, 0, 0, 0, 0)
 
 
-def encode_response(query: Query, response: DnsResponse, size_max: int) -> bytes:
+def encode_response(query: DnsQuery, response: DnsResponse, size_max: int) -> bytes:
     """Encode a DNS response with name compression. If records do not fit, the TC bit is set."""
     message = bytearray(HEADER.size) + query.name + _TYPE_AND_CLASS.pack(query.qtype, _CLASS_IN)
     size_max -= len(query.opt_record)

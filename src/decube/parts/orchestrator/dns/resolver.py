@@ -8,7 +8,7 @@ from decube.parts.orchestrator.dns.messages import ANY, CNAME, SERVFAIL, SERVFAI
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.dns.forwarder import Forwarder
-    from decube.parts.orchestrator.dns.messages import DnsResponse, Query, Record
+    from decube.parts.orchestrator.dns.messages import DnsQuery, DnsRecord, DnsResponse
     from decube.parts.orchestrator.dns.zone import Zone
 
 _CNAME_CHAIN_MAX: Final = 8
@@ -21,19 +21,19 @@ class Resolver:
         self._zone = zone
         self._forwarder = forwarder
 
-    def resolve_nowait(self, query: Query) -> DnsResponse | None:
+    def resolve_nowait(self, query: DnsQuery) -> DnsResponse | None:
         """Return a response from the zone or the cache, or None if `resolve` is needed."""
         response = self._zone.lookup(query) or self._forwarder.cached(query)
         if response is None or _is_external_name(query, response):
             return None
         return _rotate(query, response)
 
-    async def resolve(self, query: Query) -> DnsResponse:
+    async def resolve(self, query: DnsQuery) -> DnsResponse:
         """Resolve a query, forwarding it if necessary.
 
         The CNAME of an ExternalName Service is followed, because stub resolvers expect that.
         """
-        answers: tuple[Record, ...] = ()
+        answers: tuple[DnsRecord, ...] = ()
         current = query
         for _ in range(_CNAME_CHAIN_MAX):
             response = self._zone.lookup(current) or await self._forwarder.forward(current)
@@ -50,7 +50,7 @@ class Resolver:
         return SERVFAIL_RESPONSE
 
 
-def _is_external_name(query: Query, response: DnsResponse) -> bool:
+def _is_external_name(query: DnsQuery, response: DnsResponse) -> bool:
     """Return whether a response is a CNAME from the cluster's zone that must be followed."""
     return (
         response.is_authoritative
@@ -60,7 +60,7 @@ def _is_external_name(query: Query, response: DnsResponse) -> bool:
     )
 
 
-def _rotate(query: Query, response: DnsResponse) -> DnsResponse:
+def _rotate(query: DnsQuery, response: DnsResponse) -> DnsResponse:
     """Rotate the address records, like CoreDNS's `loadbalance`: most clients use only the first."""
     answers = response.answers
     if len(answers) <= 1:

@@ -24,9 +24,9 @@ from decube.parts.orchestrator.dns.messages import (
     SRV,
     TXT,
     A,
+    DnsQuery,
+    DnsRecord,
     DnsResponse,
-    Query,
-    Record,
     encode_name,
     subdomain,
 )
@@ -42,8 +42,8 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.model.metadata import ObjectKey
 
-RecordsByName: TypeAlias = dict[bytes, tuple[Record, ...]]
-_NamedRecord: TypeAlias = tuple[bytes, Record]
+RecordsByName: TypeAlias = dict[bytes, tuple[DnsRecord, ...]]
+_NamedRecord: TypeAlias = tuple[bytes, DnsRecord]
 TTL_S: Final = 5
 """Short, because the endpoints of headless Services change."""
 _SPECIFICATION_VERSION: Final = b"1.1.0"
@@ -67,12 +67,12 @@ class Zone:
         self._pod_domain = subdomain("pod", self.domain)
         server = subdomain("ns.dns", self.domain)
         soa = server + subdomain("hostmaster", self.domain) + _SOA_NUMBERS
-        self._soa = (Record(self.domain, SOA, TTL_S, soa),)
+        self._soa = (DnsRecord(self.domain, SOA, TTL_S, soa),)
         version = bytes([len(_SPECIFICATION_VERSION)]) + _SPECIFICATION_VERSION
         static_records: RecordsByName = {
-            self.domain: (*self._soa, Record(b"", NS, TTL_S, server)),
+            self.domain: (*self._soa, DnsRecord(b"", NS, TTL_S, server)),
             self._pod_domain: (),
-            subdomain("dns-version", self.domain): (Record(b"", TXT, TTL_S, version),),
+            subdomain("dns-version", self.domain): (DnsRecord(b"", TXT, TTL_S, version),),
             server: (_address_record(server_ip),),
         }
         self.replace(_STATIC_RECORDS_KEY, static_records)
@@ -93,7 +93,7 @@ class Zone:
         if new:
             self._records_by_service[service] = new
 
-    def lookup(self, query: Query) -> DnsResponse | None:
+    def lookup(self, query: DnsQuery) -> DnsResponse | None:
         """Return the authoritative response, or None if the query must be forwarded."""
         name, qtype = query.lower_name, query.qtype
         records = self._records.get(name)
@@ -134,7 +134,7 @@ def service_records(
     service: Service, slices: Iterable[EndpointSlice], domain: bytes
 ) -> RecordsByName:
     """Return the A, AAAA, SRV, PTR and CNAME records of a Service and its endpoints."""
-    unique: dict[bytes, dict[Record, None]] = {}
+    unique: dict[bytes, dict[DnsRecord, None]] = {}
     for name, record in _named_records(service, slices, domain):
         unique.setdefault(name, {})[record] = None
     return {name: tuple(records) for name, records in unique.items()}
@@ -182,14 +182,14 @@ def _endpoints(
                 yield _Endpoint(subdomain(label, service_name), ip, bool(hostname), ports)
 
 
-def _address_record(ip: str) -> Record:
+def _address_record(ip: str) -> DnsRecord:
     """Return the A or AAAA record for an IP."""
     packed = ip_address(ip).packed
-    return Record(b"", A if len(packed) == 4 else AAAA, TTL_S, packed)  # noqa: PLR2004 - IPv4
+    return DnsRecord(b"", A if len(packed) == 4 else AAAA, TTL_S, packed)  # noqa: PLR2004 - IPv4
 
 
 def _ptr_record(ip: str, target: bytes) -> _NamedRecord:
-    return encode_name(ip_address(ip).reverse_pointer), Record(b"", PTR, TTL_S, target)
+    return encode_name(ip_address(ip).reverse_pointer), DnsRecord(b"", PTR, TTL_S, target)
 
 
 def _cname_records(name: bytes, external_name: str) -> list[_NamedRecord]:
@@ -197,7 +197,7 @@ def _cname_records(name: bytes, external_name: str) -> list[_NamedRecord]:
         ip_address(external_name)
     except ValueError:
         try:
-            return [(name, Record(b"", CNAME, TTL_S, encode_name(external_name)))]
+            return [(name, DnsRecord(b"", CNAME, TTL_S, encode_name(external_name)))]
         except Invalid:
             return []
     return []  # Kubernetes has no records for an `externalName` that is an IP.
@@ -210,14 +210,16 @@ def _srv_records(
     return [
         (
             subdomain(f"_{port['name']}._{port.get('protocol', 'TCP')}", name),
-            Record(b"", SRV, TTL_S, _SRV_HEADER.pack(_SRV_PRIORITY, _SRV_WEIGHT, number) + target),
+            DnsRecord(
+                b"", SRV, TTL_S, _SRV_HEADER.pack(_SRV_PRIORITY, _SRV_WEIGHT, number) + target
+            ),
         )
         for port in ports
         if port.get("name") and (number := port.get("port"))
     ]
 
 
-def _pod_records(labels: bytes) -> tuple[Record, ...] | None:
+def _pod_records(labels: bytes) -> tuple[DnsRecord, ...] | None:
     """Return the record for a name like `10-244-1-2.default`, as CoreDNS's `pods insecure`."""
     length = labels[0]
     dashed_ip, namespace = labels[1 : length + 1].decode("ascii", "replace"), labels[length + 1 :]

@@ -9,7 +9,11 @@ from decube.containers.simulated.network import CniNetwork
 from decube.kit.errors import Unavailable, system_reason
 from decube.parts.orchestrator.agent.network.manager import API_PORT, DNS_PORT
 from decube.parts.orchestrator.agent.network.setup import is_local_address, owns_cni_config
-from decube.parts.orchestrator.agent.traffic.probes import ProbeResult, probe_live_node, run_probe
+from decube.parts.orchestrator.agent.traffic.probes import (
+    ConnectivityResult,
+    probe_live_node,
+    run_probe,
+)
 from decube.parts.orchestrator.agent.traffic.trial_node import check_nftables, probe_trial_node
 from decube.parts.orchestrator.dns.listeners import IP_FREEBIND
 from decube.parts.orchestrator.model.networks import API_ADDRESS, DNS_ADDRESS
@@ -35,7 +39,7 @@ _PORTS: Final = {
 
 async def check_traffic(
     cni_directory: Path, plugin_directories: Sequence[str]
-) -> AsyncIterator[tuple[str, ProbeResult, str]]:
+) -> AsyncIterator[tuple[str, ConnectivityResult, str]]:
     """Yield the name, result and remedy of each connectivity check.
 
     A running node is checked in place. A host that has not joined, or that uses a third-party CNI
@@ -52,14 +56,14 @@ async def check_traffic(
             results = await probe_trial_node(plugin_directories)
     except Unavailable as error:
         remedy = _CONDITIONS_HINT if is_live else "the kernel needs bridge, veth and br_netfilter"
-        yield "pod network", ProbeResult(is_working=False, detail=error.message), remedy
+        yield "pod network", ConnectivityResult(is_working=False, detail=error.message), remedy
         return
     for (name, remedy), result in zip(_REMEDIES.items(), results, strict=True):
         if is_live:
             yield name, result, f"start the agent, or {remedy}; {_CONDITIONS_HINT}"
         elif not is_node and name in _PORTS and (reason := _port_conflict(*_PORTS[name])):
             port_remedy = "let the program with this port listen only on its own addresses"
-            yield name, ProbeResult(is_working=False, detail=reason), port_remedy
+            yield name, ConnectivityResult(is_working=False, detail=reason), port_remedy
         else:
             yield name, result._replace(detail=f"in a trial network: {result.detail}"), remedy
 

@@ -41,7 +41,7 @@ _TIMEOUT_S: Final = 5.0
 _RESPONSE_BYTES_MAX: Final = 4096
 
 
-class ProbeResult(NamedTuple):
+class ConnectivityResult(NamedTuple):
     """Whether a connectivity probe succeeded, and a message for the user."""
 
     is_working: bool
@@ -79,12 +79,12 @@ async def _trial_pod(network: CniNetwork, role: str) -> AsyncIterator[TrialPod]:
             await network.remove(name, namespace, ())
 
 
-async def run_probe(probe: Awaitable[str]) -> ProbeResult:
+async def run_probe(probe: Awaitable[str]) -> ConnectivityResult:
     """Run a probe, and return its message or its error as a result."""
     try:
-        return ProbeResult(is_working=True, detail=await probe)
+        return ConnectivityResult(is_working=True, detail=await probe)
     except Unavailable as error:
-        return ProbeResult(is_working=False, detail=error.message)
+        return ConnectivityResult(is_working=False, detail=error.message)
 
 
 async def connect(client: TrialPod, host: str, port: int) -> str:
@@ -142,7 +142,7 @@ async def _connection(
         raise Unavailable(f"{host}:{port}: {system_reason(error) or 'closed'}") from error
 
 
-async def probe_live_node(network: CniNetwork) -> list[ProbeResult]:
+async def probe_live_node(network: CniNetwork) -> list[ConnectivityResult]:
     """Run all probes in the network that the node's agent has set up. Raises `Unavailable`."""
     async with trial_pods(network) as (client, server):
         attempts = (

@@ -41,7 +41,7 @@ from decube.parts.orchestrator.service_proxy.nftables import NftablesProxier
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Sequence
 
-    from decube.parts.orchestrator.agent.traffic.probes import ProbeResult, TrialPod
+    from decube.parts.orchestrator.agent.traffic.probes import ConnectivityResult, TrialPod
     from decube.parts.orchestrator.model.api import NetworkPolicy, NetworkPolicyIngressRule, Service
 
 T = TypeVar("T")
@@ -74,11 +74,11 @@ async def check_nftables() -> str:
     return "the rules of Services and network policies load"
 
 
-async def probe_trial_node(plugin_directories: Sequence[str]) -> list[ProbeResult]:
+async def probe_trial_node(plugin_directories: Sequence[str]) -> list[ConnectivityResult]:
     """Run all connectivity probes in a temporary pod network. Raises `Unavailable`."""
     firewall = await _read_firewall()
 
-    async def probe() -> list[ProbeResult]:
+    async def probe() -> list[ConnectivityResult]:
         for command, rules in firewall:
             with suppress(Unavailable):  # Rules can name devices that only the host has.
                 await run_program(*command.split(), text=rules)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 _SELECTOR_DECODER: Final = msgspec.json.Decoder(LabelSelector)
 
 
-class PodInfo(NamedTuple):
+class PeerPod(NamedTuple):
     """The fields of a pod that NetworkPolicies depend on. Without IPs, it is in no group."""
 
     labels: Mapping[str, str]
@@ -78,14 +78,14 @@ class PodGroupIndex:
     """All pods and namespaces, and the members of the pod groups that have subscribers."""
 
     def __init__(self) -> None:
-        self._pods: dict[str, dict[str, PodInfo]] = {}
+        self._pods: dict[str, dict[str, PeerPod]] = {}
         """By namespace, then by name."""
         self._namespace_labels: dict[str, Mapping[str, str]] = {}
         self._members: dict[PodGroup, _GroupMembers] = {}
         self._groups_by_namespace: defaultdict[str, set[PodGroup]] = defaultdict(set)
         """Groups with a namespace selector are under ""."""
 
-    def set_pod(self, key: ObjectKey, pod: PodInfo | None) -> PodInfo | None:
+    def set_pod(self, key: ObjectKey, pod: PeerPod | None) -> PeerPod | None:
         """Update a pod, or delete it with None. Return its previous state."""
         namespace, name = key
         pods = self._pods.setdefault(namespace, {})
@@ -155,7 +155,7 @@ class _GroupMembers:
         return dict.fromkeys(self._counts, True)
 
     def set_pod(
-        self, key: ObjectKey, pod: PodInfo | None, namespace_labels: Mapping[str, str]
+        self, key: ObjectKey, pod: PeerPod | None, namespace_labels: Mapping[str, str]
     ) -> None:
         """Update a pod, or delete it with None, and notify the subscribers of changed elements."""
         new = () if pod is None else tuple(self._elements_of(pod, namespace_labels))
@@ -178,7 +178,7 @@ class _GroupMembers:
         for subscriber in self.subscribers if changed else ():
             subscriber.queue_elements(self._group.id, changed)
 
-    def _elements_of(self, pod: PodInfo, namespace_labels: Mapping[str, str]) -> Iterator[str]:
+    def _elements_of(self, pod: PeerPod, namespace_labels: Mapping[str, str]) -> Iterator[str]:
         if not self._pod_selector.matches(pod.labels):
             return
         namespaces = self._namespace_selector

@@ -16,8 +16,8 @@ from decube.kit.portions import in_portions
 from decube.model.label_selector import read_selector
 from decube.model.selector import EVERYTHING, Selector
 from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
+    PeerPod,
     PodGroupIndex,
-    PodInfo,
     Subscriber,
 )
 from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS
@@ -202,7 +202,7 @@ class PolicyAddressPublisher:
         self._index.subscribe(subscriber, frozenset(needed))
 
 
-def _decode_pod(entry: Entry[ObjectView]) -> PodInfo | None:
+def _decode_pod(entry: Entry[ObjectView]) -> PeerPod | None:
     """Decode the fields of a stored pod that policies need. Return None if it is malformed."""
     try:
         pod = _POD_DECODER.decode(entry.row.value)
@@ -215,7 +215,7 @@ def _decode_pod(entry: Entry[ObjectView]) -> PodInfo | None:
     sidecars = (init for init in spec.init_containers if init.restart_policy == "Always")
     containers = (*spec.containers, *sidecars)
     ports = (port for container in containers for port in container.ports if port.name)
-    return PodInfo(
+    return PeerPod(
         entry.view.labels,
         entry.view.spec.node_name,
         tuple(filter(None, ips)),
