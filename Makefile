@@ -67,7 +67,7 @@ check: build ## format, lint, types, layers, licences, generated files, sizes
 	$(BIN)/python tools/kubernetes_stubs.py --check
 	$(BIN)/pytest tests/tidy -q
 
-test: rust-test python-test ## run everything that a change must pass
+test: $(if $(PART),,rust-test) python-test ## run everything that a change must pass, or one part: PART=jobs
 
 # The tests of TiKV's client need the stand-in, so plain `cargo test` lists them as ignored. The one
 # other ignored test is for `make test-slow`.
@@ -77,14 +77,14 @@ rust-test: $(VENV)/.synced peers
 	cargo test --workspace --locked -- --skip members_that_are_killed_often \
 	  $$(test -x tools/peers/bin/tikv && echo --include-ignored)
 
-# Tests often wait for their servers, so one more process than processors is faster. `make check`
+# Tests often wait for their servers, so three processes per core are faster than one. `make check`
 # runs tests/tidy.
 python-test: build peers promtool kubernetes newer-python store-under-test web-tools
-	$(BIN)/pytest -n $$(($$(nproc) + 1)) --dist worksteal -m "not slow" --ignore tests/tidy
+	$(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
 
 test-slow: build peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/csi-provisioner kubernetes programs store-under-test ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
-	TEST_EFFORT=20 $(BIN)/pytest -m "slow or effort" --timeout 7200
+	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
 # A store with faults on request, for the robustness tests. The features are those of the whole
 # workspace, so that the build reuses the results of `cargo test`.
@@ -230,7 +230,7 @@ tools/peers/bin/kine: tools/peers/kine/go.mod tools/peers/kine/go.sum
 	cd tools/peers/kine && mkdir -p ../bin && go build -o ../bin/ tool
 	@touch $@
 
-# All of Kubernetes' own tests, which take ten minutes of processor time to build. `go vet` would
+# All of Kubernetes' own tests, which take ten minutes of CPU time to build. `go vet` would
 # read all their dependencies again.
 tools/peers/bin/e2e.test: tools/peers/kubernetes_specs/go.mod tools/peers/kubernetes_specs/go.sum
 	cd tools/peers/kubernetes_specs && mkdir -p ../bin && \
@@ -245,7 +245,7 @@ tools/peers/bin/critest: tools/peers/critest/go.mod tools/peers/critest/go.sum
 	else cd tools/peers/critest && mkdir -p ../bin && \
 	  go test -c -vet=off -ldflags="-s -w" -o ../bin/critest sigs.k8s.io/cri-tools/cmd/critest; fi
 
-# For `make test-slow` only: it takes two minutes of processor time to build.
+# For `make test-slow` only: it takes two minutes of CPU time to build.
 tools/peers/bin/etcd-3.6: tools/peers/etcd36/go.mod tools/peers/etcd36/go.sum
 	@if ! command -v go >/dev/null; then \
 	  echo "peers: go is not installed, so tests against etcd 3.6 will be skipped"; \

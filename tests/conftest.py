@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 
 # gRPC reads this at its import. Its handlers abort some of the processes that tests start.
@@ -17,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-pytest_plugins = ("tests.support.skips", "tests.support.warm_start")
+pytest_plugins = ("tests.support.parts", "tests.support.skips", "tests.support.warm_start")
 
 # Processes that tests start inherit these variables.
 os.environ.update(NO_METADATA)
@@ -32,6 +33,11 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
         parameters = item.callspec.params.values() if hasattr(item, "callspec") else ()
         if any(value in ("3.6", "remote-etcd-3.6") for value in parameters if type(value) is str):
             item.add_marker(pytest.mark.slow)
+
+
+def pytest_collection_finish() -> None:
+    """Exclude modules and collected tests from garbage collections, which they slow down."""
+    gc.freeze()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -100,7 +100,7 @@ class WarmStarts:
         self._server: ForkServer | None = None
         self._lock = threading.Lock()
 
-    def execute(self, process: subprocess.Popen[Any], *arguments: Any) -> None:
+    def execute(self, process: subprocess.Popen[Any], *arguments: object) -> None:
         """Start the child of `process`."""
         options = _PARAMETERS.bind(process, *arguments).arguments
         command = options["args"]
@@ -113,7 +113,9 @@ class WarmStarts:
             "arguments": [os.fsdecode(argument) for argument in command],
             "environment": {name: os.fsdecode(value) for name, value in environment.items()},
             "directory": str(options["cwd"] or Path.cwd()),
-            "umask": int(re.findall(r"Umask:\s+(\d+)", Path("/proc/self/status").read_text())[0], 8),
+            "umask": int(
+                re.findall(r"Umask:\s+(\d+)", Path("/proc/self/status").read_text())[0], 8
+            ),
             "open_files": resource.getrlimit(resource.RLIMIT_NOFILE),
             "new_session": options["start_new_session"],
         }
@@ -142,9 +144,13 @@ def _read_at_import(environment: Mapping[str, str]) -> dict[str, str]:
 def warm_starts() -> Iterator[WarmStarts]:
     """Let `subprocess.Popen` fork the command, on Linux."""
     starts = WarmStarts()
+
+    def execute(process: subprocess.Popen[Any], *arguments: object) -> None:
+        starts.execute(process, *arguments)
+
     with pytest.MonkeyPatch.context() as patch:
         if sys.platform == "linux" and os.environ.get("TEST_COLD_START") != "1":
-            patch.setattr(subprocess.Popen, "_execute_child", lambda *given: starts.execute(*given))
+            patch.setattr(subprocess.Popen, "_execute_child", execute)
         yield starts
     starts.close()
 

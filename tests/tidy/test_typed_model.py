@@ -20,13 +20,15 @@ def misspelled(pod: Pod) -> None:
 """
 
 
-def test_misspelled_fields_fail_the_type_check() -> None:
+def test_misspelled_fields_fail_the_type_check(tmp_path: Path) -> None:
+    program = tmp_path / "misspelled.py"
+    program.write_text(PROGRAM)
     checked = subprocess.run(
-        [sys.executable, "-m", "mypy", "-c", PROGRAM],
+        [sys.executable, "-m", "mypy", program],
         cwd=ROOT,
         capture_output=True,
         text=True,
         check=False,
     )
-    rejected = set(re.findall(r'<string>:\d+: error: .*key "(\w+)"', checked.stdout))
+    rejected = set(re.findall(r'misspelled.py:\d+: error: .*key "(\w+)"', checked.stdout))
     assert rejected == {"indexed", "fetched", "assigned", "tested", "constructed"}, checked.stdout

@@ -57,6 +57,8 @@ def test_the_first_administrator_can_continue_at_once(
     file = tmp_path / "config" / "decube" / "tokens.json"
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     assert admin("access", "init", "--yes").returncode == 5
+    # The server writes its audit log in the background.
+    node.wait_until_written(node.directory / "data" / "audit.log", "\n")
     first = json.loads((node.directory / "data" / "audit.log").read_text().splitlines()[0])
     assert (first["user"], first["verb"], first["resource"]) == ("ada", "update", "access")
 

@@ -66,6 +66,7 @@ def test_the_port_chosen_for_0_is_in_the_node_file_and_the_log(tmp_path: Path) -
         node.kill()
 
 
+@pytest.mark.cold_start
 def test_python_and_rust_log_with_one_schema(node: NodeProcess) -> None:
     node.ensure_started()
     assert node.stop() == 0
@@ -157,6 +158,7 @@ def refuses(address: str) -> bool:
     return False
 
 
+@pytest.mark.cold_start
 def test_a_signal_during_the_start_exits_0(tmp_path: Path) -> None:
     cli = Cli({"DECUBE_NODE_DATA_DIR": str(tmp_path), "DECUBE_STORE_CONNECT_TIMEOUT": "1h"})
     with cli.start("up", "--endpoints", "127.0.0.1:1") as node:
@@ -208,6 +210,7 @@ def test_the_service_manager_is_notified_of_start_and_stop(
         assert manager.recv(256) == b"STOPPING=1"
 
 
+@pytest.mark.cold_start
 def test_an_idle_server_needs_little_memory(node: NodeProcess) -> None:
     node.ensure_started()
     assert httpx2.get(f"http://{node.rest_address}/api/v1/pods").status_code == 200

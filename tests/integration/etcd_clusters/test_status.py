@@ -7,6 +7,7 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
 from tests.support.managed_cluster import ManagedMachine, managed_cluster
 from tests.support.waiting import wait_until
 from tools.ports import free_port
@@ -104,6 +105,7 @@ def test_load_balancers_find_the_leader_and_the_replicas(tmp_path: Path) -> None
             assert len(answer_of(port, "/members")) == 3
 
 
+@pytest.mark.cold_start
 def test_an_idle_manager_is_small(tmp_path: Path) -> None:
     """The parser of the command line and rich stayed imported: 51 MB."""
     with managed_cluster(tmp_path, 1) as cluster:
