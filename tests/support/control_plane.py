@@ -38,29 +38,29 @@ class ControlPlane:
     def __init__(self, store: Store) -> None:
         self.store, self.clock = store, SystemClock()
         self.api = OwnApi(store, with_admission=True)
-        self.feeds = self.api.watch_caches
-        known = Listers(store, self.feeds, self.clock)
-        self.resources = Registry(store, self.clock, RandomIds(), listers=known)
+        self.caches = self.api.watch_caches
+        listers = Listers(store, self.caches, self.clock)
+        self.registry = Registry(store, self.clock, RandomIds(), listers=listers)
         self.supervisor = Supervisor(self.clock)
-        self.health = OrchestratorHealth(self.feeds, self.supervisor)
+        self.health = OrchestratorHealth(self.caches, self.supervisor)
 
     async def control(self) -> None:
         """Run the leader's work until cancelled."""
-        dependencies = (self.resources, self.feeds, self.clock)
+        dependencies = (self.registry, self.caches, self.clock)
         await self.supervisor.run(
             {
-                **controller_tasks(all_controllers(self.feeds), *dependencies),
+                **controller_tasks(all_controllers(self.caches), *dependencies),
                 "scheduler": partial(run_scheduler, *dependencies),
             }
         )
 
     async def create(self, item: Object) -> Object:
         """Create an object as a client does."""
-        return await self.resources.create(kind_named(item["kind"]), item, WriteOptions())
+        return await self.registry.create(kind_named(item["kind"]), item, WriteOptions())
 
     async def delete(self, kind: str, name: str) -> None:
         """Delete an object of the namespace `default`, or of none."""
-        await self.resources.delete(kind_named(kind), "default", name, DeleteOptions())
+        await self.registry.delete(kind_named(kind), "default", name, DeleteOptions())
 
     async def put(self, key: bytes, value: bytes) -> None:
         """Write a row as another client of the store does."""
@@ -69,7 +69,7 @@ class ControlPlane:
     def all(self, kind: str, prefix: str = "") -> list[Object]:
         """Return the cached objects whose names have a prefix."""
         found = kind_named(kind)
-        rows = [entry.row for entry in self.feeds.of(found).cache.entries()]
+        rows = [entry.row for entry in self.caches.of(found).cache.entries()]
         named = [row for row in rows if found.parse_key(row.key)[1].startswith(prefix)]
         return [decode(found, row.value, row.mod_revision) for row in named]
 
@@ -95,7 +95,7 @@ class ControlPlane:
 async def control_plane(store: Store) -> AsyncIterator[ControlPlane]:
     """Run a server on a store. A second call is a restart, with empty caches."""
     plane = ControlPlane(store)
-    tasks = [asyncio.create_task(plane.feeds.run()), asyncio.create_task(plane.control())]
+    tasks = [asyncio.create_task(plane.caches.run()), asyncio.create_task(plane.control())]
     try:
         yield plane
     finally:

@@ -70,9 +70,9 @@ def planning_controllers(caches: WatchCaches) -> list[Controller[Any]]:
 class Cluster:
     """The objects of a running control plane. Everything is in the namespace `default`."""
 
-    def __init__(self, resources: Registry, feeds: WatchCaches) -> None:
-        self.resources = resources
-        self.feeds = feeds
+    def __init__(self, registry: Registry, caches: WatchCaches) -> None:
+        self.registry = registry
+        self.caches = caches
         self.supervisor = Supervisor(SystemClock())
         self.status: Callable[[Object], Object | None] = running
         """Returns the status that a pod gets; None if it stays as it is."""
@@ -82,18 +82,18 @@ class Cluster:
     async def create(self, kind: ResourceKind, item: Object) -> Object:
         """Create an object."""
         metadata = {"namespace": "default", **item["metadata"]}
-        made = await self.resources.create(kind, {**item, "metadata": metadata}, WriteOptions())
+        made = await self.registry.create(kind, {**item, "metadata": metadata}, WriteOptions())
         return await self._seen(kind, made)
 
     async def _seen(self, kind: ResourceKind, item: Object) -> Object:
         """Return a written object when `all` has it."""
         revision = Revision(int(item["metadata"]["resourceVersion"]))
-        await self.feeds.of(kind).cache.wait_until(revision)
+        await self.caches.of(kind).cache.wait_until(revision)
         return item
 
     async def get(self, kind: ResourceKind, name: str) -> Object:
         """Return an object."""
-        return await self.resources.get(kind, "default", name)
+        return await self.registry.get(kind, "default", name)
 
     async def change(
         self, kind: ResourceKind, name: str, change: Callable[[Object], object], part: str = ""
@@ -105,18 +105,22 @@ class Cluster:
             return item
 
         options = WriteOptions(subresource=part)
-        found = await self.resources.update(kind, ("default", name), changed, options)
+        found = await self.registry.update(kind, ("default", name), changed, options)
         return await self._seen(kind, found)
 
     async def delete(self, kind: ResourceKind, name: str, policy: str = "Background") -> None:
         """Delete an object."""
         options = DeleteOptions(propagation_policy=policy)
-        item, _ = await self.resources.delete(kind, "default", name, options)
+        item, _ = await self.registry.delete(kind, "default", name, options)
         await self._seen(kind, item)
 
     def all(self, kind: ResourceKind) -> list[Object]:
         """Return all objects of a kind, as controllers see them."""
-        return list(Snapshot(lambda one: self.feeds.of(one).cache, SystemClock().now()).all(kind))
+        return list(
+            Snapshot(
+                lambda cached_kind: self.caches.of(cached_kind).cache, SystemClock().now()
+            ).all(kind)
+        )
 
     async def until(self, holds: Callable[[], object], what: str) -> None:
         """Wait for a state of the objects."""
@@ -131,10 +135,10 @@ class Cluster:
         """Wait until all pods run and no controller wants to change anything."""
 
         def is_settled() -> bool:
-            snapshot = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
+            snapshot = Snapshot(lambda kind: self.caches.of(kind).cache, SystemClock().now())
             return all(self.status(pod) is None for pod in self.all(PODS)) and not any(
                 controller.plan(item, snapshot).steps
-                for controller in planning_controllers(self.feeds)
+                for controller in planning_controllers(self.caches)
                 for item in snapshot.all(controller.kind)
             )
 
@@ -148,7 +152,7 @@ class Cluster:
 
     async def run_pods(self) -> None:
         """Do what agents do: start pods, and remove deleted ones."""
-        cache = self.feeds.of(PODS).cache
+        cache = self.caches.of(PODS).cache
         await cache.wait_until_loaded()
         async for events in cache.watch(cache.revision):
             for event in events:
@@ -156,13 +160,13 @@ class Cluster:
                     await self._serve(event.after)
 
     async def _serve(self, entry: Entry[ObjectView]) -> None:
-        snapshot = Snapshot(lambda kind: self.feeds.of(kind).cache, SystemClock().now())
+        snapshot = Snapshot(lambda kind: self.caches.of(kind).cache, SystemClock().now())
         pod = cast(Object, snapshot.decode(CachedObject(PODS, entry)))
         name = pod["metadata"]["name"]
         with suppress(StatusError):
             if pod["metadata"].get("deletionTimestamp"):
                 now = DeleteOptions(grace_period_seconds=0)
-                await self.resources.delete(PODS, "default", name, now)
+                await self.registry.delete(PODS, "default", name, now)
             elif (status := self.status(pod)) is not None and status != pod.get("status"):
                 await self.change(PODS, name, lambda item: item.update(status=status), "status")
 
@@ -183,29 +187,29 @@ async def cluster(
     """Run all controllers and an agent, on an embedded store that a test can wrap."""
     async with embedded() as opened:
         store = wrapped(opened)
-        resources, feeds = Registry(store, SystemClock(), RandomIds()), WatchCaches(store)
+        registry, caches = Registry(store, SystemClock(), RandomIds()), WatchCaches(store)
         namespace = {"metadata": {"name": "default"}, "spec": {"finalizers": ["kubernetes"]}}
-        await resources.create(NAMESPACES, namespace, WriteOptions())
-        found = Cluster(resources, feeds)
+        await registry.create(NAMESPACES, namespace, WriteOptions())
+        found = Cluster(registry, caches)
 
         async def control() -> None:
             own = WatchCaches(store)
             async with asyncio.TaskGroup() as group:
-                group.create_task(own.run(), name="feeds-of-controllers")
-                started = controller_tasks(all_controllers(own), resources, own, SystemClock())
+                group.create_task(own.run(), name="controller-caches")
+                started = controller_tasks(all_controllers(own), registry, own, SystemClock())
                 group.create_task(found.supervisor.run(started), name="control")
 
         async with asyncio.TaskGroup() as group:
             found.start = lambda: group.create_task(control(), name="controllers")
             found.controllers = found.start()
             tasks = [
-                group.create_task(feeds.run(), name="feeds"),
-                group.create_task(feeds.owner_graph.run(), name="relations"),
+                group.create_task(caches.run(), name="caches"),
+                group.create_task(caches.owner_graph.run(), name="owner-graph"),
                 group.create_task(found.run_pods(), name="agent"),
             ]
-            for controller in planning_controllers(feeds):
+            for controller in planning_controllers(caches):
                 for kind in controller.cached_kinds():
-                    await feeds.of(kind).cache.wait_until_loaded()
+                    await caches.of(kind).cache.wait_until_loaded()
             yield found
             assert not found.supervisor.problems()
             for task in (*tasks, found.controllers):

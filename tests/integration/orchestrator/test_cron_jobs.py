@@ -15,8 +15,8 @@ async def test_a_cron_job_runs_again_and_again() -> None:
         "jobTemplate": {"spec": {"template": {"spec": pod}}},
     }
     async with cluster() as running:
-        running.status = lambda one: (
-            None if one["status"]["phase"] == "Succeeded" else {"phase": "Succeeded"}
+        running.status = lambda pod: (
+            None if pod["status"]["phase"] == "Succeeded" else {"phase": "Succeeded"}
         )
         await running.create(CRON_JOBS, {"metadata": {"name": "c"}, "spec": spec})
         await running.until(lambda: running.all(JOBS), "the first Job exists")

@@ -45,9 +45,9 @@ def use_image(item: Object, image: str) -> None:
 def is_rolled_out(running: Cluster, generation: int) -> bool:
     """Return what `kubectl rollout status` waits for."""
     (item,) = running.all(DEPLOYMENTS)
-    status, wanted = item.get("status", {}), item["spec"]["replicas"]
+    status, desired = item.get("status", {}), item["spec"]["replicas"]
     return status.get("observedGeneration", 0) >= generation and all(
-        status.get(name, 0) == wanted
+        status.get(name, 0) == desired
         for name in ("replicas", "updatedReplicas", "availableReplicas")
     )
 
@@ -116,8 +116,8 @@ async def test_events_say_what_controllers_did(running: Cluster) -> None:
     await running.create(DEPLOYMENTS, deployment(2))
     await running.until(lambda: is_rolled_out(running, 1), "the pods run")
     (name,) = (item["metadata"]["name"] for item in running.all(REPLICA_SETS))
-    wanted = {f"Scaled up replica set {name} from 0 to 2"}
-    wanted |= {f"Created pod: {pod['metadata']['name']}" for pod in running.all(PODS)}
+    desired = {f"Scaled up replica set {name} from 0 to 2"}
+    desired |= {f"Created pod: {pod['metadata']['name']}" for pod in running.all(PODS)}
     await running.until(
-        lambda: wanted <= {event["message"] for event in running.all(events)}, "the events"
+        lambda: desired <= {event["message"] for event in running.all(events)}, "the events"
     )

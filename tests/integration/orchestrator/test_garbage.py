@@ -49,7 +49,7 @@ async def test_in_the_background_all_go_after_their_owner(running: Cluster) -> N
 
 
 async def test_in_the_foreground_the_owner_goes_last(running: Cluster) -> None:
-    caches = [running.feeds.of(kind).cache for kind in (DEPLOYMENTS, REPLICA_SETS, PODS)]
+    caches = [running.caches.of(kind).cache for kind in (DEPLOYMENTS, REPLICA_SETS, PODS)]
     before = caches[0].revision
     await running.delete(DEPLOYMENTS, "web", "Foreground")
     await running.until(lambda: left(running) == (0, 0, 0), "all are gone")
@@ -67,7 +67,7 @@ async def test_orphans_stay_and_can_be_adopted(running: Cluster) -> None:
     before = {pod["metadata"]["uid"] for pod in running.all(PODS)}
     await running.until(
         lambda: (
-            [one["metadata"]["uid"] for one in running.all(REPLICA_SETS)]
+            [replica_set["metadata"]["uid"] for replica_set in running.all(REPLICA_SETS)]
             not in ([], [old["metadata"]["uid"]])
         ),
         "the Deployment has a new ReplicaSet",
@@ -85,8 +85,12 @@ async def test_an_object_stays_while_one_of_its_owners_does(running: Cluster) ->
     await running.create(MAPS, {"metadata": {"name": "owned", "ownerReferences": owners}})
 
     def owners_left() -> list[str] | None:
-        found = [one["metadata"] for one in running.all(MAPS) if one["metadata"]["name"] == "owned"]
-        return [one["name"] for one in found[0]["ownerReferences"]] if found else None
+        found = [
+            config_map["metadata"]
+            for config_map in running.all(MAPS)
+            if config_map["metadata"]["name"] == "owned"
+        ]
+        return [owner["name"] for owner in found[0]["ownerReferences"]] if found else None
 
     await running.delete(MAPS, "a")
     await running.until(lambda: owners_left() == ["b"], "the reference is gone")
@@ -96,12 +100,12 @@ async def test_an_object_stays_while_one_of_its_owners_does(running: Cluster) ->
 
 async def test_a_namespace_goes_after_its_content(running: Cluster) -> None:
     await running.create(MAPS, {"metadata": {"name": "kept", "finalizers": ["example.com/wait"]}})
-    await running.resources.delete(NAMESPACES, "", "default", DeleteOptions())
+    await running.registry.delete(NAMESPACES, "", "default", DeleteOptions())
 
     def reasons() -> list[str]:
         (item,) = running.all(NAMESPACES)
         found = item["status"].get("conditions", ())
-        return [one["reason"] for one in found if one["status"] == "True"]
+        return [condition["reason"] for condition in found if condition["status"] == "True"]
 
     await running.until(reasons, "the namespace waits")
     assert reasons() == ["SomeResourcesRemain", "SomeFinalizersRemain"]

@@ -54,7 +54,11 @@ def status(running: Cluster) -> Object:
 
 def reasons(running: Cluster) -> list[str]:
     found = status(running).get("conditions", ())
-    return [f"{one['type']} {one['reason']}" for one in found if one["status"] == "True"]
+    return [
+        f"{condition['type']} {condition['reason']}"
+        for condition in found
+        if condition["status"] == "True"
+    ]
 
 
 def is_over(running: Cluster) -> bool:

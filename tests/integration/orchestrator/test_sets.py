@@ -77,7 +77,7 @@ async def test_a_stateful_set_starts_updates_and_ends_its_pods_in_order(running:
 async def test_a_daemon_set_follows_the_nodes(running: Cluster) -> None:
     async def add(name: str, **spec: object) -> None:
         node = {"metadata": {"name": name}, "spec": spec}
-        await running.resources.create(NODES, node, WriteOptions())
+        await running.registry.create(NODES, node, WriteOptions())
 
     def nodes() -> list[str]:
         return sorted(map(target_node_name, running.all(PODS)))

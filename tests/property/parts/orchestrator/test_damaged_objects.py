@@ -112,7 +112,7 @@ async def _run_samples(plane: ControlPlane, name: str) -> None:
         "the claim is bound": lambda: status("PersistentVolumeClaim").get("phase") == "Bound",
         "the StatefulSet has a pod": lambda: status("StatefulSet").get("replicas"),
         "the Job has a pod": lambda: status("Job").get("active"),
-        "the definition is served": lambda: plane.feeds.catalogue.find_by_kind(
+        "the definition is served": lambda: plane.caches.catalogue.find_by_kind(
             "example.com", name.title()
         ),
         "the Service has endpoints": lambda: plane.all("EndpointSlice", name),
@@ -133,7 +133,7 @@ async def _damage(plane: ControlPlane, rng: random.Random) -> list[tuple[Resourc
     """Store damaged copies of the objects of every kind, and return their keys."""
     rows = []
     for kind in _KINDS:
-        await plane.feeds.wait_until_synced(kind)
+        await plane.caches.wait_until_synced(kind)
         originals = _originals(plane, kind)
         for number in range(_COPIES + 1):
             item, name = rng.choice(originals), f"bad{number}"
@@ -180,13 +180,13 @@ async def test_damaged_objects_fail_alone(seed: int) -> None:
             path = f"{_url(kind, namespace)}/{name}?gracePeriodSeconds=0"
             deleted = await plane.api.send(Request("DELETE", path))
             assert deleted.status in (200, 404), (key, deleted.item)
-        await plane.until(lambda: not plane.feeds.unreadable(), "no unreadable row is left")
+        await plane.until(lambda: not plane.caches.unreadable(), "no unreadable row is left")
 
 
 def _failures(plane: ControlPlane, items: list[Object], kind: ResourceKind) -> Iterator[str]:
     """Plan for the objects named `second`, and return where that fails."""
     snapshot = snapshot_of(plane.clock.now(), *items)
-    for controller in planning_controllers(plane.feeds):
+    for controller in planning_controllers(plane.caches):
         for item in snapshot.all(controller.kind) if kind in controller.cached_kinds() else ():
             try:
                 if item["metadata"]["name"].startswith("second"):
@@ -208,7 +208,7 @@ async def test_no_damage_fails_the_plan_of_an_unrelated_object() -> None:
         )
         used = {
             kind
-            for controller in planning_controllers(plane.feeds)
+            for controller in planning_controllers(plane.caches)
             for kind in controller.cached_kinds()
         }
         intact = [item for kind in used for item in plane.all(kind.kind, "second")]
@@ -233,7 +233,7 @@ async def test_no_damage_breaks_admission() -> None:
     rng = random.Random(0)  # noqa: S311 - not a secret
     async with embedded() as store:
         plane = ControlPlane(store)
-        following = asyncio.create_task(plane.feeds.run())
+        following = asyncio.create_task(plane.caches.run())
         for item in originals:
             kind = kind_named(item["kind"])
             await plane.put(kind.key("first", "first"), encode(kind, item))
@@ -243,7 +243,7 @@ async def test_no_damage_breaks_admission() -> None:
             values = list(_damages(kind, item, "first", item["metadata"]["uid"]))
             for value in (*rng.sample(values, min(len(values), 10 * EFFORT)), encode(kind, item)):
                 await plane.put(kind.key("first", "first"), value)
-                await plane.feeds.of(kind).cache.wait_until(await plane.resources.revision())
+                await plane.caches.of(kind).cache.wait_until(await plane.registry.revision())
                 failures.update([f"{kind.kind}: {error}" async for error in _admit(plane)])
         following.cancel()
     assert not failures, "\n".join(sorted(failures))
@@ -256,7 +256,7 @@ async def _admit(plane: ControlPlane) -> AsyncIterator[str]:
     del claim["spec"]["storageClassName"]
     for item in (pod, sample("Pod", "plain", "first"), claim):
         try:
-            await plane.resources.create(
+            await plane.registry.create(
                 kind_named(item["kind"]), item, WriteOptions(is_dry_run=True)
             )
         except StatusError:
@@ -269,8 +269,8 @@ async def test_what_the_api_accepts_is_readable() -> None:
     """A stricter check than the API's would hide valid objects."""
     rng, dry_run = random.Random(0), WriteOptions(is_dry_run=True)  # noqa: S311 - not a secret
     hidden = set()
-    async with registry_with_admission() as resources:
-        await resources.create(
+    async with registry_with_admission() as registry:
+        await registry.create(
             kind_named("ServiceAccount"), sample("ServiceAccount", "default"), WriteOptions()
         )
         for kind in _KINDS:
@@ -279,7 +279,7 @@ async def test_what_the_api_accepts_is_readable() -> None:
             for value in rng.sample(values, min(len(values), 10 * EFFORT)):
                 sent = {**json.loads(value), "metadata": item["metadata"]}
                 with suppress(StatusError):
-                    stored = await resources.create(kind, sent, dry_run)
+                    stored = await registry.create(kind, sent, dry_run)
                     reason = unreadable_reason(_row(kind, stored, encode(kind, stored)))
                     hidden.add(reason and f"{kind.kind}: {reason}")
     assert hidden == {""}

@@ -30,11 +30,11 @@ async def test_a_policy_shows_which_expressions_have_wrong_types() -> None:
     }
     async with cluster() as found:
         policy = {"metadata": {"name": "size"}, "spec": spec}
-        await found.resources.create(VALIDATING_ADMISSION_POLICIES, policy, WriteOptions())
+        await found.registry.create(VALIDATING_ADMISSION_POLICIES, policy, WriteOptions())
         await found.until(
             lambda: any(
-                "observedGeneration" in one["status"]
-                for one in found.all(VALIDATING_ADMISSION_POLICIES)
+                "observedGeneration" in policy["status"]
+                for policy in found.all(VALIDATING_ADMISSION_POLICIES)
             ),
             "the policy is checked",
         )

@@ -44,10 +44,10 @@ def deployment(replicas: int = 10, image: str = "web:2", **spec: object) -> Json
 def replica_set(owner: Json, size: int, available: int, revision: int) -> Json:
     """Return the ReplicaSet of a Deployment's template."""
     item = new_replica_set(owner)
-    wanted = owner["spec"]["replicas"]
+    desired = owner["spec"]["replicas"]
     numbers = {
-        DESIRED_REPLICAS_ANNOTATION: f"{wanted}",
-        MAX_REPLICAS_ANNOTATION: f"{wanted + 3}",
+        DESIRED_REPLICAS_ANNOTATION: f"{desired}",
+        MAX_REPLICAS_ANNOTATION: f"{desired + 3}",
         REVISION_ANNOTATION: f"{revision}",
     }
     item["metadata"] |= {
@@ -82,12 +82,16 @@ def plan(item: Json, *sets: Json, now: datetime = NOW) -> Plan:
 
 def status_after(found: Plan, item: Json) -> Json:
     """Return the status that a plan writes."""
-    changes = [one for one in found.steps if isinstance(one, Update) and one.subresource]
+    changes = [step for step in found.steps if isinstance(step, Update) and step.subresource]
     return changes[-1].mutate(item)["status"]
 
 
 def reason(status: Json) -> str:
-    return next(one["reason"] for one in status["conditions"] if one["type"] == "Progressing")
+    return next(
+        condition["reason"]
+        for condition in status["conditions"]
+        if condition["type"] == "Progressing"
+    )
 
 
 def test_the_first_plan_creates_a_replica_set_with_all_pods() -> None:
@@ -112,7 +116,7 @@ def test_the_first_plan_creates_a_replica_set_with_all_pods() -> None:
         pytest.param((8, 7), (5, 0), [8, 5], id="wait also if an old pod stops to work"),
         pytest.param((8, 8), (5, 5), [3, 5], id="stop old pods as new ones start"),
         pytest.param((8, 4), (5, 5), [3, 5], id="stop old pods that do not work as well"),
-        pytest.param((8, 10), (5, 2), [6, 5], id="pods that are already ending do not count"),
+        pytest.param((8, 10), (5, 2), [6, 5], id="pods that are already terminating do not count"),
     ],
 )
 def test_an_update_goes_on_step_by_step(
@@ -140,7 +144,9 @@ def test_a_paused_update_only_takes_a_new_size() -> None:
 def test_an_old_template_gets_the_newest_revision() -> None:
     item = deployment(image="web:1")
     sets = replica_set(item, 0, 0, 1), replica_set(deployment(), 10, 10, 2)
-    change = next(one for one in plan(item, *sets).steps if one.name == sets[0]["metadata"]["name"])
+    change = next(
+        step for step in plan(item, *sets).steps if step.name == sets[0]["metadata"]["name"]
+    )
     annotations = change.mutate(sets[0])["metadata"]["annotations"]
     assert annotations[REVISION_ANNOTATION] == "3"
     assert annotations["deployment.kubernetes.io/revision-history"] == "1"

@@ -45,14 +45,14 @@ def service(**spec: object) -> Json:
     }
 
 
-def pod(number: int, *, ready: bool = True, ending: bool = False, **spec: object) -> Json:
+def pod(number: int, *, ready: bool = True, terminating: bool = False, **spec: object) -> Json:
     metadata: Json = {
         "name": f"web-{number:03}",
         "namespace": "default",
         "uid": f"{number}",
         "labels": {"app": "web"},
     }
-    if ending:
+    if terminating:
         metadata["deletionTimestamp"] = TIME
     condition = {"type": "Ready", "status": str(ready), "lastTransitionTime": TIME}
     status = {
@@ -86,7 +86,7 @@ def created(found: Plan, kind: object) -> list[Json]:
 
 def carried_out(found: Plan, *before: Json) -> list[Json]:
     """Return the slices after a plan."""
-    left = {one["metadata"]["name"]: one for one in before}
+    left = {obj["metadata"]["name"]: obj for obj in before}
     for number, step in enumerate(found.steps):
         if step.kind is not ENDPOINT_SLICES:
             continue
@@ -102,9 +102,9 @@ def carried_out(found: Plan, *before: Json) -> list[Json]:
 
 
 def test_an_endpoint_says_whether_its_pod_is_ready_serves_and_ends() -> None:
-    pods = [pod(1), pod(2, ready=False), pod(3, ending=True)]
+    pods = [pod(1), pod(2, ready=False), pod(3, terminating=True)]
     (found,) = created(plan(service(), NODE, *pods), ENDPOINT_SLICES)
-    assert [tuple(one["conditions"].values()) for one in found["endpoints"]] == [
+    assert [tuple(endpoint["conditions"].values()) for endpoint in found["endpoints"]] == [
         (True, True, False),
         (False, False, False),
         (False, True, True),
@@ -119,19 +119,19 @@ def test_an_endpoint_says_whether_its_pod_is_ready_serves_and_ends() -> None:
 
 
 def test_older_endpoints_have_no_pods_that_end() -> None:
-    pods = [pod(1), pod(2, ready=False), pod(3, ending=True)]
+    pods = [pod(1), pod(2, ready=False), pod(3, terminating=True)]
     (found,) = created(plan(service(), *pods), ENDPOINTS)
     (subset,) = found["subsets"]
-    assert [one["ip"] for one in subset["addresses"]] == ["10.244.0.1"]
-    assert [one["ip"] for one in subset["notReadyAddresses"]] == ["10.244.0.2"]
+    assert [address["ip"] for address in subset["addresses"]] == ["10.244.0.1"]
+    assert [address["ip"] for address in subset["notReadyAddresses"]] == ["10.244.0.2"]
     assert subset["ports"] == [{"name": "http", "port": 8080, "protocol": "TCP"}]
 
 
 def test_unready_pods_can_be_published() -> None:
     item = service(publishNotReadyAddresses=True, clusterIP="None")
-    found = plan(item, pod(1, ready=False), pod(2, ending=True))
+    found = plan(item, pod(1, ready=False), pod(2, terminating=True))
     (slices,), (endpoints,) = created(found, ENDPOINT_SLICES), created(found, ENDPOINTS)
-    assert [one["conditions"]["ready"] for one in slices["endpoints"]] == [True, True]
+    assert [endpoint["conditions"]["ready"] for endpoint in slices["endpoints"]] == [True, True]
     assert len(endpoints["subsets"][0]["addresses"]) == 2
     assert endpoints["metadata"]["labels"]["service.kubernetes.io/headless"] == ""
 
@@ -144,8 +144,10 @@ def test_pods_can_have_other_numbers_for_a_named_port() -> None:
     port = {"port": 80, "targetPort": "http", "protocol": "TCP"}
     found = plan(service(ports=[port]), with_port(1, 8080), with_port(2, 9090), pod(3))
     numbers = {
-        tuple(port["port"] for port in one["ports"] or ()): len(one["endpoints"])
-        for one in created(found, ENDPOINT_SLICES)
+        tuple(port["port"] for port in endpoint_slice["ports"] or ()): len(
+            endpoint_slice["endpoints"]
+        )
+        for endpoint_slice in created(found, ENDPOINT_SLICES)
     }
     assert numbers == {(8080,): 1, (9090,): 1, (): 1}
     (endpoints,) = created(found, ENDPOINTS)
@@ -157,28 +159,35 @@ def test_a_name_in_the_domain_of_the_service_is_published() -> None:
     (found,) = created(
         plan(service(), named, pod(2, hostname="b", subdomain="other")), ENDPOINT_SLICES
     )
-    assert [one.get("hostname") for one in found["endpoints"]] == ["a", None]
+    assert [endpoint.get("hostname") for endpoint in found["endpoints"]] == ["a", None]
 
 
 def test_a_slice_has_100_endpoints_and_the_others_stay() -> None:
     item, pods = service(), [pod(number) for number in range(1, 251)]
     slices = carried_out(plan(item, *pods))
-    assert sorted(len(one["endpoints"]) for one in slices) == [50, 100, 100]
+    assert sorted(len(endpoint_slice["endpoints"]) for endpoint_slice in slices) == [50, 100, 100]
     assert not [step for step in plan(item, *pods, *slices).steps if step.kind is ENDPOINT_SLICES]
     found = plan(item, *pods[1:], pod(251), *slices)
     assert len([step for step in found.steps if step.kind is ENDPOINT_SLICES]) == 1
-    assert sum(len(one["endpoints"]) for one in carried_out(found, *slices)) == 250
+    assert (
+        sum(len(endpoint_slice["endpoints"]) for endpoint_slice in carried_out(found, *slices))
+        == 250
+    )
 
 
 def test_a_service_without_pods_keeps_one_empty_slice() -> None:
     item = service()
     slices = carried_out(plan(item))
-    assert [one["endpoints"] for one in slices] == [None]
+    assert [endpoint_slice["endpoints"] for endpoint_slice in slices] == [None]
     assert not [step for step in plan(item, *slices).steps if step.kind is ENDPOINT_SLICES]
     filled = carried_out(plan(item, pod(1), *slices), *slices)
-    assert [one["metadata"]["name"] for one in filled] == [slices[0]["metadata"]["name"]]
+    assert [endpoint_slice["metadata"]["name"] for endpoint_slice in filled] == [
+        slices[0]["metadata"]["name"]
+    ]
     emptied = carried_out(plan(item, *filled), *filled)
-    assert [(one["endpoints"], one["ports"]) for one in emptied] == [(None, None)]
+    assert [
+        (endpoint_slice["endpoints"], endpoint_slice["ports"]) for endpoint_slice in emptied
+    ] == [(None, None)]
 
 
 @pytest.mark.parametrize("spec", [{"selector": None}, {"type": "ExternalName"}])
@@ -229,4 +238,7 @@ def test_the_service_of_the_api_leads_to_all_servers() -> None:
     ]
     assert made[0]["spec"]["clusterIP"] == "10.96.0.1"
     assert made[1]["subsets"][0]["addresses"] == [{"ip": "192.0.2.1"}, {"ip": "192.0.2.2"}]
-    assert [one["addresses"] for one in made[2]["endpoints"]] == [["192.0.2.1"], ["192.0.2.2"]]
+    assert [endpoint["addresses"] for endpoint in made[2]["endpoints"]] == [
+        ["192.0.2.1"],
+        ["192.0.2.2"],
+    ]

@@ -36,11 +36,11 @@ def item(name: str, *owners: str, **metadata: object) -> dict[str, Any]:
         {
             "apiVersion": "v1",
             "kind": "ConfigMap",
-            "name": one,
-            "uid": one,
+            "name": owner,
+            "uid": owner,
             "blockOwnerDeletion": True,
         }
-        for one in owners
+        for owner in owners
     ]
     own = {"name": name, "namespace": "default", "uid": name, "ownerReferences": references}
     return {"metadata": {**own, **metadata}}
@@ -49,7 +49,7 @@ def item(name: str, *owners: str, **metadata: object) -> dict[str, Any]:
 @asynccontextmanager
 async def relations(*items: dict[str, Any]) -> AsyncIterator[OwnerGraph]:
     async with embedded() as store:
-        puts = [Put(key(one["metadata"]["name"]), encode(MAPS, one)) for one in items]
+        puts = [Put(key(obj["metadata"]["name"]), encode(MAPS, obj)) for obj in items]
         await store.txn(Txn(success=tuple(puts)))
         found = OwnerGraph(store)
         running = asyncio.create_task(found.run())
@@ -81,16 +81,19 @@ async def test_an_owner_with_the_same_name_but_another_id_does_not_count() -> No
 
 
 async def test_an_owner_of_an_unknown_kind_keeps_its_objects() -> None:
-    one = item("a", "b")
-    one["metadata"]["ownerReferences"][0]["kind"] = "Unknown"
-    assert not await planned("a", one)
+    dependent = item("a", "b")
+    dependent["metadata"]["ownerReferences"][0]["kind"] = "Unknown"
+    assert not await planned("a", dependent)
 
 
 async def test_only_the_references_to_owners_that_are_gone_are_removed() -> None:
-    one = item("a", "b", "gone")
-    (step,) = await planned("a", one, item("b"))
+    dependent = item("a", "b", "gone")
+    (step,) = await planned("a", dependent, item("b"))
     assert isinstance(step, Update)
-    assert step.mutate(one)["metadata"]["ownerReferences"] == one["metadata"]["ownerReferences"][:1]
+    assert (
+        step.mutate(dependent)["metadata"]["ownerReferences"]
+        == dependent["metadata"]["ownerReferences"][:1]
+    )
 
 
 async def test_objects_that_own_each_other_do_not_wait_forever() -> None:
@@ -109,13 +112,15 @@ async def test_objects_that_own_each_other_do_not_wait_forever() -> None:
 async def test_an_object_that_changes_during_its_deletion_is_deleted_later() -> None:
     """It stayed forever, as did an owner that waited for its end."""
     async with embedded() as store:
-        one, clock = item("a", "gone"), ManualClock()
-        await store.txn(Txn(success=(Put(key("a"), encode(MAPS, one)),)))
-        known = OwnerGraph(store)
-        running = asyncio.create_task(known.run())
-        await known.wait_until(Revision(1))
+        dependent, clock = item("a", "gone"), ManualClock()
+        await store.txn(Txn(success=(Put(key("a"), encode(MAPS, dependent)),)))
+        graph = OwnerGraph(store)
+        running = asyncio.create_task(graph.run())
+        await graph.wait_until(Revision(1))
         running.cancel()  # it does not learn of the change
-        await store.txn(Txn(success=(Put(key("a"), encode(MAPS, {**one, "data": {"b": "c"}})),)))
-        resources = Registry(store, clock, SequentialIds())
-        context = ControllerContext(resources, WatchCaches(store), clock, "test")
-        assert await GarbageCollectorController(known).reconcile(key("a"), context) is not None
+        await store.txn(
+            Txn(success=(Put(key("a"), encode(MAPS, {**dependent, "data": {"b": "c"}})),))
+        )
+        registry = Registry(store, clock, SequentialIds())
+        context = ControllerContext(registry, WatchCaches(store), clock, "test")
+        assert await GarbageCollectorController(graph).reconcile(key("a"), context) is not None

@@ -72,7 +72,7 @@ def plan(item: Json, *pods: Json) -> Plan:
 
 
 def next_status(found: Plan, item: Json) -> Json:
-    (change,) = (one for one in found.steps if isinstance(one, Update) and one.subresource)
+    (change,) = (step for step in found.steps if isinstance(step, Update) and step.subresource)
     status: Json = change.mutate(item)["status"]
     return status
 
@@ -83,7 +83,7 @@ def created(found: Plan) -> list[Json]:
 
 
 def released(found: Plan) -> list[str]:
-    return [one.name for one in found.steps if isinstance(one, Update) and not one.subresource]
+    return [step.name for step in found.steps if isinstance(step, Update) and not step.subresource]
 
 
 def test_a_pod_is_listed_then_released_then_counted() -> None:
@@ -113,7 +113,7 @@ def test_with_a_limit_for_each_index_only_that_index_fails() -> None:
     last = pod(item, "p1", "Failed", **{COMPLETION_INDEX: "1", INDEX_FAILURE_COUNT: "1"})
     found = plan(item, again, last)
     assert next_status(found, item)["failedIndexes"] == "1"
-    notes = [one["metadata"]["annotations"] for one in created(found)]
+    notes = [new_pod["metadata"]["annotations"] for new_pod in created(found)]
     assert notes == [
         {COMPLETION_INDEX: "0", INDEX_FAILURE_COUNT: "1"},
         {COMPLETION_INDEX: "2", INDEX_FAILURE_COUNT: "0"},
@@ -160,7 +160,7 @@ def test_the_first_rule_that_matches_decides(rule: Json, counts: bool, message: 
 
 def changed(found: Plan, item: Json) -> Json:
     """Return the metadata of an object after the plan's first change."""
-    change = next(one for one in found.steps if isinstance(one, Update))
+    change = next(step for step in found.steps if isinstance(step, Update))
     metadata: Json = change.mutate(deepcopy(item))["metadata"]
     return metadata
 

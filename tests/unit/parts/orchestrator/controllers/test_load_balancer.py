@@ -14,7 +14,7 @@ NOW = datetime(2026, 1, 1, tzinfo=UTC)
 
 
 def service(*addresses: str, manager: str = FIELD_MANAGER, **spec: object) -> Json:
-    balancer = {"ingress": [{"ip": one} for one in addresses]} if addresses else {}
+    balancer = {"ingress": [{"ip": address} for address in addresses]} if addresses else {}
     written = {"manager": manager, "fieldsV1": {"f:status": {"f:loadBalancer": {}}}}
     return {
         "apiVersion": "v1",
@@ -45,7 +45,7 @@ def addresses(item: Json, *others: Json) -> list[str]:
     for step in LoadBalancerController().plan(item, snapshot_of(NOW, item, *others)).steps:
         assert isinstance(step, Update)
         item = step.mutate(item)
-    return [one["ip"] for one in item["status"]["loadBalancer"].get("ingress", ())]
+    return [address["ip"] for address in item["status"]["loadBalancer"].get("ingress", ())]
 
 
 def test_all_nodes_that_work_pass_connections_on() -> None:

@@ -32,22 +32,22 @@ def chosen(ranges: NodeIpamController, item: Json, *others: Json) -> str:
 
 def test_new_nodes_get_different_ranges() -> None:
     ranges, old = NodeIpamController(), node("old", "10.240.0.0/24")
-    one, two = node("one"), node("two")
-    assert chosen(ranges, one, two, old) == "10.240.1.0/24"
-    assert chosen(ranges, two, one, old) == "10.240.2.0/24"
-    assert chosen(ranges, one, two, old) == "10.240.1.0/24"
+    first, second = node("one"), node("two")
+    assert chosen(ranges, first, second, old) == "10.240.1.0/24"
+    assert chosen(ranges, second, first, old) == "10.240.2.0/24"
+    assert chosen(ranges, first, second, old) == "10.240.1.0/24"
 
 
 def test_a_range_that_is_taken_is_not_tried_again() -> None:
-    ranges, one = NodeIpamController(), node("one")
-    assert chosen(ranges, one) == "10.240.0.0/24"
-    (step,) = ranges.plan(one, snapshot_of(NOW, one, last_rejection="it is taken")).steps
+    ranges, first = NodeIpamController(), node("one")
+    assert chosen(ranges, first) == "10.240.0.0/24"
+    (step,) = ranges.plan(first, snapshot_of(NOW, first, last_rejection="it is taken")).steps
     assert isinstance(step, Update)
-    assert step.mutate(one)["spec"]["podCIDR"] == "10.240.1.0/24"
+    assert step.mutate(first)["spec"]["podCIDR"] == "10.240.1.0/24"
 
 
 def test_thousands_of_nodes_are_read_once() -> None:
-    """Each new node had the server read all others, and for 10,000 it answered nobody else."""
+    """Each new node had the server read all others, and for 10,000 it served no other request."""
     nodes = [node(f"node-{number}") for number in range(500)]
     ranges, snapshot = NodeIpamController(), snapshot_of(NOW, *nodes)
     assert all(ranges.plan(item, snapshot).steps for item in nodes)

@@ -63,7 +63,7 @@ def test_taints_follow_the_conditions() -> None:
     own = {"key": "dedicated", "effect": "NoSchedule"}
     new = node("n1", "False", own, unschedulable=True)
     taints = with_condition_taints(new, STAMP)["spec"]["taints"]
-    assert [(one["key"], one["effect"]) for one in taints] == [
+    assert [(taint["key"], taint["effect"]) for taint in taints] == [
         ("dedicated", "NoSchedule"),
         ("node.kubernetes.io/not-ready", "NoSchedule"),
         ("node.kubernetes.io/unschedulable", "NoSchedule"),
@@ -77,7 +77,10 @@ def test_taints_follow_the_conditions() -> None:
 def test_a_new_node_gets_no_pods_yet() -> None:
     sent: Json = {"spec": {"taints": [{"key": "a", "effect": "NoSchedule"}]}}
     new = with_not_ready_taint(sent)
-    assert [one["key"] for one in new["spec"]["taints"]] == ["a", "node.kubernetes.io/not-ready"]
+    assert [taint["key"] for taint in new["spec"]["taints"]] == [
+        "a",
+        "node.kubernetes.io/not-ready",
+    ]
     assert with_not_ready_taint(new) == new
     for wrong in ({"spec": "x"}, {"spec": {"taints": "a"}}):
         assert with_not_ready_taint(wrong) == wrong
@@ -106,16 +109,16 @@ def test_pods_leave_after_the_time_that_they_tolerate() -> None:
     assert evicted(30) == ({"now", "later"}, None)
 
 
-def test_pods_of_a_silent_node_get_no_requests() -> None:
+def test_pods_of_an_unreachable_node_get_no_requests() -> None:
     """An agent that still works may say that its pod is ready: that was overwritten forever."""
-    silent = with_condition_taints(node("n1", "Unknown"), STAMP)
-    nodes, snapshot = NodeLifecycleController(), snapshot_of(NOW, silent, pod("a"))
-    after = changed(nodes.plan(silent, snapshot), pod("a"))
+    unreachable = with_condition_taints(node("n1", "Unknown"), STAMP)
+    nodes, snapshot = NodeLifecycleController(), snapshot_of(NOW, unreachable, pod("a"))
+    after = changed(nodes.plan(unreachable, snapshot), pod("a"))
     assert after["status"]["conditions"][0]["status"] == "False"
-    assert nodes.plan(silent, snapshot).steps == []
+    assert nodes.plan(unreachable, snapshot).steps == []
 
 
-def test_a_node_is_silent_after_its_grace_period() -> None:
+def test_a_node_is_unreachable_after_its_grace_period() -> None:
     renewed = {"n1": 0.0}
     health = NodeHealthTracker()
     snapshot = snapshot_of(NOW, node())
@@ -125,12 +128,12 @@ def test_a_node_is_silent_after_its_grace_period() -> None:
     ((step,),) = health.plan(snapshot, 1031 + NODE_MONITOR_GRACE_S, renewed.__getitem__)
     assert isinstance(step, Update)
     conditions = step.mutate(node())["status"]["conditions"]
-    assert {one["status"] for one in conditions} == {"Unknown"}
+    assert {condition["status"] for condition in conditions} == {"Unknown"}
     assert conditions[0]["message"] == "Kubelet stopped posting node status."
     assert len(conditions) == 4
 
 
-def test_a_look_at_many_nodes_has_pauses() -> None:
+def test_a_pass_over_many_nodes_yields_in_batches() -> None:
     """With 10,000 nodes, all requests waited for 40 ms every five seconds."""
     health = NodeHealthTracker()
     snapshot = snapshot_of(NOW, *(node(f"n{number}", "") for number in range(1000)))
@@ -189,5 +192,5 @@ def test_pods_that_cannot_confirm_their_end_wait_for_an_administrator() -> None:
     ):
         steps = NodeLifecycleController().plan(found, snapshot_of(NOW, found, stuck)).steps
         assert [
-            (one.name, one.grace_period_s) for one in steps if isinstance(one, Delete)
+            (step.name, step.grace_period_s) for step in steps if isinstance(step, Delete)
         ] == expected

@@ -84,9 +84,9 @@ def test_a_pod_without_a_controller_is_adopted_and_one_with_other_labels_release
 def test_a_rejection_is_reported_until_a_plan_succeeds() -> None:
     item = replica_set(1)
     (change,) = (
-        one for one in plan(item, last_rejection="no quota").steps if isinstance(one, Update)
+        step for step in plan(item, last_rejection="no quota").steps if isinstance(step, Update)
     )
     item = change.mutate(item)
     assert item["status"]["conditions"][0]["message"] == "no quota"
-    (change,) = (one for one in plan(item).steps if isinstance(one, Update))
+    (change,) = (step for step in plan(item).steps if isinstance(step, Update))
     assert "conditions" not in change.mutate(item)["status"]

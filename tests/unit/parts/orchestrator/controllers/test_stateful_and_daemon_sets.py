@@ -74,18 +74,20 @@ def test_pods_start_in_order(policy: str, ready: str, started: list[str], ended:
     item = stateful_set(podManagementPolicy=policy)
     pods = [pod(f"db-{number}", owner=item) for number in ready]
     steps = StatefulSetController().plan(item, snapshot_of(NOW, item, *pods)).steps
-    created = [one.obj["metadata"] for one in steps if isinstance(one, Create)]  # type: ignore[misc]
+    created = [step.obj["metadata"] for step in steps if isinstance(step, Create)]
     assert [
-        one["name"] for one in created if one["name"].startswith("db-") and len(one["name"]) == 4
+        metadata["name"]
+        for metadata in created
+        if metadata["name"].startswith("db-") and len(metadata["name"]) == 4
     ] == started  # type: ignore[index]
-    assert [one.name for one in steps if isinstance(one, Delete)] == ended
+    assert [step.name for step in steps if isinstance(step, Delete)] == ended
 
 
 def test_a_pod_that_does_not_work_stops_an_ordered_update() -> None:
     item = stateful_set()
     pods = [pod(f"db-{number}", owner=item, ready=number != 1) for number in range(3)]
     steps = StatefulSetController().plan(item, snapshot_of(NOW, item, *pods)).steps
-    assert not any(isinstance(one, Delete) for one in steps)
+    assert not any(isinstance(step, Delete) for step in steps)
 
 
 def test_the_partition_keeps_the_first_pods() -> None:
@@ -93,7 +95,7 @@ def test_the_partition_keeps_the_first_pods() -> None:
     item = stateful_set(updateStrategy=rolling)
     pods = [pod(f"db-{number}", owner=item) for number in range(3)]
     steps = StatefulSetController().plan(item, snapshot_of(NOW, item, *pods)).steps
-    assert not any(isinstance(one, Delete) for one in steps)
+    assert not any(isinstance(step, Delete) for step in steps)
 
 
 def node(name: str, **spec: object) -> Json:
@@ -106,10 +108,16 @@ def node(name: str, **spec: object) -> Json:
     [
         (
             {"key": "node.kubernetes.io/unschedulable", "effect": "NoSchedule"},
-            NodeEligibility(True, True),
-        ),  # noqa: FBT003
-        ({"key": "gpu", "effect": "NoSchedule"}, NodeEligibility(False, True)),  # noqa: FBT003
-        ({"key": "gpu", "effect": "NoExecute"}, NodeEligibility(False, False)),  # noqa: FBT003
+            NodeEligibility(should_run=True, should_continue_running=True),
+        ),
+        (
+            {"key": "gpu", "effect": "NoSchedule"},
+            NodeEligibility(should_run=False, should_continue_running=True),
+        ),
+        (
+            {"key": "gpu", "effect": "NoExecute"},
+            NodeEligibility(should_run=False, should_continue_running=False),
+        ),
     ],
 )
 def test_taints_keep_daemons_away(taint: Json, fit: NodeEligibility) -> None:
@@ -121,7 +129,7 @@ def test_taints_keep_daemons_away(taint: Json, fit: NodeEligibility) -> None:
 
 
 @pytest.mark.parametrize(
-    ("rolling", "ready", "starting", "ending"),
+    ("rolling", "ready", "created_count", "deleted"),
     [
         ({"maxUnavailable": 2}, 4, 0, 2),
         ({"maxUnavailable": 2}, 3, 0, 2),
@@ -130,7 +138,7 @@ def test_taints_keep_daemons_away(taint: Json, fit: NodeEligibility) -> None:
     ],
 )
 def test_an_update_of_daemons_has_limits(
-    rolling: Json, ready: int, starting: int, ending: int
+    rolling: Json, ready: int, created_count: int, deleted: int
 ) -> None:
     names = "abcd"
     pods = [pod(name, ready=number < ready) for number, name in enumerate(names)]
@@ -138,7 +146,10 @@ def test_an_update_of_daemons_has_limits(
     item = {"spec": {"updateStrategy": {"rollingUpdate": rolling}}}
     daemons = DaemonRollout(item, pods, fits, "new", NOW)
     daemons.rolling_update()
-    assert (len(daemons.nodes_needing_pods), len(daemons.pods_to_delete)) == (starting, ending)
+    assert (len(daemons.nodes_needing_pods), len(daemons.pods_to_delete)) == (
+        created_count,
+        deleted,
+    )
 
 
 def test_an_eviction_counts_until_its_pod_is_deleted() -> None:
@@ -153,7 +164,7 @@ def test_an_eviction_counts_until_its_pod_is_deleted() -> None:
     stored = snapshot.get(DisruptionController.kind, "default", "db")
     assert stored is not None
     found = DisruptionController().plan(stored, snapshot)
-    (change,) = (one for one in found.steps if isinstance(one, Update))
+    (change,) = (step for step in found.steps if isinstance(step, Update))
     status = change.mutate(stored)["status"]
     assert (status["currentHealthy"], status["disruptionsAllowed"]) == (2, 1)
     assert (status["disruptedPods"], found.requeue_after_s) == ({"a": "2026-01-01T00:00:30Z"}, 91)

@@ -42,17 +42,17 @@ CONTAINER = {"name": "a", "image": "a", "resources": {"requests": {"cpu": "1"}}}
 class Scene:
     """A Deployment with an autoscaler, on a manual clock."""
 
-    def __init__(self, resources: Registry, feeds: WatchCaches, clock: ManualClock) -> None:
-        self.resources = resources
-        self.feeds = feeds
+    def __init__(self, registry: Registry, caches: WatchCaches, clock: ManualClock) -> None:
+        self.registry = registry
+        self.caches = caches
         self.clock = clock
         self.usage = UsageCache(clock)
         self.reconciler = ObjectReconciler(HorizontalPodAutoscalerController(self.usage))
-        self.context = ControllerContext(resources, feeds, clock, "horizontal-pod-autoscaler")
+        self.context = ControllerContext(registry, caches, clock, "horizontal-pod-autoscaler")
 
     async def create(self, kind: ResourceKind, name: str, **fields: object) -> None:
         metadata = {"name": name, "namespace": "default", "labels": LABELS}
-        await self.resources.create(kind, {"metadata": metadata, **fields}, WriteOptions())
+        await self.registry.create(kind, {"metadata": metadata, **fields}, WriteOptions())
 
     async def add_pod(self, name: str) -> None:
         now = rfc3339(self.clock.now())
@@ -60,8 +60,8 @@ class Scene:
         ready = {"type": "Ready", "status": "True", "lastTransitionTime": now}
         status = {"phase": "Running", "startTime": now, "conditions": [ready]}
         options = WriteOptions(subresource="status")
-        place = ("default", name)
-        await self.resources.update(PODS, place, lambda pod: {**pod, "status": status}, options)
+        key = ("default", name)
+        await self.registry.update(PODS, key, lambda pod: {**pod, "status": status}, options)
 
     def report(self, pod: str, cpu_milli: int) -> None:
         used = {"name": "a", "cpuNanoCores": cpu_milli * 10**6, "memoryBytes": 0}
@@ -71,14 +71,14 @@ class Scene:
 
     async def reconcile(self) -> Object:
         """Reconcile the autoscaler once, and return it."""
-        newest = Revision(await self.resources.revision())
+        newest = Revision(await self.registry.revision())
         for kind in (PODS, HORIZONTAL_POD_AUTOSCALERS):
-            await self.feeds.of(kind).cache.wait_until(newest)
+            await self.caches.of(kind).cache.wait_until(newest)
         assert await self.reconciler.reconcile(KEY, self.context) == 15
-        return await self.resources.get(HORIZONTAL_POD_AUTOSCALERS, *KEY)
+        return await self.registry.get(HORIZONTAL_POD_AUTOSCALERS, *KEY)
 
     async def size(self) -> int:
-        found: int = (await self.resources.get(DEPLOYMENTS, *KEY))["spec"]["replicas"]
+        found: int = (await self.registry.get(DEPLOYMENTS, *KEY))["spec"]["replicas"]
         return found
 
 
@@ -86,14 +86,14 @@ class Scene:
 async def scene(**spec: Any) -> AsyncIterator[Scene]:  # noqa: ANN401
     async with embedded() as store:
         clock = ManualClock()
-        resources, feeds = Registry(store, clock, SequentialIds()), WatchCaches(store)
+        registry, caches = Registry(store, clock, SequentialIds()), WatchCaches(store)
         namespaces = kind_of("v1", "Namespace")
-        await resources.create(namespaces, {"metadata": {"name": "default"}}, WriteOptions())
-        found = Scene(resources, feeds, clock)
-        running = asyncio.create_task(feeds.run())
+        await registry.create(namespaces, {"metadata": {"name": "default"}}, WriteOptions())
+        found = Scene(registry, caches, clock)
+        running = asyncio.create_task(caches.run())
         template = {"metadata": {"labels": LABELS}, "spec": {"containers": [CONTAINER]}}
-        wanted = {"replicas": 1, "selector": {"matchLabels": LABELS}, "template": template}
-        await found.create(DEPLOYMENTS, "web", spec=wanted)
+        desired = {"replicas": 1, "selector": {"matchLabels": LABELS}, "template": template}
+        await found.create(DEPLOYMENTS, "web", spec=desired)
         target = {"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"}
         await found.create(
             HORIZONTAL_POD_AUTOSCALERS,
@@ -105,7 +105,10 @@ async def scene(**spec: Any) -> AsyncIterator[Scene]:  # noqa: ANN401
 
 
 def conditions(item: Object) -> dict[str, tuple[str, str]]:
-    return {one["type"]: (one["status"], one["reason"]) for one in item["status"]["conditions"]}
+    return {
+        condition["type"]: (condition["status"], condition["reason"])
+        for condition in item["status"]["conditions"]
+    }
 
 
 async def test_a_busy_deployment_grows_and_shrinks_later() -> None:

@@ -40,7 +40,7 @@ def needed(target: ResourceTarget, *milli: int | None, others: tuple[Json, ...] 
         for number, used in enumerate(milli)
         if used is not None
     }
-    samples |= {one["metadata"]["name"]: PodMetric(2000, NOW, 10) for one in others}
+    samples |= {extra["metadata"]["name"]: PodMetric(2000, NOW, 10) for extra in others}
     found = [*pods, *others]
     return calculate_replicas(found, samples, target, len(found), NOW).replicas
 

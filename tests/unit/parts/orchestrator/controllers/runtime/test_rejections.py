@@ -22,11 +22,11 @@ WITH_CONDITION = ("Deployment", "ReplicaSet", "ReplicationController")
 WITH_PODS = ("ReplicaSet", "ReplicationController", "StatefulSet", "DaemonSet", "Job")
 
 
-async def deny(plane: ControlPlane, operation: str, *resources: str) -> None:
+async def deny(plane: ControlPlane, operation: str, *registry: str) -> None:
     policy = sample("ValidatingAdmissionPolicy", "deny")
     rule = {"apiGroups": ["*"], "apiVersions": ["*"], "operations": [operation]}
     policy["spec"] = {
-        "matchConstraints": {"resourceRules": [{**rule, "resources": list(resources)}]},
+        "matchConstraints": {"resourceRules": [{**rule, "resources": list(registry)}]},
         "validations": [{"expression": "false", "message": "not-here"}],
     }
     binding = sample("ValidatingAdmissionPolicyBinding", "deny")
@@ -40,7 +40,7 @@ async def enforce(plane: ControlPlane, level: str) -> None:
         namespace["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] = level
         return namespace
 
-    await plane.resources.update(kind_named("Namespace"), ("", "default"), label, WriteOptions())
+    await plane.registry.update(kind_named("Namespace"), ("", "default"), label, WriteOptions())
 
 
 def failures(plane: ControlPlane) -> list[str]:
@@ -97,7 +97,7 @@ async def test_rejected_claims_jobs_and_replica_sets_are_reported() -> None:
             return {**cron_job, "status": {"lastScheduleTime": "2020-01-01T00:00:00Z"}}
 
         status = WriteOptions(subresource="status")
-        await plane.resources.update(kind_named("CronJob"), ("default", "web"), overdue, status)
+        await plane.registry.update(kind_named("CronJob"), ("default", "web"), overdue, status)
         await until_event(plane, "StatefulSet", "FailedCreate", "Claim data-web-0", "not-here")
         await until_event(plane, "Deployment", "ReplicaSetCreateError", "not-here")
         await until_event(plane, "CronJob", "FailedCreate", "Error creating job", "not-here")
@@ -115,7 +115,7 @@ async def test_a_rejected_deletion_is_not_a_failed_creation() -> None:
             return {**item, "spec": {**item["spec"], "replicas": 0}}
 
         replica_sets = kind_named("ReplicaSet")
-        await plane.resources.update(replica_sets, ("default", "web"), emptied, WriteOptions())
+        await plane.registry.update(replica_sets, ("default", "web"), emptied, WriteOptions())
         await until_event(plane, "ReplicaSet", "FailedDelete", "Error deleting", "not-here")
         await plane.until(lambda: failures(plane) == ["FailedDelete"], "ReplicaFailure")
         assert not plane.events("ReplicaSet", "FailedCreate")

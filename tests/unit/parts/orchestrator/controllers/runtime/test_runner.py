@@ -115,16 +115,16 @@ async def test_changes_of_many_pods_are_planned_for_together() -> None:
     """A plan reads all pods of its owner: one for each changed pod would be quadratic work."""
     clock, counting = ManualClock(), Counting()
     async with embedded() as store, asyncio.TaskGroup() as group:
-        resources, feeds = Registry(store, clock, SequentialIds()), WatchCaches(store)
-        await resources.create(
+        registry, caches = Registry(store, clock, SequentialIds()), WatchCaches(store)
+        await registry.create(
             kind_of("v1", "Namespace"), {"metadata": {"name": "default"}}, WriteOptions()
         )
         item = replica_set("a", 200)
         item["metadata"]["namespace"] = "default"
-        await resources.create(REPLICA_SETS, item, WriteOptions())
-        running = run_controller(counting, resources, feeds, clock)
-        tasks = [group.create_task(feeds.run()), group.create_task(running)]
-        cache = feeds.of(PODS).cache
+        await registry.create(REPLICA_SETS, item, WriteOptions())
+        running = run_controller(counting, registry, caches, clock)
+        tasks = [group.create_task(caches.run()), group.create_task(running)]
+        cache = caches.of(PODS).cache
 
         async def settle() -> int:
             """Let the controller do all that is due, and return the number of its plans."""
@@ -132,7 +132,7 @@ async def test_changes_of_many_pods_are_planned_for_together() -> None:
             while before != counting.plans:
                 before = counting.plans
                 await clock.advance(1)
-                await cache.wait_until(Revision(await resources.revision()))
+                await cache.wait_until(Revision(await registry.revision()))
                 for _ in range(100):
                     await asyncio.sleep(0)
             return counting.plans
@@ -142,9 +142,9 @@ async def test_changes_of_many_pods_are_planned_for_together() -> None:
                 await settle()
         before = await settle()
         for entry in list(cache.entries()):
-            place = PODS.parse_key(entry.row.key)
+            key = PODS.parse_key(entry.row.key)
             status = WriteOptions(subresource="status")
-            await resources.update(PODS, place, partial(with_phase, "Running"), status)
+            await registry.update(PODS, key, partial(with_phase, "Running"), status)
         assert await settle() - before < 10
         for task in tasks:
             task.cancel()

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 async def damage(plane: ControlPlane, kind: str, name: str, namespace: str = "default") -> None:
     found = kind_named(kind)
     await plane.put(found.key(namespace, name), b"not JSON")
-    await plane.feeds.of(found).cache.wait_until(Revision(await plane.resources.revision()))
+    await plane.caches.of(found).cache.wait_until(Revision(await plane.registry.revision()))
 
 
 async def collect_garbage(plane: ControlPlane) -> None:
@@ -35,7 +35,7 @@ async def collect_garbage(plane: ControlPlane) -> None:
     marker = sample("Lease", "marker")
     marker["metadata"]["ownerReferences"] = [owner]
     created = await plane.create(marker)
-    cache = plane.feeds.of(kind_named("Lease")).cache
+    cache = plane.caches.of(kind_named("Lease")).cache
     await cache.wait_until(Revision(int(created["metadata"]["resourceVersion"])))
     await plane.until(lambda: not plane.all("Lease"), "the marker is collected")
 
@@ -51,11 +51,11 @@ async def test_dependents_stay_until_their_unreadable_owner_is_deleted() -> None
             await damage(plane, "Deployment", "web")
         async with control_plane(store) as plane:
             await collect_garbage(plane)
-            await plane.resources.get(kind_named("ReplicaSet"), "default", name)
+            await plane.registry.get(kind_named("ReplicaSet"), "default", name)
 
             orphan = DeleteOptions(propagation_policy="Orphan")
             with pytest.raises(StatusError, match="cannot be orphaned"):
-                await plane.resources.delete(kind_named("Deployment"), "default", "web", orphan)
+                await plane.registry.delete(kind_named("Deployment"), "default", "web", orphan)
             await plane.delete("Deployment", "web")
             await plane.until(lambda: not plane.all("Pod"), "the dependents are collected")
 
@@ -66,9 +66,9 @@ async def test_a_watch_sees_no_deletion_until_the_row_is_deleted() -> None:
         pod, pods = await plane.create(sample("Pod", "web")), kind_named("Pod")
         everything = SelectionPredicate(pods)
         seen = int(pod["metadata"]["resourceVersion"])
-        watch = await plane.feeds.of(pods).subscribe("", everything, seen)
+        watch = await plane.caches.of(pods).subscribe("", everything, seen)
         await damage(plane, "Pod", "web")
-        deleted, _ = await plane.resources.delete(pods, "default", "web", DeleteOptions())
+        deleted, _ = await plane.registry.delete(pods, "default", "web", DeleteOptions())
         deletions: list[int] = []
         while not deletions:
             changes = await watch.next(30)
@@ -93,7 +93,7 @@ async def test_after_a_restart_no_plan_takes_an_unreadable_object_for_absent() -
                 lambda: plane.events("PersistentVolumeClaim", "UnreadablePod"), "an event"
             )
             await plane.until(lambda: plane.all("DaemonSet") and plane.all("Pod"), "the caches")
-            snapshot = Snapshot(lambda kind: plane.feeds.of(kind).cache, plane.clock.now())
+            snapshot = Snapshot(lambda kind: plane.caches.of(kind).cache, plane.clock.now())
             with pytest.raises(Corrupt, match="nodes web is unreadable"):
                 snapshot.get(kind_named("Node"), "", "web")
             steps = DaemonSetController().plan(plane.all("DaemonSet")[0], snapshot).steps
@@ -133,7 +133,7 @@ async def test_an_unreadable_budget_allows_no_eviction() -> None:
         pod = {**await plane.create(sample("Pod", "web")), "status": {"phase": "Running"}}
         await damage(plane, "PodDisruptionBudget", "web")
         with pytest.raises(StatusError, match="default/web is unreadable"):
-            await evict(plane.store, plane.resources, plane.clock, pod, DeleteOptions())
+            await evict(plane.store, plane.registry, plane.clock, pod, DeleteOptions())
 
 
 async def test_an_unreadable_quota_does_not_block_its_namespace() -> None:

@@ -85,8 +85,12 @@ def test_some_drivers_need_no_attachments() -> None:
     ("holder", "expected"),
     [
         pytest.param(node("a"), [], id="mounted"),
-        pytest.param(node("a", ready="Unknown", since_s=300), [], id="silent for five minutes"),
-        pytest.param(node("a", ready="Unknown", since_s=400), ["-to-a"], id="silent for longer"),
+        pytest.param(
+            node("a", ready="Unknown", since_s=300), [], id="unreachable for five minutes"
+        ),
+        pytest.param(
+            node("a", ready="Unknown", since_s=400), ["-to-a"], id="unreachable for longer"
+        ),
         pytest.param(
             node("a", taint="node.kubernetes.io/out-of-service"), ["-to-a"], id="out of service"
         ),

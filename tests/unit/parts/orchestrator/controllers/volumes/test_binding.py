@@ -105,8 +105,8 @@ def test_a_claim_gets_the_smallest_volume_that_suits() -> None:
 
 
 def test_a_selector_limits_the_volumes() -> None:
-    wanted = claim(selector={"matchLabels": {"name": "b"}})
-    assert settle(wanted, volume("a"), volume("b"))["data"]["spec"]["volumeName"] == "b"
+    desired = claim(selector={"matchLabels": {"name": "b"}})
+    assert settle(desired, volume("a"), volume("b"))["data"]["spec"]["volumeName"] == "b"
 
 
 def test_a_reserved_volume_comes_first() -> None:
@@ -115,9 +115,9 @@ def test_a_reserved_volume_comes_first() -> None:
 
 
 def test_a_claim_waits_for_its_first_consumer() -> None:
-    wanted = claim(storageClassName="fast")
+    desired = claim(storageClassName="fast")
     kind = storage_class(volumeBindingMode="WaitForFirstConsumer")
-    found = plan(wanted, kind, volume("a", storageClassName="fast"))
+    found = plan(desired, kind, volume("a", storageClassName="fast"))
     assert (found.steps, [event.reason for event in found.events]) == ([], ["WaitForFirstConsumer"])
 
 
