@@ -12,14 +12,13 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, update
+from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import ClusterRole
 from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES
 from decube.parts.orchestrator.registry.aggregated_roles import aggregated_rules
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
     from decube.parts.orchestrator.model.metadata import ObjectKey
 
@@ -28,13 +27,11 @@ class _AggregationRule(msgspec.Struct, rename="camel"):
     aggregation_rule: msgspec.Raw = msgspec.Raw(b"")
 
 
-_AGGREGATION_RULE: Final = msgspec.json.Decoder(_AggregationRule)
+_AGGREGATION_RULE: Final = partial_decoder(_AggregationRule, memoize=True)
 
 
-def _aggregated_roles(_: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
-    for role in snapshot.scan(CLUSTER_ROLES):
-        if role.decode_memoized(_AGGREGATION_RULE).aggregation_rule:
-            yield role.key
+def _aggregated_roles(_: CachedObject, snapshot: Snapshot) -> list[ObjectKey]:
+    return snapshot.keys_where(CLUSTER_ROLES, _AGGREGATION_RULE, lambda role: role.aggregation_rule)
 
 
 class ClusterRoleAggregationController(Controller[ClusterRole]):

@@ -14,6 +14,7 @@ from typing_extensions import override
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, Plan, update
+from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import (
     Watch,
     service_of_slice,
@@ -33,8 +34,6 @@ from decube.parts.orchestrator.model.networks import SERVICE_NAME
 from decube.parts.orchestrator.model.taints import TAINT_NOT_READY, TAINT_UNREACHABLE, taints_of
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
 _EXCLUDE_NODE_LABEL: Final = "node.kubernetes.io/exclude-from-external-load-balancers"
@@ -48,13 +47,13 @@ class _ServiceType(msgspec.Struct):
     spec: _SpecType = msgspec.field(default_factory=_SpecType)
 
 
-_SERVICE_TYPE: Final = msgspec.json.Decoder(_ServiceType)
+_SERVICE_TYPE: Final = partial_decoder(_ServiceType, memoize=True)
 
 
-def _load_balancer_services(_: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
-    for service in snapshot.scan(SERVICES):
-        if service.decode_memoized(_SERVICE_TYPE).spec.type == "LoadBalancer":
-            yield service.key
+def _load_balancer_services(_: CachedObject, snapshot: Snapshot) -> list[ObjectKey]:
+    return snapshot.keys_where(
+        SERVICES, _SERVICE_TYPE, lambda service: service.spec.type == "LoadBalancer"
+    )
 
 
 class LoadBalancerController(Controller[Service]):

@@ -9,6 +9,7 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, update
+from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch, same_key, spec_changed
 from decube.parts.orchestrator.model.api import Node
 from decube.parts.orchestrator.model.kinds import NODES
@@ -34,7 +35,7 @@ class _NodeCidr(msgspec.Struct):
     spec: _SpecCidr = msgspec.field(default_factory=_SpecCidr)
 
 
-_NODE_CIDR: Final = msgspec.json.Decoder(_NodeCidr)
+_NODE_CIDR: Final = partial_decoder(_NodeCidr)
 
 
 class NodeIpamController(Controller[Node]):

@@ -10,6 +10,7 @@ from typing_extensions import override
 from decube.model.selector import Selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, Step, earliest, update_status
+from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.controllers.workloads.adoption import claim_objects, watch_orphans
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
 from decube.parts.orchestrator.controllers.workloads.pods import (
@@ -63,7 +64,7 @@ class _MapSelector(msgspec.Struct):
     spec: _SpecSelector
 
 
-_MAP_SELECTOR: Final = msgspec.json.Decoder(_MapSelector)
+_MAP_SELECTOR: Final = partial_decoder(_MapSelector)
 
 
 def _map_selector_of(replication_controller: CachedObject) -> Selector:
@@ -196,7 +197,7 @@ class _PodSummary(TypedDict, total=False):
     status: _StatusSummary
 
 
-_POD_SUMMARY: Final = msgspec.json.Decoder(_PodSummary)
+_POD_SUMMARY: Final = partial_decoder(_PodSummary)
 
 
 class _PodSummaryCache:

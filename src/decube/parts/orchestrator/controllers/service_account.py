@@ -11,6 +11,7 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, delete, update
+from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import MapFunc, Watch
 from decube.parts.orchestrator.identity.account_tokens import legacy_token
 from decube.parts.orchestrator.model.api import (
@@ -113,7 +114,7 @@ class _SecretType(msgspec.Struct):
     type: str = ""
 
 
-_SECRET_TYPE: Final = msgspec.json.Decoder(_SecretType)
+_SECRET_TYPE: Final = partial_decoder(_SecretType)
 
 
 def _token_secret(secret: CachedObject[Secret], _: Snapshot) -> Iterator[ObjectKey]:

@@ -28,6 +28,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     warning,
     with_events,
 )
+from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch, same_key, service_of_slice
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
 from decube.parts.orchestrator.model.api import (
@@ -77,15 +78,16 @@ class _ServiceSelector(msgspec.Struct):
     spec: _SpecSelector = msgspec.field(default_factory=_SpecSelector)
 
 
-_SERVICE_SELECTOR: Final = msgspec.json.Decoder(_ServiceSelector)
+_SERVICE_SELECTOR: Final = partial_decoder(_ServiceSelector, memoize=True)
 
 
-def _services_selecting(pod: CachedObject[Pod], snapshot: Snapshot) -> Iterator[ObjectKey]:
+def _services_selecting(pod: CachedObject[Pod], snapshot: Snapshot) -> list[ObjectKey]:
     labels = pod.labels.items()
-    for service in snapshot.scan(SERVICES, pod.namespace):
-        selector = service.decode_memoized(_SERVICE_SELECTOR).spec.selector
-        if selector and selector.items() <= labels:
-            yield service.key
+
+    def selects_pod(service: _ServiceSelector) -> object:
+        return (selector := service.spec.selector) and selector.items() <= labels
+
+    return snapshot.keys_where(SERVICES, _SERVICE_SELECTOR, selects_pod, pod.namespace)
 
 
 class EndpointSliceController(Controller[Service]):

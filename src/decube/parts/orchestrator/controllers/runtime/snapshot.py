@@ -7,8 +7,9 @@ Code that scans many objects uses `CachedObject`, whose key, labels and owner ne
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, Final, Generic, Protocol, cast
+from typing import TYPE_CHECKING, Any, Final, Generic, Protocol
 
+import msgspec
 from typing_extensions import TypeVar
 
 from decube.kit.errors import Corrupt
@@ -29,8 +30,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
     from datetime import datetime
 
-    import msgspec
-
     from decube.model.selector import Selector
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.model.api import Pod
@@ -38,7 +37,7 @@ if TYPE_CHECKING:
 
 _ObjectT_co = TypeVar("_ObjectT_co", covariant=True, default=Any)
 _PartialT = TypeVar("_PartialT")
-_MEMOIZED_MAX: Final = 8192
+_MEMOIZED_MAX: Final = 4096
 
 
 class Indexer(Protocol):
@@ -106,18 +105,20 @@ class CachedObject(Generic[_ObjectT_co]):
         """`spec.nodeName` of a pod, "" if it is not scheduled."""
         return self.entry.view.spec.node_name
 
-    def decode_partial(self, decoder: msgspec.json.Decoder[_PartialT]) -> _PartialT:
-        """Decode only the fields that the decoder's type declares. Skipping the rest is cheap."""
-        return decoder.decode(self.entry.row.value)
-
-    def decode_memoized(self, decoder: msgspec.json.Decoder[_PartialT]) -> _PartialT:
-        """Like `decode_partial`, for objects that are scanned on every event. Do not mutate."""
-        return cast(_PartialT, _decode_memoized(decoder, self.entry.row.value))
+    def decode_partial(self, decoder: Callable[[bytes], _PartialT]) -> _PartialT:
+        """Decode only a few fields, with a function from `partial_decoder`."""
+        return decoder(self.entry.row.value)
 
 
-@lru_cache(_MEMOIZED_MAX)
-def _decode_memoized(decoder: msgspec.json.Decoder[object], value: bytes) -> object:
-    return decoder.decode(value)
+def partial_decoder(
+    partial_type: type[_PartialT], *, memoize: bool = False
+) -> Callable[[bytes], _PartialT]:
+    """Return a function that decodes the fields that a type declares, and skips all others.
+
+    Set `memoize` for kinds that are scanned on every event. Callers must not mutate the results.
+    """
+    decoder = msgspec.json.Decoder(partial_type).decode
+    return lru_cache(_MEMOIZED_MAX)(decoder) if memoize else decoder
 
 
 class Snapshot:
@@ -189,9 +190,28 @@ class Snapshot:
         self, kind: ResourceKind[AnyObjectT], namespace: str | None = None
     ) -> Iterator[CachedObject[AnyObjectT]]:
         """Return the objects of a kind, optionally of one namespace, without decoding them."""
+        return (CachedObject(kind, entry) for entry in self._entries(kind, namespace))
+
+    def keys_where(
+        self,
+        kind: ResourceKind,
+        decoder: Callable[[bytes], _PartialT],
+        predicate: Callable[[_PartialT], object],
+        namespace: str | None = None,
+    ) -> list[ObjectKey]:
+        """Return the keys of the objects whose partially decoded fields satisfy a predicate."""
+        entries = self._entries(kind, namespace)
+        return [
+            kind.parse_key(entry.row.key)
+            for entry in entries
+            if predicate(decoder(entry.row.value))
+        ]
+
+    def _entries(self, kind: ResourceKind, namespace: str | None) -> list[Entry[ObjectView]]:
         indexer = self._indexer_of(kind)
-        entries = indexer.entries() if namespace is None else indexer.select("namespace", namespace)
-        return (CachedObject(kind, entry) for entry in list(entries))
+        return list(
+            indexer.entries() if namespace is None else indexer.select("namespace", namespace)
+        )
 
     def scan_owned(
         self, kind: ResourceKind[AnyObjectT], owner_uid: str

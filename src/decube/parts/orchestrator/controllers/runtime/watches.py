@@ -10,7 +10,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
+from decube.parts.orchestrator.controllers.runtime.snapshot import (
+    CachedObject,
+    Snapshot,
+    partial_decoder,
+)
 from decube.parts.orchestrator.model.metadata import ObjectKey
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 
@@ -73,7 +77,7 @@ class _RawSpec(msgspec.Struct):
     spec: msgspec.Raw = msgspec.Raw(b"")
 
 
-_RAW_SPEC: Final = msgspec.json.Decoder(_RawSpec)
+_RAW_SPEC: Final = partial_decoder(_RawSpec)
 
 
 def spec_changed(old: CachedObject | None, new: CachedObject | None) -> bool:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
+from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.volumes import ephemeral_claim_name
 
@@ -78,8 +79,8 @@ class _StorageObject(_Partial, frozen=True):
     status: _StorageStatus = _StorageStatus()
 
 
-_POD: Final = msgspec.json.Decoder(_Pod)
-_STORAGE_OBJECT: Final = msgspec.json.Decoder(_StorageObject)
+_POD: Final = partial_decoder(_Pod)
+_STORAGE_OBJECT: Final = partial_decoder(_StorageObject, memoize=True)
 
 
 def claim_names_of(pod: CachedObject[Pod]) -> list[str]:
@@ -108,21 +109,21 @@ def scheduled_pods_using(claim_key: ObjectKey, snapshot: Snapshot) -> Iterator[C
 
 def bound_volume_name(claim: CachedObject[PersistentVolumeClaim]) -> str:
     """Return `spec.volumeName` of a claim in the phase Bound, else ""."""
-    fields = claim.decode_memoized(_STORAGE_OBJECT)
+    fields = claim.decode_partial(_STORAGE_OBJECT)
     return fields.spec.volume_name if fields.status.phase == "Bound" else ""
 
 
 def claim_key_of(volume: CachedObject[PersistentVolume]) -> ObjectKey:
     """Return the namespace and name in a volume's `claimRef`, which are empty without one."""
-    reference = volume.decode_memoized(_STORAGE_OBJECT).spec.claim_ref
+    reference = volume.decode_partial(_STORAGE_OBJECT).spec.claim_ref
     return reference.namespace, reference.name
 
 
 def csi_driver_of(volume: CachedObject[PersistentVolume]) -> str:
     """Return `spec.csi.driver` of a volume, or ""."""
-    return volume.decode_memoized(_STORAGE_OBJECT).spec.csi.driver
+    return volume.decode_partial(_STORAGE_OBJECT).spec.csi.driver
 
 
 def attached_volume_name(attachment: CachedObject[VolumeAttachment]) -> str:
     """Return `spec.source.persistentVolumeName` of a VolumeAttachment, or ""."""
-    return attachment.decode_memoized(_STORAGE_OBJECT).spec.source.persistent_volume_name
+    return attachment.decode_partial(_STORAGE_OBJECT).spec.source.persistent_volume_name

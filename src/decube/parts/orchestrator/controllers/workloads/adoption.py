@@ -13,6 +13,7 @@ import msgspec
 from decube.model.label_selector import LabelSelector, read_selector
 from decube.model.selector import EVERYTHING, Selector
 from decube.parts.orchestrator.controllers.runtime.plan import Step, update
+from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch
 from decube.parts.orchestrator.model.api import (
     DaemonSet,
@@ -57,7 +58,7 @@ class _OwnerSelector(msgspec.Struct):
     spec: _SpecSelector = msgspec.field(default_factory=_SpecSelector)
 
 
-_OWNER_SELECTOR: Final = msgspec.json.Decoder(_OwnerSelector)
+_OWNER_SELECTOR: Final = partial_decoder(_OwnerSelector)
 
 
 def _label_selector_of(owner: CachedObject) -> Selector:
