@@ -83,10 +83,17 @@ _POD: Final = partial_decoder(_Pod)
 _STORAGE_OBJECT: Final = partial_decoder(_StorageObject, memoize=True)
 
 
+def _volumes_of(pod: CachedObject[Pod]) -> tuple[_PodVolume, ...]:
+    try:
+        return pod.decode_partial(_POD).spec.volumes or ()
+    except msgspec.ValidationError:
+        return ()  # a record of the flat pod API, whose `spec` is not validated
+
+
 def claim_names_of(pod: CachedObject[Pod]) -> list[str]:
     """Return the names of the claims that a pod mounts, including generic ephemeral volumes."""
     names = []
-    for volume in pod.decode_partial(_POD).spec.volumes or ():
+    for volume in _volumes_of(pod):
         if volume.persistent_volume_claim is not None:
             names.append(volume.persistent_volume_claim.claim_name)
         if volume.ephemeral is not None:
@@ -96,8 +103,7 @@ def claim_names_of(pod: CachedObject[Pod]) -> list[str]:
 
 def has_ephemeral_volume(pod: CachedObject[Pod]) -> bool:
     """Return whether a pod has a generic ephemeral volume."""
-    volumes = pod.decode_partial(_POD).spec.volumes or ()
-    return any(volume.ephemeral is not None for volume in volumes)
+    return any(volume.ephemeral is not None for volume in _volumes_of(pod))
 
 
 def scheduled_pods_using(claim_key: ObjectKey, snapshot: Snapshot) -> Iterator[CachedObject[Pod]]:

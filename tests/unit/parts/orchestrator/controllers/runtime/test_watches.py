@@ -134,3 +134,10 @@ def test_any_cluster_role_enqueues_the_aggregated_ones() -> None:
     aggregated = build(CLUSTER_ROLES, "view", aggregationRule={})
     plain = build(CLUSTER_ROLES, "plain")
     assert enqueued(ClusterRoleAggregationController(), plain, aggregated) == {"view"}
+
+
+def test_a_record_with_arbitrary_volumes_enqueues_nothing() -> None:
+    """The flat pod API does not validate `spec`, and a failing watch resyncs all objects."""
+    record = build(PODS, "a", spec={"nodeName": "a", "volumes": "anything"})
+    assert enqueued(EphemeralVolumeController(), record) == set()
+    assert enqueued(AttachDetachController(), record) == set()
