@@ -32,6 +32,12 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
     with_annotations,
 )
+from decube.parts.orchestrator.model.service_accounts import (
+    ACCOUNT_NAME_ANNOTATION,
+    ACCOUNT_UID_ANNOTATION,
+    ROOT_CA_CONFIG_MAP,
+    TOKEN_SECRET_TYPE,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -40,16 +46,12 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.identity.token_key import TokenKey
 
 _DEFAULT_SERVICE_ACCOUNT: Final = "default"
-_ROOT_CA_CONFIG_MAP: Final = "kube-root-ca.crt"
 _ROOT_CA_ANNOTATIONS: Final = {
     "kubernetes.io/description": "Contains a CA bundle that can be used to verify the "
     "kube-apiserver when using internal endpoints such as the internal service IP or "
     "kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes "
     "clusters."
 }
-_TOKEN_SECRET_TYPE: Final = "kubernetes.io/service-account-token"  # noqa: S105 - not a secret
-_ACCOUNT_NAME_ANNOTATION: Final = "kubernetes.io/service-account.name"
-_ACCOUNT_UID_ANNOTATION: Final = "kubernetes.io/service-account.uid"
 _ACCOUNT_CACHE_GRACE: Final = timedelta(seconds=10)
 """How long a new token Secret waits for its ServiceAccount to appear in the cache."""
 _ACCOUNT_POLL_S: Final = 1.0
@@ -84,7 +86,7 @@ class RootCaPublisherController(Controller[Namespace]):
 
     name = "root-ca-certificate-publisher-controller"
     kind = NAMESPACES
-    watches = (Watch(CONFIG_MAPS, _namespace_if_named(_ROOT_CA_CONFIG_MAP)),)
+    watches = (Watch(CONFIG_MAPS, _namespace_if_named(ROOT_CA_CONFIG_MAP)),)
 
     def __init__(self, ca_certificate: str) -> None:
         self._data = {"ca.crt": ca_certificate}
@@ -93,11 +95,11 @@ class RootCaPublisherController(Controller[Namespace]):
     def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
         if is_terminating(namespace):
             return Plan()
-        config_map = snapshot.get(CONFIG_MAPS, name_of(namespace), _ROOT_CA_CONFIG_MAP)
+        config_map = snapshot.get(CONFIG_MAPS, name_of(namespace), ROOT_CA_CONFIG_MAP)
         if config_map is None:
             metadata: ObjectMeta = {
                 "namespace": name_of(namespace),
-                "name": _ROOT_CA_CONFIG_MAP,
+                "name": ROOT_CA_CONFIG_MAP,
                 "annotations": _ROOT_CA_ANNOTATIONS,
             }
             config_map = {"metadata": metadata, "data": self._data}
@@ -118,7 +120,7 @@ _SECRET_TYPE: Final = partial_decoder(_SecretType)
 
 
 def _token_secret(secret: CachedObject[Secret], _: Snapshot) -> Iterator[ObjectKey]:
-    if secret.decode_partial(_SECRET_TYPE).type == _TOKEN_SECRET_TYPE:
+    if secret.decode_partial(_SECRET_TYPE).type == TOKEN_SECRET_TYPE:
         yield secret.key
 
 
@@ -143,11 +145,11 @@ class ServiceAccountTokenController(Controller[Secret]):
 
     @override
     def plan(self, secret: Secret, snapshot: Snapshot) -> Plan:
-        if secret.get("type") != _TOKEN_SECRET_TYPE or is_terminating(secret):
+        if secret.get("type") != TOKEN_SECRET_TYPE or is_terminating(secret):
             return Plan()
         annotations, namespace = annotations_of(secret), namespace_of(secret)
-        account_name = annotations.get(_ACCOUNT_NAME_ANNOTATION, "")
-        account_uid = annotations.get(_ACCOUNT_UID_ANNOTATION)
+        account_name = annotations.get(ACCOUNT_NAME_ANNOTATION, "")
+        account_uid = annotations.get(ACCOUNT_UID_ANNOTATION)
         account = snapshot.get(SERVICE_ACCOUNTS, namespace, account_name)
         if account is None or account_uid not in (None, uid_of(account)):
             age = snapshot.now - datetime.fromisoformat(secret["metadata"]["creationTimestamp"])
@@ -165,7 +167,7 @@ class ServiceAccountTokenController(Controller[Secret]):
             return Plan()
 
         def mutate(current: Secret) -> Secret:
-            current = with_annotations(current, {_ACCOUNT_UID_ANNOTATION: uid_of(account)})
+            current = with_annotations(current, {ACCOUNT_UID_ANNOTATION: uid_of(account)})
             return {**current, "data": {**current.get("data", {}), **data}}
 
         return Plan([update(secret, mutate)])

@@ -22,6 +22,7 @@ from decube.kit.encryption import UnknownSecret, UnreadableValue
 from decube.model.recovery import below, decode_object, name_in
 from decube.objects.kind import ROOT
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS, revocation_key
+from decube.parts.orchestrator.model.service_accounts import TOKEN_SECRET_TYPE
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -43,7 +44,6 @@ SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
 """The prefixes of the rows that the plan reads only as a `summary`."""
 PREFIXES: Final = (REVOCATIONS, _POD_RANGES, *SUMMARIZED)
 _PERMANENT: Final = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
-_TOKEN_TYPE: Final = "kubernetes.io/service-account-token"  # noqa: S105 - a type
 
 
 class _Metadata(msgspec.Struct):
@@ -87,7 +87,7 @@ def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
             stored = _OBJECTS.decode(encryption.decrypt(stored.encrypted, "secret", key))
     except (msgspec.DecodeError, UnicodeDecodeError, UnknownSecret, UnreadableValue):
         stored = _StoredObject()
-    identity, is_token = stored.metadata.uid, stored.type == _TOKEN_TYPE
+    identity, is_token = stored.metadata.uid, stored.type == TOKEN_SECRET_TYPE
     if is_token and stored.data is not None:
         identity += hashlib.sha256(stored.data.token.encode()).hexdigest()
     node = stored.spec.node_name if stored.spec is not None else ""

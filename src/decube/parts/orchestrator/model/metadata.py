@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Final, TypeAlias, TypeVar, cast
 
 from typing_extensions import ReadOnly, TypedDict
 
@@ -10,6 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Mapping
 
     from decube.parts.orchestrator.model.api import ObjectMeta, ObjectReference, OwnerReference
+
+LAST_APPLIED_ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
 Object = dict[str, Any]
 """An object without a static type, like `Unstructured`: for storage, patches, custom resources."""

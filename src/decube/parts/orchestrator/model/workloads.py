@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
+TRACKING_FINALIZER: Final = "batch.kubernetes.io/job-tracking"
+"""Keeps a Job's pod until the Job controller has counted it."""
 DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
 """The annotation that counts the changes of a DaemonSet's pod template."""
 

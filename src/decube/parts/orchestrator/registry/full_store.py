@@ -18,6 +18,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local,
     state_of,
 )
+from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 from decube.store.limits import QUOTA
 from decube.store.types import KeyRange, RangeRequest
 
@@ -35,7 +36,7 @@ _GROWTH_BYTES_MAX: Final = 4096
 """How much an update may enlarge an object and still count as part of a deletion."""
 _RELEASING_KINDS: Final = ("jobs.batch", "persistentvolumes")
 """The kinds whose `status` must be updated before a deleted pod or volume can be removed."""
-_SKIPPABLE_FINALIZERS: Final = (FOREGROUND, "batch.kubernetes.io/job-tracking")
+_SKIPPABLE_FINALIZERS: Final = (FOREGROUND, TRACKING_FINALIZER)
 """Finalizers that only order or count deletions, and protect no data."""
 
 

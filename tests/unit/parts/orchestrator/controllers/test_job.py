@@ -16,12 +16,11 @@ from decube.parts.orchestrator.controllers.job.failure_policy import match_pod_f
 from decube.parts.orchestrator.controllers.job.tracking import (
     COMPLETION_INDEX,
     INDEX_FAILURE_COUNT,
-    TRACKING_FINALIZER,
     format_indexes,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
-from decube.parts.orchestrator.model.workloads import parse_completion_indexes
+from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER, parse_completion_indexes
 
 NOW = datetime(2026, 1, 1, 0, 1, tzinfo=UTC)
 

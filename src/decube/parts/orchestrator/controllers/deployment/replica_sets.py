@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.controllers.workloads.counts import parse_count, scale_int_or_percent
 from decube.parts.orchestrator.controllers.workloads.history import template_hash
 from decube.parts.orchestrator.model.metadata import (
+    LAST_APPLIED_ANNOTATION,
     annotations_of,
     controller_reference,
     is_terminating,
@@ -29,7 +30,7 @@ REVISION_HISTORY_ANNOTATION: Final = "deployment.kubernetes.io/revision-history"
 DESIRED_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/max-replicas"
 _ANNOTATIONS_TO_SKIP: Final = (
-    "kubectl.kubernetes.io/last-applied-configuration",
+    LAST_APPLIED_ANNOTATION,
     "deprecated.deployment.rollback.to",
     REVISION_ANNOTATION,
     REVISION_HISTORY_ANNOTATION,

@@ -30,7 +30,13 @@ from decube.parts.orchestrator.controllers.runtime.watches import (
 from decube.parts.orchestrator.controllers.workloads.counts import omit_empty
 from decube.parts.orchestrator.model.api import Endpoint, EndpointPort, Endpoints
 from decube.parts.orchestrator.model.kinds import ENDPOINT_SLICES, ENDPOINTS, SERVICES
-from decube.parts.orchestrator.model.metadata import annotations_of, key_of, labels_of, name_of
+from decube.parts.orchestrator.model.metadata import (
+    LAST_APPLIED_ANNOTATION,
+    annotations_of,
+    key_of,
+    labels_of,
+    name_of,
+)
 from decube.parts.orchestrator.model.networks import SERVICE_NAME
 
 if TYPE_CHECKING:
@@ -40,10 +46,7 @@ if TYPE_CHECKING:
 
 SKIP_MIRROR_LABEL: Final = "endpointslice.kubernetes.io/skip-mirror"
 _LEADER_ELECTION_ANNOTATION: Final = "control-plane.alpha.kubernetes.io/leader"
-_ANNOTATIONS_TO_SKIP: Final = (
-    LAST_CHANGE_TRIGGER_TIME,
-    "kubectl.kubernetes.io/last-applied-configuration",
-)
+_ANNOTATIONS_TO_SKIP: Final = (LAST_CHANGE_TRIGGER_TIME, LAST_APPLIED_ANNOTATION)
 _MANAGED_BY: Final = "endpointslicemirroring-controller.k8s.io"
 _ENDPOINTS_PER_SLICE_MAX: Final = 1000
 

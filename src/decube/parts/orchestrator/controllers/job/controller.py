@@ -20,11 +20,7 @@ from decube.parts.orchestrator.controllers.job.outcome import (
     recorded_outcome,
 )
 from decube.parts.orchestrator.controllers.job.pods import PodActions, manage_pods
-from decube.parts.orchestrator.controllers.job.tracking import (
-    TRACKING_FINALIZER,
-    PodTracker,
-    format_indexes,
-)
+from decube.parts.orchestrator.controllers.job.tracking import PodTracker, format_indexes
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     Delete,
@@ -64,6 +60,7 @@ from decube.parts.orchestrator.model.metadata import (
     without_finalizer,
 )
 from decube.parts.orchestrator.model.pods import is_ready
+from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

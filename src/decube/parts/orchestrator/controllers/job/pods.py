@@ -14,7 +14,6 @@ from decube.parts.orchestrator.controllers.job.tracking import (
     COMPLETION_INDEX,
     INDEX_FAILURE_COUNT,
     INDEX_IGNORED_FAILURE_COUNT,
-    TRACKING_FINALIZER,
     PodTracker,
     completion_index_of,
     index_failure_count,
@@ -29,6 +28,7 @@ from decube.parts.orchestrator.controllers.workloads.pods import (
 )
 from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.model.pods import phase_of
+from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -24,14 +24,13 @@ from decube.parts.orchestrator.model.metadata import (
     uid_of,
 )
 from decube.parts.orchestrator.model.pods import is_active, is_terminal, phase_of
-from decube.parts.orchestrator.model.workloads import parse_completion_indexes
+from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER, parse_completion_indexes
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
     from decube.parts.orchestrator.model.api import Job, JobStatus, Pod, UncountedTerminatedPods
 
-TRACKING_FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 COMPLETION_INDEX: Final = "batch.kubernetes.io/job-completion-index"
 INDEX_FAILURE_COUNT: Final = "batch.kubernetes.io/job-index-failure-count"
 INDEX_IGNORED_FAILURE_COUNT: Final = "batch.kubernetes.io/job-index-ignored-failure-count"

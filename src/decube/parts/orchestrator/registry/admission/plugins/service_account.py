@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.kinds import PODS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION
+from decube.parts.orchestrator.model.service_accounts import ROOT_CA_CONFIG_MAP
 from decube.parts.orchestrator.validation.metadata import generate_name
 
 if TYPE_CHECKING:
@@ -83,7 +84,7 @@ def _token_volume(name: str) -> Volume:
     namespace: ObjectFieldSelector = {"apiVersion": "v1", "fieldPath": "metadata.namespace"}
     sources: list[VolumeProjection] = [
         {"serviceAccountToken": {"expirationSeconds": _TOKEN_EXPIRATION_S, "path": "token"}},
-        {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
+        {"configMap": {"name": ROOT_CA_CONFIG_MAP, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
         {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": namespace}]}},
     ]
     return {"name": name, "projected": {"sources": sources, "defaultMode": 0o644}}

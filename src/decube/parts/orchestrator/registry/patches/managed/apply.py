@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kit.json_documents import decode_json
+from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
 from decube.parts.orchestrator.registry.patches.managed.entries import (
     APPLY,
     UPDATE,
@@ -53,12 +54,11 @@ if TYPE_CHECKING:
 
 _ERRORS_MAX: Final = 100
 _BEFORE_FIRST_APPLY: Final = "before-first-apply"
-_LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 _KUBECTL: Final = "kubectl"
 _CLIENT_SIDE: Final = "kubectl-client-side-apply"
 _DECUBE: Final = "decube"
 _LAST_APPLIED_FIELDS: Final[FieldSet] = {
-    "f:metadata": {"f:annotations": {".": {}, f"f:{_LAST_APPLIED}": {}}}
+    "f:metadata": {"f:annotations": {".": {}, f"f:{LAST_APPLIED_ANNOTATION}": {}}}
 }
 
 
@@ -187,9 +187,9 @@ def apply_with_migration(
             raise ApplyConflict(remaining) from None
         result = apply_configuration(live, config, object_type, writer, is_forced=True)
     annotations = result.item["metadata"].get("annotations") or {}
-    if not annotations.get(_LAST_APPLIED):
+    if not annotations.get(LAST_APPLIED_ANNOTATION):
         return result
-    annotations = {**annotations, _LAST_APPLIED: _encode_last_applied(config)}
+    annotations = {**annotations, LAST_APPLIED_ANNOTATION: _encode_last_applied(config)}
     metadata = {**result.item["metadata"], "annotations": annotations}
     return ApplyResult({**result.item, "metadata": metadata}, result.entries)
 
@@ -217,7 +217,7 @@ def _unchanged_since_last_apply(live: Object, shape: Shape) -> FieldSet:
     """Return the fields that still have their value from the last-applied annotation."""
     annotations = live["metadata"].get("annotations") or {}
     try:
-        last, _ = decode_json((annotations.get(_LAST_APPLIED) or "{}").encode())
+        last, _ = decode_json((annotations.get(LAST_APPLIED_ANNOTATION) or "{}").encode())
         if not isinstance(last, dict) or last.get("apiVersion") != live["apiVersion"]:
             return {}
         fields = without_unmanaged(configured_fields(last, shape))
@@ -232,6 +232,6 @@ def _encode_last_applied(config: Object) -> str:
     metadata = dict(config.get("metadata") or {})
     if annotations := metadata.get("annotations"):
         metadata["annotations"] = {
-            name: value for name, value in annotations.items() if name != _LAST_APPLIED
+            name: value for name, value in annotations.items() if name != LAST_APPLIED_ANNOTATION
         }
     return f"{as_json({**config, 'metadata': metadata})}\n"

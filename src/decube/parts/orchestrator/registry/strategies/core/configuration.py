@@ -8,6 +8,10 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.json_documents import decode_json
 from decube.parts.orchestrator.model.api import ConfigMap, Secret, ServiceAccount
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.service_accounts import (
+    ACCOUNT_NAME_ANNOTATION,
+    TOKEN_SECRET_TYPE,
+)
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 
@@ -16,7 +20,6 @@ if TYPE_CHECKING:
 
 _BYTES_MAX: Final = 1024 * 1024
 _IMMUTABLE_DATA: Final = "field is immutable when `immutable` is set"
-_SERVICE_ACCOUNT_ANNOTATION: Final = "kubernetes.io/service-account.name"
 _REQUIRED_KEYS_BY_TYPE: Final = {
     "kubernetes.io/dockercfg": (".dockercfg",),
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson",),
@@ -74,10 +77,10 @@ class SecretStrategy(StatuslessStrategy[Secret]):
         if type_name == "kubernetes.io/basic-auth" and not data.keys() & {"username", "password"}:
             errors.required("data[username]")
             errors.required("data[password]")
-        if type_name == "kubernetes.io/service-account-token" and not (
-            secret["metadata"].get("annotations", {}).get(_SERVICE_ACCOUNT_ANNOTATION)
+        if type_name == TOKEN_SECRET_TYPE and not (
+            secret["metadata"].get("annotations", {}).get(ACCOUNT_NAME_ANNOTATION)
         ):
-            errors.required(f"metadata.annotations[{_SERVICE_ACCOUNT_ANNOTATION}]")
+            errors.required(f"metadata.annotations[{ACCOUNT_NAME_ANNOTATION}]")
 
     def validate_transition(self, secret: Secret, old: Secret, errors: FieldErrors) -> None:
         """Validate that `type` is unchanged, and also the data of an immutable Secret."""
