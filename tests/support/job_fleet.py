@@ -87,13 +87,13 @@ class Fleet:
                     break
                 url = f"http://{server.rest_address}/api/v1/{path}"
                 try:
-                    answer = client.request(method, url, json=body, timeout=_REQUEST_S_MAX)
+                    response = client.request(method, url, json=body, timeout=_REQUEST_S_MAX)
                 except httpx2.TransportError:
                     time.sleep(0.05)  # noqa: TID251 - it is starting
                     continue
-                if answer.status_code < httpx2.codes.INTERNAL_SERVER_ERROR:
-                    assert answer.is_success, answer.text
-                    return answer.json()
+                if response.status_code < httpx2.codes.INTERNAL_SERVER_ERROR:
+                    assert response.is_success, response.text
+                    return response.json()
         raise AssertionError(f"no server answered {method} {path}")
 
     def taken_slots(self) -> int:

@@ -52,7 +52,7 @@ class Rounds:
         file = self._directory / f"round-{number}"
         file.touch()
         faults = Faults(self._fleet, self._random)
-        batch = [self._request(file, number, place) for place in range(JOBS)]
+        batch = [self._request(file, number, index) for index in range(JOBS)]
         ids = self._fleet.request("POST", "runs/batch", {"runs": batch})["ids"]
         try:
             runs = self._wait(ids, faults)
@@ -62,12 +62,12 @@ class Rounds:
             error.add_note("\n".join((f"round {number}", *faults.log)))
             raise
 
-    def _request(self, file: Path, number: int, place: int) -> dict[str, Any]:
+    def _request(self, file: Path, number: int, index: int) -> dict[str, Any]:
         seconds = self._random.choice(("0", "0", "0.1", "0.5", "2"))
         return {
             "job": "append",
             "arguments": {"file": str(file), "seconds": seconds},
-            "idempotency_key": f"{number} {place}",
+            "idempotency_key": f"{number} {index}",
         }
 
     def _wait(self, ids: Sequence[str], faults: Faults) -> list[dict[str, Any]]:
@@ -101,9 +101,9 @@ def check(runs: Sequence[dict[str, Any]], lines: Sequence[str]) -> None:
         written[run_id].append((int(number), event))
     for run in runs:
         events, last = written[run["id"]], run["attempt"]
-        facts = f"{run} wrote {events}"
-        assert run["state"] == "SUCCEEDED", facts
-        assert events[-2:] == [(last, "begin"), (last, "end")], facts
-        assert max(Counter(events).values()) == 1, f"an attempt started twice: {facts}"
-        assert events == sorted(events), f"two attempts ran at once: {facts}"
-        assert [attempt["number"] for attempt in run["attempts"]] == list(range(1, last)), facts
+        details = f"{run} wrote {events}"
+        assert run["state"] == "SUCCEEDED", details
+        assert events[-2:] == [(last, "begin"), (last, "end")], details
+        assert max(Counter(events).values()) == 1, f"an attempt started twice: {details}"
+        assert events == sorted(events), f"two attempts ran at once: {details}"
+        assert [attempt["number"] for attempt in run["attempts"]] == list(range(1, last)), details

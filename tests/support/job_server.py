@@ -66,7 +66,7 @@ class FakeRun:
         return bytes(self.logs.get(self.attempt, b""))
 
 
-class Refused(Exception):
+class RequestRejected(Exception):
     """An error answer."""
 
     def __init__(self, status: int, code: str, **details: object) -> None:
@@ -125,8 +125,8 @@ class JobServer:
 
     def wait(self, run: FakeRun, *states: str) -> FakeRun:
         """Wait until a run has one of the states, by default a final one and its whole log."""
-        wanted = states or tuple(FINAL)
-        wait_until(lambda: self._is_in(run, wanted), f"run is {wanted}, not {run.state}")
+        expected = states or tuple(FINAL)
+        wait_until(lambda: self._is_in(run, expected), f"run is {expected}, not {run.state}")
         if not states:
             wait_until(lambda: run.attempt in run.ended_logs, "the log is complete")
         return run
@@ -150,7 +150,9 @@ class JobServer:
                 ):
                     stop.append(resumed)
             kept = set(registration.resumed) - set(stop)
-            for session in [one for one, (owner, _) in self.sessions.items() if owner == name]:
+            for session in [
+                session_id for session_id, (owner, _) in self.sessions.items() if owner == name
+            ]:
                 del self.sessions[session]
             self._lose(name, kept)
             session = f"session-{len(self.registrations)}"
@@ -179,7 +181,7 @@ class JobServer:
     def _renew(self, name: str, session: str) -> None:
         self._end_sessions()
         if session not in self.sessions:
-            raise Refused(409, "conflict", reason="session_over")
+            raise RequestRejected(409, "conflict", reason="session_over")
         self.sessions[session] = (name, boot_s() + self.lease_s)
 
     def work(self, name: str, request: WorkRequest) -> Work:
@@ -245,17 +247,17 @@ class JobServer:
             self._changed.notify_all()
         return "accepted"
 
-    def append(self, wanted: LogAppend) -> LogOutcome:
+    def append(self, chunk: LogAppend) -> LogOutcome:
         """Append to the log of an attempt. Bytes that it has already are ignored."""
         with self._changed:
-            run = self.runs[wanted.run]
-            log = run.logs.setdefault(wanted.attempt, bytearray())
-            if wanted.offset > len(log):
+            run = self.runs[chunk.run]
+            log = run.logs.setdefault(chunk.attempt, bytearray())
+            if chunk.offset > len(log):
                 return LogOutcome(len(log), "conflict", "a gap")
-            self.log_bytes_received += len(wanted.content)
-            log += wanted.content[len(log) - wanted.offset :]
-            if wanted.end:
-                run.ended_logs.add(wanted.attempt)
+            self.log_bytes_received += len(chunk.content)
+            log += chunk.content[len(log) - chunk.offset :]
+            if chunk.end:
+                run.ended_logs.add(chunk.attempt)
             self._changed.notify_all()
             return LogOutcome(len(log))
 
@@ -271,16 +273,16 @@ class _Handler(BaseHTTPRequestHandler):
         self.state.open.wait()
         try:
             if self._is_next(self.state.failures):
-                raise Refused(503, "unavailable")  # noqa: TRY301 - as all errors
-            status, answer = 200, self._answer(body)
-        except Refused as refused:
-            status, answer = refused.status, refused.body
+                raise RequestRejected(503, "unavailable")  # noqa: TRY301 - as all errors
+            status, response = 200, self._respond(body)
+        except RequestRejected as rejection:
+            status, response = rejection.status, rejection.body
         if self._is_next(self.state.lost_answers):
             self.close_connection = True
             return
         if self._is_next(self.state.late_answers):
             self.state.late.wait()
-        encoded = msgspec.json.encode(answer)
+        encoded = msgspec.json.encode(response)
         head = f"HTTP/1.1 {status} -\r\ncontent-length: {len(encoded)}\r\n\r\n"
         with contextlib.suppress(OSError):
             self.wfile.write(head.encode() + encoded)
@@ -292,13 +294,13 @@ class _Handler(BaseHTTPRequestHandler):
                 return True
         return False
 
-    def _answer(self, body: bytes) -> object:
+    def _respond(self, body: bytes) -> object:
         url = urlsplit(self.path)
         if url.path.endswith("/local-access"):
-            raise Refused(404, "unknown_route")
+            raise RequestRejected(404, "unknown_route")
         _, _, _, kind, name, *rest = url.path.split("/")
         if kind != "executors":
-            raise Refused(409, "conflict", reason="access_off")
+            raise RequestRejected(409, "conflict", reason="access_off")
         if rest == ["logs"]:
             appends = msgspec.json.decode(body, type=LogAppends).appends
             return LogOutcomes(tuple(map(self.state.append, appends)))

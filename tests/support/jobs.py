@@ -73,10 +73,10 @@ class FakeExecutor:
 
     @classmethod
     async def connect(
-        cls, dispatcher: Dispatcher, name: str = "e1", **facts: object
+        cls, dispatcher: Dispatcher, name: str = "e1", **details: object
     ) -> FakeExecutor:
         """Register an executor."""
-        registration = Registration(**{"instance": name, "capacity": 100, **facts})  # type: ignore[arg-type]
+        registration = Registration(**{"instance": name, "capacity": 100, **details})  # type: ignore[arg-type]
         session = await dispatcher.register(name, registration)
         return cls(dispatcher, name, session.session)
 

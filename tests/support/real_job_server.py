@@ -60,9 +60,9 @@ class RealRun:
         connection = http.client.HTTPConnection(to.host, to.port, timeout=30)
         headers = {"authorization": f"Bearer {self._client.token}"}
         connection.request("GET", f"{_RUNS}/{self.id}/log", headers=headers)
-        answer = connection.getresponse()
+        response = connection.getresponse()
         try:
-            return answer.read(), answer.headers
+            return response.read(), response.headers
         finally:
             connection.close()
 

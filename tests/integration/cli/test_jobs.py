@@ -181,7 +181,7 @@ def test_a_hyphen_means_standard_input(decube: InnerCli, metadata: Path) -> None
     assert decube(*secret, typed="horse").returncode == 0
 
 
-def test_a_misspelled_state_is_refused(decube: InnerCli) -> None:
+def test_a_misspelled_state_is_rejected(decube: InnerCli) -> None:
     """An empty list looked as if there were no such runs."""
     done = decube("jobs", "runs", "--state", "succeded")
     assert done.returncode == 2

@@ -63,7 +63,7 @@ def test_an_assignment_that_is_repeated_after_the_result_starts_nothing(
     assert file.read_text() == "\n"
 
 
-def test_an_answer_from_before_the_current_session_starts_nothing(
+def test_a_response_from_before_the_current_session_starts_nothing(
     server: JobServer, executor: ExecutorProcess, tmp_path: Path
 ) -> None:
     """The job started although the server had given it to the next attempt."""

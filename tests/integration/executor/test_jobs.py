@@ -67,8 +67,8 @@ def test_a_command_that_cannot_run_is_named(server: JobServer) -> None:
 def test_the_environment_has_nothing_of_the_executor(server: JobServer) -> None:
     run = server.submit("env", environment={"NAME": "Ann\nB=C"})
     names = {line.partition("=")[0] for line in server.wait(run).log.decode().splitlines()}
-    facts = {"EXECUTION_ID", "EXECUTION_NAME", "IMAGE_TAG", "JOB_NAME", "USER_EMAIL"}
-    assert names - facts == {"PATH", "HOME", "LANG", "PWD", "DECUBE_ATTEMPT", "NAME", "B"}
+    details = {"EXECUTION_ID", "EXECUTION_NAME", "IMAGE_TAG", "JOB_NAME", "USER_EMAIL"}
+    assert names - details == {"PATH", "HOME", "LANG", "PWD", "DECUBE_ATTEMPT", "NAME", "B"}
 
 
 def test_each_job_starts_in_an_empty_directory(

@@ -84,7 +84,7 @@ def test_a_second_sigterm_stops_the_jobs(server: JobServer, executor: ExecutorPr
     assert (is_alive(kept_pid), kept.state) == (True, "RUNNING")
 
 
-def test_a_directory_with_files_of_others_is_refused(executor: ExecutorProcess) -> None:
+def test_a_directory_with_files_of_others_is_rejected(executor: ExecutorProcess) -> None:
     """The executor emptied directories like work/1, and changed who can enter the directory."""
     file = executor.directory / "work" / "1" / "thesis.txt"
     file.parent.mkdir(parents=True)

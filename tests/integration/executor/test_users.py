@@ -47,7 +47,7 @@ def test_root_must_choose_a_user(executor: ExecutorProcess) -> None:
     assert "root needs --user" in executor.output.read_text()
 
 
-def test_a_directory_that_jobs_cannot_enter_is_refused(
+def test_a_directory_that_jobs_cannot_enter_is_rejected(
     executor: ExecutorProcess, tmp_path: Path
 ) -> None:
     tmp_path.chmod(0o700)

@@ -47,8 +47,8 @@ class Api(NamedTuple):
         assert (run.state, run.arguments) == ("PENDING", {"name": "Ann"})
         path = "/api/v1/executors/e1"
         session = self.rest.call("POST", f"{path}/sessions", body={"instance": "a"})["session"]
-        wanted = {"session": session, "free": 1}
-        (taken,) = self.rest.call("POST", f"{path}/work", body=wanted)["assignments"]
+        payload = {"session": session, "free": 1}
+        (taken,) = self.rest.call("POST", f"{path}/work", body=payload)["assignments"]
         report = {"run": run.id, "attempt": 1, "state": "RUNNING"}
         reports = {"session": session, "reports": [report]}
         self.rest.call("POST", f"{path}/reports", body=reports)
@@ -154,7 +154,7 @@ def test_a_stream_ends_with_the_token(node: NodeProcess, tmp_path: Path) -> None
 
 
 def test_schedules_are_created_changed_and_triggered(api: Api) -> None:
-    wanted = pb.Schedule(
+    payload = pb.Schedule(
         name="nightly",
         job="hello",
         cron="@daily",
@@ -162,7 +162,7 @@ def test_schedules_are_created_changed_and_triggered(api: Api) -> None:
         time_zone="Europe/Berlin",
         resource_version="7",
     )
-    created = api.call("CreateSchedule", pb.CreateScheduleRequest(schedule=wanted)).schedule
+    created = api.call("CreateSchedule", pb.CreateScheduleRequest(schedule=payload)).schedule
     assert (created.overlap, len(created.next)) == ("skip", 5)
     change = pb.Schedule(name="nightly", cron="0 3 * * *")
     changed = api.call("UpdateSchedule", pb.UpdateScheduleRequest(schedule=change)).schedule

@@ -33,8 +33,8 @@ def test_a_program_that_relays_the_proof_of_a_server_gets_nothing(node: NodeProc
 
     def relay(request: BaseHTTPRequestHandler) -> None:
         url = f"http://{node.rest_address}{request.path}"
-        with urllib.request.urlopen(url, timeout=10) as answer:
-            relayed.append(answer.read())
+        with urllib.request.urlopen(url, timeout=10) as response:
+            relayed.append(response.read())
         send(request, relayed[-1])
 
     with responding(relay) as address:

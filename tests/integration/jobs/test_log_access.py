@@ -30,8 +30,10 @@ def call(
     node: NodeProcess, path: str, token: str, body: object = None, method: str = "POST"
 ) -> Any:  # noqa: ANN401 - what JSON holds
     data = body if isinstance(body, bytes) else json.dumps(body).encode()
-    with urllib.request.urlopen(request_of(node, path, token, data, method), timeout=30) as answer:  # noqa: S310 - http
-        return json.loads(answer.read() or b"null")
+    with urllib.request.urlopen(  # noqa: S310 - http
+        request_of(node, path, token, data, method), timeout=30
+    ) as response:
+        return json.loads(response.read() or b"null")
 
 
 @pytest.mark.parametrize("form", ["text/plain", "text/event-stream"])
@@ -46,17 +48,17 @@ def test_following_ends_with_the_token_of_the_user(node: NodeProcess, form: str)
     call(node, f"{LOG}?attempt=1", ada, b"for bob\n", "PUT")
     following = request_of(node, f"{LOG}?follow=true", bob["token"])
     following.add_header("Accept", form)
-    with urllib.request.urlopen(following, timeout=30) as answer:  # noqa: S310 - http
-        while b"for bob" not in answer.readline():
+    with urllib.request.urlopen(following, timeout=30) as response:  # noqa: S310 - http
+        while b"for bob" not in response.readline():
             pass
         call(node, f"{ACCESS}/tokens/{bob['info']['id']}", ada, method="DELETE")
         call(node, f"{LOG}?attempt=1&offset=8", ada, b"not for bob\n", "PUT")
         if form == "text/plain":
             with pytest.raises(IncompleteRead) as broken:
-                answer.read()
+                response.read()
             assert broken.value.partial == b""
         else:
-            rest = answer.read().decode()
+            rest = response.read().decode()
             assert "event: failure" in rest
             assert "unauthenticated" in rest
             assert "not for bob" not in rest

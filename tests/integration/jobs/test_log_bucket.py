@@ -58,7 +58,7 @@ async def test_an_executor_changes_the_server_while_both_are_followed(bucket: S3
     assert all(key.startswith("prefix/job-logs/") for key in bucket.object_keys())
 
 
-async def test_a_refusal_by_the_bucket_is_not_one_of_the_executor(bucket: S3Server) -> None:
+async def test_a_rejection_by_the_bucket_is_not_one_of_the_executor(bucket: S3Server) -> None:
     """An executor gave up its log, as if the server had refused its own token."""
     bucket.require_keys(required=True)
     with pytest.raises(Unavailable, match="cannot continue the log"):

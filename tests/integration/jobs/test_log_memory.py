@@ -37,13 +37,13 @@ async def test_memory_is_bounded_while_a_large_log_is_followed(tmp_path: Path) -
                 for offset in range(0, LOG_BYTES, len(CHUNK)):
                     is_end = offset + len(CHUNK) == LOG_BYTES
                     query = {"attempt": "1", "offset": str(offset), "end": str(is_end)}
-                    answer = await client.put(PATH, params=query, content=CHUNK)
-                    assert answer.status_code == 200, answer.text
+                    response = await client.put(PATH, params=query, content=CHUNK)
+                    assert response.status_code == 200, response.text
                     peak = max(peak, resources(node.pid).memory_bytes)
                 assert await asyncio.gather(*readers) == [LOG_BYTES] * 2
             assert max(peak, resources(node.pid).memory_bytes) - before < GROWTH_MAX
 
 
 async def _length(client: httpx2.AsyncClient) -> int:
-    async with client.stream("GET", f"{PATH}?follow=true") as answer:
-        return sum([len(chunk) async for chunk in answer.aiter_raw()])
+    async with client.stream("GET", f"{PATH}?follow=true") as response:
+        return sum([len(chunk) async for chunk in response.aiter_raw()])

@@ -141,7 +141,7 @@ async def test_a_part_of_a_log_can_be_read(
 @pytest.mark.parametrize(
     "query", ["offset=-1", "attempt=x", "tail=1&offset=1", "limit=1&follow=true", "lines=3"]
 )
-async def test_wrong_parameters_are_refused(api: Api, query: str) -> None:
+async def test_wrong_parameters_are_rejected(api: Api, query: str) -> None:
     assert (await api.client.get(f"{PATH}?{query}")).status_code == 400
 
 

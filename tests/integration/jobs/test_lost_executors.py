@@ -47,8 +47,8 @@ class Writer:
 
     def wait(self, state: str, attempt: int) -> None:
         """Wait for a state of an attempt."""
-        wanted = (state, attempt)
-        wait_until(lambda: self._now() == wanted, f"run {self._file.name} is {wanted}")
+        expected = (state, attempt)
+        wait_until(lambda: self._now() == expected, f"run {self._file.name} is {expected}")
 
     def _now(self) -> tuple[str, int]:
         run = self._fleet.run(self.id)

@@ -52,8 +52,8 @@ class Octavius:
 
     def register(self) -> None:
         info = pb.ExecutorInfo(info=self.rest.token)
-        wanted = pb.RegisterRequest(ID=EXECUTOR, executor_info=info)
-        assert self.registration.Register(wanted).registered
+        payload = pb.RegisterRequest(ID=EXECUTOR, executor_info=info)
+        assert self.registration.Register(payload).registered
 
     def publish(self, **more: object) -> None:
         job = {"name": "hello-friend", "image_name": "octavius/hello", **more}
@@ -203,7 +203,7 @@ def test_a_job_without_an_image_fails_with_the_reason(octavius: Octavius) -> Non
     assert "only images" in octavius.run(run)["reason"]
 
 
-def test_calls_without_a_token_or_a_registration_are_refused(octavius: Octavius) -> None:
+def test_calls_without_a_token_or_a_registration_are_rejected(octavius: Octavius) -> None:
     nobody = pb.ClientInfo(client_email="ada@example.com")
     for call, request, code in (
         (octavius.metadata.List, pb.RequestToGetJobList(client_info=nobody), "UNAUTHENTICATED"),

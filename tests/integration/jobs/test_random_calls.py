@@ -61,15 +61,17 @@ class Server:
         if field.message_type is not None and field.message_type.GetOptions().map_entry:
             return st.dictionaries(self.texts, self.texts, max_size=2)
         if field.message_type is not None:
-            one = self.messages(field.message_type, depth + 1) if depth < DEPTH_MAX else st.just({})
+            element = (
+                self.messages(field.message_type, depth + 1) if depth < DEPTH_MAX else st.just({})
+            )
         else:
-            one = {
+            element = {
                 FieldDescriptor.TYPE_STRING: self.texts,
                 FieldDescriptor.TYPE_BOOL: st.booleans(),
                 FieldDescriptor.TYPE_INT32: st.sampled_from(NUMBERS),
                 FieldDescriptor.TYPE_INT64: st.sampled_from(LARGE_NUMBERS),
             }[field.type]
-        return st.lists(one, max_size=2) if field.is_repeated else one
+        return st.lists(element, max_size=2) if field.is_repeated else element
 
 
 @pytest.fixture(scope="module")
@@ -104,7 +106,7 @@ def test_no_call_is_an_error_of_the_server(server: Server, path: str) -> None:
         fields.pop("wait_seconds", None)
         content = kind(**fields).SerializeToString()
         start = call if method.server_streaming else call.future
-        answer = start(content, metadata=server.metadata, timeout=SECONDS_MAX)
-        assert answer.code() not in FAILURES, (fields, answer.details())
+        response = start(content, metadata=server.metadata, timeout=SECONDS_MAX)
+        assert response.code() not in FAILURES, (fields, response.details())
 
     answered()

@@ -46,8 +46,8 @@ def test_an_executor_that_disconnected_gets_no_runs(node: NodeProcess, tmp_path:
     """A run was given to an executor that had been killed while it waited, and was lost."""
 
     def register(name: str) -> dict[str, Any]:
-        answer = api.post(f"executors/{name}/sessions", json={"instance": name})
-        return {"session": answer.json()["session"], "free": 1, "wait_seconds": 20}
+        response = api.post(f"executors/{name}/sessions", json={"instance": name})
+        return {"session": response.json()["session"], "free": 1, "wait_seconds": 20}
 
     with client(node) as api:
         api.post("jobs", json=JOB)

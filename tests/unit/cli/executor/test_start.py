@@ -104,7 +104,7 @@ def test_requests_need_time() -> None:
         '{"job_pod_annotations": "[]"}',
     ],
 )
-def test_a_wrong_file_is_refused(text: str) -> None:
+def test_a_wrong_file_is_rejected(text: str) -> None:
     Path("mine.json").write_text(text)
     with pytest.raises(Invalid, match=r"mine\.json"):
         options_of({"config": Path("mine.json")})

@@ -19,7 +19,7 @@ def test_values_can_contain_everything() -> None:
 
 
 @pytest.mark.parametrize("words", [["a"], ["=a"], ["a=1", "a=2"]])
-def test_a_mistake_is_refused(words: list[str]) -> None:
+def test_a_mistake_is_rejected(words: list[str]) -> None:
     """A schedule took the last of two values without notice."""
     with pytest.raises(Invalid):
         parse_arguments(words)

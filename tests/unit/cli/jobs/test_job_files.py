@@ -53,7 +53,7 @@ def test_json_may_have_numbers_for_texts(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("text", ["priority: 2026-01-31", "cpus: .inf", "retries: {1: 2}"])
-def test_a_value_that_json_does_not_have_is_refused(tmp_path: Path, text: str) -> None:
+def test_a_value_that_json_does_not_have_is_rejected(tmp_path: Path, text: str) -> None:
     file = tmp_path / "job.yaml"
     file.write_text(f"name: a\n{text}\n")
     with pytest.raises(Invalid, match=text.partition(":")[0]):

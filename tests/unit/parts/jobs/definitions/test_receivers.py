@@ -32,7 +32,7 @@ def test_receivers_that_can_be_reached_are_accepted() -> None:
         (Notification("mail", to="a@example.com\r\nBcc: b@example.com"), "is not a mail address"),
     ],
 )
-def test_a_receiver_that_cannot_be_reached_is_refused(receiver: Notification, reason: str) -> None:
+def test_a_receiver_that_cannot_be_reached_is_rejected(receiver: Notification, reason: str) -> None:
     with pytest.raises(Invalid, match=reason) as caught:
         validate_receivers([receiver], [])
     assert caught.value.field == "notify"

@@ -167,7 +167,7 @@ async def test_keys_can_be_replaced(store: Store, file: Path) -> None:
         await secrets.seal({"password": "battery"})
 
 
-async def test_a_changed_text_is_refused(store: Store, file: Path) -> None:
+async def test_a_changed_text_is_rejected(store: Store, file: Path) -> None:
     secrets = secrets_on(store, file)
     sealed = await secrets.seal({"password": "battery"})
     with pytest.raises(Corrupt):

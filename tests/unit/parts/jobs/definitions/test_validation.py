@@ -77,7 +77,7 @@ def test_a_wrong_field_is_named(field: str, fields: dict[str, Any]) -> None:
         ({str(number): 1 for number in range(11)}, "more than 10"),
     ],
 )
-def test_a_limit_that_could_not_work_is_refused(limits: dict[str, int], reason: str) -> None:
+def test_a_limit_that_could_not_work_is_rejected(limits: dict[str, int], reason: str) -> None:
     """Runs waited forever, ran without the limit, or could never be written."""
     limited = job(max_running_by_label=limits)
     labels = dict.fromkeys(("database", *map(str, range(11))), "a")

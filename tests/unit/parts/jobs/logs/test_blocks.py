@@ -57,7 +57,7 @@ def test_merged_pieces_have_each_byte_once(parts: list[tuple[int, int, int]]) ->
         assert kept == sorted(given)
 
 
-def test_a_file_that_is_not_a_block_is_refused() -> None:
+def test_a_file_that_is_not_a_block_is_rejected() -> None:
     with pytest.raises(Corrupt, match="x is not a block of logs"):
         index_bytes(b"something else, longer than a head", "x")
 

@@ -59,7 +59,7 @@ async def test_each_attempt_has_its_own_log(logs: LogService) -> None:
     assert (await text_of(logs), await text_of(logs, second)) == (b"first", b"second")
 
 
-async def test_the_answer_to_an_end_waits_until_the_log_is_saved(
+async def test_the_response_to_an_end_waits_until_the_log_is_saved(
     location: DirectoryLocation, logs: LogService
 ) -> None:
     async with running(logs):
@@ -102,7 +102,7 @@ async def test_a_job_can_have_a_lower_limit(location: DirectoryLocation) -> None
     assert (await text_of(logs)).startswith(b"x" * 70_000 + b"\n[DeCube")
 
 
-async def test_a_server_that_stops_saves_its_logs_and_refuses_more(
+async def test_a_server_that_stops_saves_its_logs_and_rejects_more(
     location: DirectoryLocation, logs: LogService
 ) -> None:
     await logs.writer.append(LOG, 0, b"last words")

@@ -12,7 +12,7 @@ from decube.parts.jobs.notifications.mail import MailServer
 from decube.parts.jobs.notifications.messages import mail_message
 
 
-async def test_a_mail_is_sent_and_a_refused_receiver_is_final() -> None:
+async def test_a_mail_is_sent_and_a_rejected_receiver_is_final() -> None:
     mail = mail_message(ended_run(), "decube@example.com", "ops@example.com")
     async with mail_server() as (url, mails):
         await MailServer(url=url).send(mail)
@@ -26,7 +26,7 @@ async def test_a_mail_is_sent_and_a_refused_receiver_is_final() -> None:
         await MailServer(url=url).send(mail)
 
 
-async def test_a_receiver_can_be_refused_for_a_moment() -> None:
+async def test_a_receiver_can_be_rejected_for_a_moment() -> None:
     """Many mail servers do that with the first mail of a sender, which was given up then."""
     mail = mail_message(ended_run(), "decube@example.com", "ops@example.com")
     async with mail_server(refused="ops@example.com", refusal="451 try later") as (url, _):

@@ -151,7 +151,7 @@ async def test_a_failing_receiver_is_tested_with_one_notification_at_a_time(scen
     assert len(scene.receivers.accepted) == 201
 
 
-async def test_a_url_that_is_refused_does_not_delay_others_at_its_host(scene: Scene) -> None:
+async def test_a_url_that_is_rejected_does_not_delay_others_at_its_host(scene: Scene) -> None:
     """One deleted channel of a chat delayed the notifications in all others."""
     scene.receivers.failing["chat.test"] = ReceiverUnavailable(
         "chat.test responded with status 404"
@@ -166,7 +166,7 @@ async def test_a_url_that_is_refused_does_not_delay_others_at_its_host(scene: Sc
         await scene.wait_for_outbox(0, step_s=60)
 
 
-async def test_a_refused_address_and_an_old_notification_are_given_up(scene: Scene) -> None:
+async def test_a_rejected_address_and_an_old_notification_are_given_up(scene: Scene) -> None:
     scene.receivers.failing["local.test"] = Denied("nothing is sent to local.test")
     scene.receivers.failing["down.test"] = Unavailable("down.test did not answer")
     await scene.end(ended_run(1, notify=(to("local.test"), to("down.test"))))

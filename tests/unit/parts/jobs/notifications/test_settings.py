@@ -41,7 +41,7 @@ async def test_notifications_follow_the_settings() -> None:
     assert b"From: decube@example.com\r\n" in mails[1]
 
 
-async def test_without_a_mail_server_a_mail_is_refused_with_the_name_of_the_setting() -> None:
+async def test_without_a_mail_server_a_mail_is_rejected_with_the_name_of_the_setting() -> None:
     delivery = delivery_of(load().settings.jobs.notifications, secret_of)
     with pytest.raises(Invalid, match=r"set jobs.notifications.mail_server"):
         await delivery.send(ended_run(), MAIL, "1.0", NOW)

@@ -49,7 +49,7 @@ async def test_the_connection_goes_to_the_checked_address_and_tls_uses_the_name(
     ]
 
 
-async def test_a_name_with_a_refused_address_is_not_connected_to() -> None:
+async def test_a_name_with_a_rejected_address_is_not_connected_to() -> None:
     network = Network("169.254.169.254", "::1")
     with pytest.raises(Denied, match=r"169.254.169.254 is a link-local address, ::1 is this"):
         await network.poster().post(parse_webhook_url("http://rebinding.test", "to"), {}, b"")
@@ -128,7 +128,7 @@ async def test_other_responses_are_failures_that_can_be_repeated(
         "http://hooks.test/" + "a" * 3000,
     ],
 )
-def test_a_url_that_cannot_be_posted_to_is_refused_without_repeating_it(url: str) -> None:
+def test_a_url_that_cannot_be_posted_to_is_rejected_without_repeating_it(url: str) -> None:
     with pytest.raises(Invalid) as caught:
         parse_webhook_url(url, "notify.to")
     assert caught.value.field == "notify.to"

@@ -87,7 +87,7 @@ async def test_a_schedule_is_created_changed_paused_started_and_deleted() -> Non
         await call(client, "GET", "/nightly", 404)
 
 
-async def test_a_wrong_expression_is_refused_with_its_field() -> None:
+async def test_a_wrong_expression_is_rejected_with_its_field() -> None:
     async with served() as (client, _):
         wrong = await call(client, "POST", "", 400, json=NIGHTLY | {"cron": "0 25 * * *"})
         assert wrong["error"]["details"]["field"] == "cron"

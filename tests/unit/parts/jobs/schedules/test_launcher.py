@@ -148,7 +148,7 @@ async def test_a_change_at_a_server_whose_clock_is_behind_repeats_no_time(scene:
     assert ahead.runs.times == ["13:00", "14:00"]
 
 
-async def test_a_run_that_is_refused_is_recorded_and_later_times_still_run(scene: Scene) -> None:
+async def test_a_run_that_is_rejected_is_recorded_and_later_times_still_run(scene: Scene) -> None:
     await scene.schedules.create("hourly", HOURLY, ADA)
     scene.runs.refusal = NotFound("job backup not found")
     async with scene.timer():

@@ -28,8 +28,8 @@ def times_on(day: str, cron: str, zone: str = BERLIN) -> list[str]:
     start = parse_date(day, zone)
     end = parse_date(str(datetime.fromisoformat(day) + timedelta(days=1)), zone)
     before = start - timedelta(seconds=1)
-    found = takewhile(lambda moment: moment < end, recurrence.after(before))
-    return [f"{moment.astimezone(recurrence.zone):%H:%M%z}" for moment in found]
+    found = takewhile(lambda instant: instant < end, recurrence.after(before))
+    return [f"{instant.astimezone(recurrence.zone):%H:%M%z}" for instant in found]
 
 
 def test_a_daily_job_runs_once_on_each_day() -> None:
@@ -136,14 +136,14 @@ def test_a_wrong_expression_names_the_wrong_part(cron: str, reason: str) -> None
         ("Europe", "write it like"),
     ],
 )
-def test_an_unknown_time_zone_is_refused_with_a_hint(zone: str, hint: str) -> None:
+def test_an_unknown_time_zone_is_rejected_with_a_hint(zone: str, hint: str) -> None:
     with pytest.raises(Invalid, match=hint) as caught:
         parse_cron("@daily", zone)
     assert caught.value.field == "time_zone"
 
 
 MOMENTS = st.datetimes(datetime(2026, 1, 1), datetime(2027, 1, 1)).map(  # noqa: DTZ001 - see map
-    lambda moment: moment.replace(tzinfo=UTC)
+    lambda instant: instant.replace(tzinfo=UTC)
 )
 
 
@@ -160,7 +160,7 @@ def test_the_latest_time_is_the_last_one_of_the_period(
 ) -> None:
     until = after + timedelta(hours=hours)
     recurrence = parse_cron(cron, zone)
-    every = list(takewhile(lambda moment: moment <= until, recurrence.after(after)))
+    every = list(takewhile(lambda instant: instant <= until, recurrence.after(after)))
     assert recurrence.latest(after, until) == (every[-1] if every else None)
     assert every == sorted(set(every))
 

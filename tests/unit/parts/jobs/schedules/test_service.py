@@ -66,7 +66,7 @@ async def test_a_run_that_a_user_starts_counts_for_the_overlap(scene: Scene) -> 
     assert len(scene.runs.queued) == 2
 
 
-async def test_of_two_runs_that_start_in_the_same_moment_one_is_refused(scene: Scene) -> None:
+async def test_of_two_runs_that_start_in_the_same_moment_one_is_rejected(scene: Scene) -> None:
     await scene.schedules.create("hourly", HOURLY, ADA)
 
     async def trigger_first() -> None:
@@ -124,7 +124,7 @@ async def test_a_change_keeps_other_fields_and_gives_the_schedule_to_its_user(sc
         (ScheduleChange(job="other", cron="@daily"), NotFound, "job other not found"),
     ],
 )
-async def test_a_schedule_that_could_never_run_is_refused(
+async def test_a_schedule_that_could_never_run_is_rejected(
     scene: Scene, change: ScheduleChange, error: type[Exception], message: str
 ) -> None:
     with pytest.raises(error, match=message):

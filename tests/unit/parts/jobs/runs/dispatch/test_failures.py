@@ -140,19 +140,19 @@ async def test_a_slot_that_another_server_took_does_not_hide_the_free_ones(
     store: EmbeddedStore,
 ) -> None:
     """This server tried the same slot again and again while others below the limit were free."""
-    async with dispatching(store) as one, dispatching(store) as two:
-        plain = await FakeExecutor.connect(one, "plain")
-        special = await FakeExecutor.connect(two, "special", labels={"gpu": "yes"})
+    async with dispatching(store) as first, dispatching(store) as second:
+        plain = await FakeExecutor.connect(first, "plain")
+        special = await FakeExecutor.connect(second, "special", labels={"gpu": "yes"})
         task = Task(command=("true",), requires={"gpu": "yes"})
         await queue(store, task=task, limits={"job/a": 2})
         await queue(store, limits={"job/a": 2})
-        await two.runs.wait_until((await store.status()).revision)
+        await second.runs.wait_until((await store.status()).revision)
         await asyncio.sleep(0)
-        (pick,) = two.queue.take(LongPoll({"gpu": "yes"}, "", 1), 1)
+        (pick,) = second.queue.take(LongPoll({"gpu": "yes"}, "", 1), 1)
         assert len((await plain.work(wait_s=20)).assignments) == 1
-        await two.runs.wait_until((await store.status()).revision)
+        await second.runs.wait_until((await store.status()).revision)
         await asyncio.sleep(0)
-        two.queue.release(pick)
+        second.queue.release(pick)
         assert len((await special.work(wait_s=1)).assignments) == 1
 
 
