@@ -18,9 +18,9 @@ from decube.access.web_sessions import WebSessions
 from decube.config.sections.access import AccessSettings
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.daemon.api.part import NodePart
-from decube.kit.addresses import Address
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
+from decube.kit.net.addresses import Address
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.access.part import AccessPart
 from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache

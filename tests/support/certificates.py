@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import NameOID
 
 from decube.config.listener_tls import ListenerTls, NamedFile
-from decube.kit import certificate_authority
+from decube.kit.crypto import ca
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -39,9 +39,7 @@ class TestAuthority:
 
     def __init__(self, directory: Path, name: str = "authority") -> None:
         self.directory = directory
-        issued = certificate_authority.make_authority(
-            name, certificate_authority.Validity(_now(), _MONTH)
-        )
+        issued = ca.make_authority(name, ca.Validity(_now(), _MONTH))
         self.ca_file = directory / f"{name}.pem"
         self.ca_file.write_bytes(issued.certificate)
         self._authority = issued.signer()
@@ -56,11 +54,9 @@ class TestAuthority:
         groups: Sequence[str] = (),
     ) -> Pair:
         """Issue a certificate for a server and optionally a client, by default for loopback."""
-        request = certificate_authority.LeafRequest(
-            name, hosts or HOSTS, server=True, client=client, groups=groups
-        )
-        validity = certificate_authority.Validity(_now() + begin, duration)
-        issued = certificate_authority.issue(self._authority, request, validity)
+        request = ca.LeafRequest(name, hosts or HOSTS, server=True, client=client, groups=groups)
+        validity = ca.Validity(_now() + begin, duration)
+        issued = ca.issue(self._authority, request, validity)
         pair = Pair(self.directory / f"{name}.pem", self.directory / f"{name}.key")
         pair.cert_file.write_bytes(issued.certificate)
         pair.key_file.write_bytes(issued.private_key)

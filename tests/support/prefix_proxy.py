@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.kit.addresses import Address
+    from decube.kit.net.addresses import Address
 
 PREFIX = "/tools/decube"
 _PIECE_BYTES = 1 << 16

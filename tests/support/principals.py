@@ -15,7 +15,7 @@ from decube.client.local_token import FILE_NAME, read_token
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, TOKENS
 from decube.kit.http.connections import UnixConnection
-from decube.kit.unix_sockets import OWNER_SOCKET
+from decube.kit.net.unix_sockets import OWNER_SOCKET
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

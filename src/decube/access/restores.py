@@ -23,8 +23,8 @@ from decube.access.authorization.types import GROUP
 from decube.access.server_secrets import has_key
 from decube.access.state import KEPT_FILE, KEY, decode_state, new_secrets
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Closed, Corrupt, DecubeError, Unavailable, system_reason
+from decube.kit.files import replace_file, sync_directory
 from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SERVER_SECRETS
 from decube.objects.kind import ROOT
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn

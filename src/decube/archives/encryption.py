@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.kit.errors import Damaged, Denied, Invalid, system_reason
-from decube.kit.text_files import decode
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 from decube.cli.failures import report
 from decube.cli.standard_input import read_input
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.text_files import decode
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
-    from decube.kit.yaml_values import Dialect, RepeatedKey
+    from decube.kit.documents.yaml_parser import Dialect, RepeatedKey
 
 
 def read_documents(
@@ -19,7 +19,7 @@ def read_documents(
 
     The other arguments are those of `parse_documents`. Raises `Invalid`.
     """
-    from decube.kit.yaml_documents import SETTINGS, YamlError, parse_documents
+    from decube.kit.documents.yaml_reader import SETTINGS, YamlError, parse_documents
 
     name = "standard input" if str(file) == "-" else str(file)
     try:
@@ -35,7 +35,7 @@ def read_documents(
 
 def read_manifests(file: Path) -> tuple[str, list[Any]]:
     """Read a file with Kubernetes' objects as kubectl does, but warn of repeated keys."""
-    from decube.kit.manifest_yaml import KUBECTL
+    from decube.kit.documents.manifests import KUBECTL
 
     repeated: list[RepeatedKey] = []
     name, documents = read_documents(file, KUBECTL, repeated=repeated)

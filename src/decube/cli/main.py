@@ -10,7 +10,7 @@ from typing import Final, NoReturn
 from decube.cli.failures import INTERRUPTED, PIPE_CLOSED, report_error
 from decube.kit.errors import DecubeError, Exhausted, Invalid
 from decube.kit.imports import absent
-from decube.kit.output_encoding import accept_all_characters
+from decube.kit.text import accept_all_characters
 
 _OUTPUT_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 # Commands that users of kubectl try, with the one to use instead if there is one.

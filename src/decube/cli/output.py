@@ -30,7 +30,7 @@ def as_json(value: Any, *, indent: int | None = None) -> str:  # noqa: ANN401 - 
 
 def as_yaml(value: Any) -> str:  # noqa: ANN401 - what JSON holds
     """Return a YAML document that standard output can encode."""
-    from decube.kit.manifest_yaml import to_yaml
+    from decube.kit.documents.manifests import to_yaml
 
     text = to_yaml(value, allow_unicode=True)
     return text if can_print(text) else to_yaml(value, allow_unicode=False)

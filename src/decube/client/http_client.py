@@ -20,10 +20,10 @@ import httptools
 from decube.client.destination import ServerAddress
 from decube.client.responses import failure_reason, unexpected_response
 from decube.client.tls import handshake_error
-from decube.kit.addresses import Address
 from decube.kit.errors import Unavailable
 from decube.kit.http.messages import encode_request_head, is_success
-from decube.kit.unix_sockets import short_address
+from decube.kit.net.addresses import Address
+from decube.kit.net.unix_sockets import short_address
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Iterator

@@ -22,11 +22,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.client.routes import USER
-from decube.kit.durable_files import replace_file
 from decube.kit.errors import Unimplemented
+from decube.kit.files import replace_file
 from decube.kit.ids import RandomIds
-from decube.kit.text_files import decode
-from decube.kit.unix_sockets import OWNER_SOCKET
+from decube.kit.net.unix_sockets import OWNER_SOCKET
+from decube.kit.text import decode
 from decube.model.server_secrets import OWNER_TOKEN_FILE
 
 if TYPE_CHECKING:

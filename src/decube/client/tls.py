@@ -22,7 +22,10 @@ class ClientTls:
 
     def context(self) -> ssl.SSLContext:
         """Return the TLS context for connections. Raises `Invalid`."""
-        from decube.kit.pem_files import client_context, load_pair  # noqa: PLC0415 - only with TLS
+        from decube.kit.crypto.pem import (
+            client_context,  # noqa: PLC0415 - only with TLS
+            load_pair,  # noqa: PLC0415 - only with TLS
+        )
 
         if bool(self.cert) != bool(self.key_file):
             missing = "key" if self.cert else "cert"
@@ -74,7 +77,7 @@ def handshake_error(address: str, error: ssl.SSLError) -> DecubeError:
 
 def _check_pem(field: str, path: Path) -> None:
     """Raise `Invalid` with a clear message for a file that OpenSSL would reject obscurely."""
-    from decube.kit.pem_files import read_pem  # noqa: PLC0415 - only with TLS
+    from decube.kit.crypto.pem import read_pem  # noqa: PLC0415 - only with TLS
 
     try:
         content = read_pem(path)

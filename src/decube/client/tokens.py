@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.text_files import read_text
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from decube.client.rest import RestClient

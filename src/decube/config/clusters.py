@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.addresses import PORT_MAX
+from decube.kit.net.addresses import PORT_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,8 +13,8 @@ import msgspec
 
 from decube.config.keys import Key, keys, sections, value_of
 from decube.config.sources import CLIENT_VARIABLES
-from decube.kit.addresses import Address
 from decube.kit.durations import Duration
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from decube.config.load import Loaded

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from decube.config.listener_tls import ListenerName
     from decube.config.settings import Settings
-    from decube.kit.addresses import Address
+    from decube.kit.net.addresses import Address
 
 _KEYS: Final[Mapping[ListenerName, str]] = {
     "rest": "api.rest.address",

@@ -13,14 +13,14 @@ from decube.config.keys import ENVIRONMENT_PREFIX, keys, nearest, sections
 from decube.config.platform_variables import injected
 from decube.config.values import Given
 from decube.kit.errors import Invalid
-from decube.kit.text_files import read_text
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from pathlib import Path
 
-    from decube.kit.yaml_documents import Scalar
-    from decube.kit.yaml_values import RepeatedKey
+    from decube.kit.documents.yaml_parser import RepeatedKey
+    from decube.kit.documents.yaml_reader import Scalar
 
 # Variables of client commands, which `decube up` ignores.
 CLIENT_VARIABLES: Final = {
@@ -53,7 +53,11 @@ def read_file(path: Path) -> Source:
     """
     # A start without a file does not need these.
     from decube.config.octavius import is_octavius  # noqa: PLC0415
-    from decube.kit.yaml_documents import SCALARS, YamlError, parse_document  # noqa: PLC0415
+    from decube.kit.documents.yaml_reader import (
+        SCALARS,  # noqa: PLC0415
+        YamlError,  # noqa: PLC0415
+        parse_document,  # noqa: PLC0415
+    )
 
     try:
         text = read_text(path)

@@ -12,7 +12,7 @@ import os
 import re
 from typing import Final
 
-from decube.kit.addresses import parse_address
+from decube.kit.net.addresses import parse_address
 
 NODE_ID_LENGTH_MAX: Final = 253
 """The maximum length of a host name, because servers are often named after their host."""

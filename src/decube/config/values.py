@@ -15,8 +15,8 @@ import msgspec
 
 from decube.config.keys import nearest
 from decube.config.texts import tidy
-from decube.kit.addresses import Address, parse_address
 from decube.kit.durations import Duration, parse_duration
+from decube.kit.net.addresses import Address, parse_address
 
 if TYPE_CHECKING:
     from decube.config.keys import Key

@@ -13,7 +13,7 @@ from decube.config.clusters import secures_members
 from decube.config.keys import keys, value_of
 from decube.config.listener_tls import tls_of
 from decube.config.listening import configured_addresses
-from decube.kit.addresses import parse_address
+from decube.kit.net.addresses import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.containers.image_names import validated_full_name
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

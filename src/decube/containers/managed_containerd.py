@@ -33,7 +33,7 @@ from decube.containers.pause_image import import_pause_image
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Unavailable
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock

@@ -23,7 +23,7 @@ from decube.daemon.node_state import NodeState
 from decube.daemon.process import notify
 from decube.kit.clock import SystemClock
 from decube.kit.imports import import_structlog
-from decube.kit.memory import settle
+from decube.kit.process.memory import settle
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -13,7 +13,7 @@ import structlog
 from decube.daemon.data_directory import DataDirectory
 from decube.daemon.process import notify, ping_watchdog, run_until_signal, watchdog_interval_s
 from decube.kit import logging
-from decube.kit.memory import return_large_blocks
+from decube.kit.process.memory import return_large_blocks
 from decube.kit.supervision import run_supervised
 from decube.kit.version import product_version
 from decube.parts.etcd_clusters.configuration.translation import keys_without_effect, translate

@@ -23,11 +23,11 @@ from decube.config.keys import keys
 from decube.config.listening import configured_addresses
 from decube.daemon.certificates import certificate_failure, core_tls
 from decube.daemon.node_state import with_scheme
-from decube.kit.addresses import Address, parse_address
-from decube.kit.durable_files import replace_file
 from decube.kit.errors import Invalid, Unavailable, require
 from decube.kit.exit_codes import ExitCode, StartFailure
-from decube.kit.unix_sockets import OWNER_SOCKET
+from decube.kit.files import replace_file
+from decube.kit.net.addresses import Address, parse_address
+from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.version import product_version
 from decube.model.server_secrets import OWNER_TOKEN_FILE
 

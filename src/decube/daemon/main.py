@@ -16,7 +16,7 @@ from decube.daemon import data_directory
 from decube.daemon.boot import run_server
 from decube.daemon.listeners import check_listeners
 from decube.daemon.process import run_until_signal
-from decube.kit.memory import share_one_heap
+from decube.kit.process.memory import share_one_heap
 
 if TYPE_CHECKING:
     from decube.config.load import Loaded

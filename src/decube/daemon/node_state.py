@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Protocol
 
-from decube.kit.addresses import Address
-from decube.kit.own_address import default_route_host
+from decube.kit.net.addresses import Address
+from decube.kit.net.local_addresses import default_route_host
 from decube.kit.version import product_version
 from decube.model.replication import NOT_REPLICATED
 from decube.serving.node_info import NodeInfo

@@ -21,7 +21,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.ids import RandomIds
-from decube.kit.programs import signal_at_parent_end
+from decube.kit.process.subprocesses import signal_at_parent_end
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import IdentityFiles
@@ -41,8 +41,8 @@ if TYPE_CHECKING:
     from decube.access.control import AccessControl
     from decube.daemon.node_state import NodeState
     from decube.keyring.service import Keyring
-    from decube.kit.addresses import Address
     from decube.kit.clock import Clock
+    from decube.kit.net.addresses import Address
     from decube.store.protocol import Store
 
 _HEADER_BYTES_MAX: Final = 64 * 1024

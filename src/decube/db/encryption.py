@@ -8,8 +8,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.db.errors import SecretNeeded, UnreadableRow
-from decube.kit import encryption
-from decube.kit.encryption import UnknownSecret, UnreadableValue
+from decube.kit.crypto import encryption
+from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

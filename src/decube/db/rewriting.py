@@ -20,7 +20,7 @@ from decube.db.numbers import Numbers
 from decube.db.rows import Entries
 from decube.db.schema import encoded_schema, finished
 from decube.kit.errors import Conflict, Internal, Invalid
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_keys
 from decube.store.types import Delete, KeyRange, KeyValue, Put, RangeRequest, RangeResult, Txn
 

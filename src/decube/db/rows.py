@@ -18,7 +18,7 @@ from decube.db.definition import Row
 from decube.db.errors import UnreadableRow
 from decube.db.ordering import KINDS
 from decube.kit.errors import Invalid
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.objects.unknown_fields import keep_unknown
 
 if TYPE_CHECKING:

@@ -26,7 +26,7 @@ from decube.db.rewriting import Rewriting
 from decube.db.rows import Entries, Rows
 from decube.db.schema import Keys, Schema, encoded_schema, first_schema, must_wait, next_schema
 from decube.kit.errors import AlreadyExists, Corrupt
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.store.types import Delete, DeleteResult, KeyRange, Put, RangeRequest, Revision, Txn
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ from typing import Final
 
 import msgspec
 
-from decube.kit.encryption import Encryption
+from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Denied
 
 KUBERNETES: Final = "kubernetes"

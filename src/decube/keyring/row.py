@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.keyring.keys import Keys
-from decube.kit.encryption import SECRET_BYTES_MIN, Encryption
+from decube.kit.crypto.encryption import SECRET_BYTES_MIN, Encryption
 from decube.kit.errors import Corrupt
 from decube.store.types import (
     LATEST,

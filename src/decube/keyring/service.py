@@ -30,9 +30,9 @@ from decube.keyring.unlocking import (
     unreadable,
 )
 from decube.keyring.values import discard, encrypt_secrets_again, values_in_store
-from decube.kit.durable_files import replace_file, sync_directory
-from decube.kit.encryption import Encryption
+from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
+from decube.kit.files import replace_file, sync_directory
 from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:

@@ -20,11 +20,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.keyring.keys import Keys
-from decube.kit.durable_files import PARTIAL, create_file, replace_file, sync_directory
-from decube.kit.encryption import SECRET_BYTES_MIN
+from decube.kit.crypto.encryption import SECRET_BYTES_MIN
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.files import PARTIAL, create_file, replace_file, sync_directory
 from decube.kit.ids import RandomIds
-from decube.kit.text_files import decode
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

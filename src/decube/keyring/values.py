@@ -14,16 +14,16 @@ import msgspec
 
 from decube.keyring.keys import JOBS, KUBERNETES
 from decube.keyring.row import KEY, unchanged
-from decube.kit.encryption import UnknownSecret, UnreadableValue, secret_id
+from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue, secret_id
 from decube.kit.errors import Corrupt, Damaged
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_keys
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
 
-    from decube.kit.encryption import Encryption
+    from decube.kit.crypto.encryption import Encryption
     from decube.store.protocol import Store
     from decube.store.types import Operation, TxnResult
 

@@ -11,8 +11,8 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
+from decube.kit.crypto.pem import client_context, load_pair
 from decube.kit.errors import Unavailable
-from decube.kit.pem_files import client_context, load_pair
 from decube.pb.etcd import rpc_pb2 as rpc
 
 if TYPE_CHECKING:

@@ -24,7 +24,7 @@ import structlog
 from decube.kit.backoff import Backoff
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, Compacted, Corrupt, DecubeError, Unavailable, require
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.objects.cache_entries import Entries, Entry, V
 from decube.objects.cache_history import CacheEvent, CacheHistory
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_keys

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Generic
 import msgspec
 
 from decube.kit.errors import Corrupt
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.model.metadata import NO_STORE_LEASE, NOT_STORED, ResourceVersion, StoreLease
 from decube.objects.kind import T
 from decube.objects.unknown_fields import keep_unknown

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from decube.kit.errors import Invalid
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.model.names import Name, Namespace, check_name, check_namespace
 from decube.store.types import KeyRange
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 
 if TYPE_CHECKING:
     from decube.store.types import KeyValue

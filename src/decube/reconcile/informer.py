@@ -6,7 +6,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from decube.kit.errors import Compacted
-from decube.kit.portions import in_portions
+from decube.kit.tasks import in_portions
 from decube.objects.cache_entries import Entry
 
 if TYPE_CHECKING:

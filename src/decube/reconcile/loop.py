@@ -20,9 +20,9 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.cancellation import is_being_cancelled
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable
+from decube.kit.tasks import is_being_cancelled
 from decube.reconcile.queue import WorkQueue
 from decube.reconcile.supervisor import ControllerStatus
 

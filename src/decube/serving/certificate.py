@@ -13,21 +13,21 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.certificates import (
+from decube.kit.crypto.certificates import (
     belong_together,
     facts_of,
     read_certificates,
     read_private_key,
 )
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.memory_files import memory_file
+from decube.kit.files import memory_file
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.config.listener_tls import ClientAuth, ListenerTls, NamedFile
-    from decube.kit.certificates import CertificateFacts
+    from decube.kit.crypto.certificates import CertificateFacts
 
 _VERIFY_MODES: Final = {
     "none": ssl.CERT_NONE,

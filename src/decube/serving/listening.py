@@ -6,7 +6,7 @@ import socket
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
-    from decube.kit.addresses import Address
+    from decube.kit.net.addresses import Address
 
 BACKLOG = 2048
 

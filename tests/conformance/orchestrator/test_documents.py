@@ -13,7 +13,7 @@ from tests.support.effort import EFFORT
 from tests.support.tools import require
 
 from decube.cli.orchestrator.manifests import read_objects
-from decube.kit.yaml_documents import parse_documents
+from decube.kit.documents.yaml_reader import parse_documents
 
 if TYPE_CHECKING:
     from pathlib import Path

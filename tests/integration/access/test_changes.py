@@ -17,8 +17,8 @@ from tests.support.oidc_issuer import oidc_issuer
 from tests.support.tls_node import TlsNode
 from tests.support.waiting import wait_until
 
-from decube.kit.certificates import read_certificates
 from decube.kit.clock import SystemClock
+from decube.kit.crypto.certificates import read_certificates
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from decube.kit.addresses import Address
+    from decube.kit.net.addresses import Address
     from decube.parts.jobs.logs.service import LogService
 
 PATH = f"/api/v1/runs/{RUN}/log"

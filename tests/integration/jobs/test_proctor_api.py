@@ -16,7 +16,7 @@ from tests.support.websocket import CLOSE, TEXT, WebSocketClient, handshake
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient
-from decube.kit.addresses import Address
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -21,8 +21,8 @@ from tests.support.waiting import wait_until
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config, read_client_certificate
-from decube.kit.certificates import facts_of, read_certificates
 from decube.kit.clock import SystemClock
+from decube.kit.crypto.certificates import facts_of, read_certificates
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
 from decube.parts.orchestrator.agent.bootstrap import join_cluster, set_server_address
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager

@@ -16,7 +16,7 @@ from tests.support.oidc_provider import CLIENT, SECRET, oidc_provider
 from tests.support.prefix_proxy import prefix_proxy
 from tests.support.tools import require
 
-from decube.kit.addresses import parse_address
+from decube.kit.net.addresses import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator

@@ -11,11 +11,11 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from decube.kit.document_limits import DEPTH_MAX, VALUES_MAX, TooDeep, TooLarge
-from decube.kit.go_base64 import decode_base64
-from decube.kit.json_documents import count_values, decode_json
-from decube.kit.manifest_yaml import KUBECTL, to_yaml
-from decube.kit.yaml_documents import SCALARS, SETTINGS, TEXTS, YamlError, parse_documents
+from decube.kit.documents.go_base64 import decode_base64
+from decube.kit.documents.json_reader import count_values, decode_json
+from decube.kit.documents.limits import DEPTH_MAX, VALUES_MAX, TooDeep, TooLarge
+from decube.kit.documents.manifests import KUBECTL, to_yaml
+from decube.kit.documents.yaml_reader import SCALARS, SETTINGS, TEXTS, YamlError, parse_documents
 
 TEXTS_OF_JSON = st.text('ye1.:,"\\[]{}\t\n #é🚀', max_size=6)
 VALUES = st.recursive(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.client.tls import ClientTls
-from decube.kit.certificate_authority import Validity, make_authority
+from decube.kit.crypto.ca import Validity, make_authority
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:

@@ -14,9 +14,9 @@ from decube.config import describe
 from decube.config.keys import Key, keys, value_of
 from decube.config.listener_tls import LISTENERS
 from decube.config.load import DEFAULT, ConfigError, load
-from decube.kit.addresses import Address
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import Invalid
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.config.load import ConfigError, load
-from decube.kit.addresses import Address
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from pathlib import Path

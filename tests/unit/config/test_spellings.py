@@ -8,8 +8,8 @@ import pytest
 
 from decube.config.keys import value_of
 from decube.config.load import ConfigError, load
-from decube.kit.addresses import Address
 from decube.kit.durations import parse_duration
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,7 +6,7 @@ import pytest
 
 from decube.config.load import load
 from decube.daemon.node_state import NodeState
-from decube.kit.addresses import Address
+from decube.kit.net.addresses import Address
 
 BOUND = Address("127.0.0.1", 7)
 

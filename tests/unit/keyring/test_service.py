@@ -16,7 +16,7 @@ from decube.keyring.keys import JOBS, KUBERNETES, SecretMissing, key_id
 from decube.keyring.service import KEPT_FILE, Keyring, KeyringOptions
 from decube.keyring.sources import IDENTITY_FILE, JOBS_FILE, SECRET_FILE, write_secrets
 from decube.keyring.values import values_in_store
-from decube.kit.encryption import Encryption
+from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Invalid
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 

@@ -22,7 +22,7 @@ import msgspec
 
 from decube.access.permissions import GROUP, PUBLIC
 from decube.kit.errors import Invalid
-from decube.kit.text_files import read_text
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -198,7 +198,7 @@ def default_policy(level: str) -> AuditPolicy:
 
 def read_policy(path: Path) -> AuditPolicy:
     """Read a policy file. Raises `Invalid` with the wrong field."""
-    from decube.kit.yaml_documents import parse_document  # noqa: PLC0415 - only for a file
+    from decube.kit.documents.yaml_reader import parse_document  # noqa: PLC0415 - only for a file
 
     field = "access.audit.policy_file"
     try:

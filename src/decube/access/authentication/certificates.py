@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from decube.access.users import User, groups_of_user, name_fault
-from decube.kit.certificates import facts_of, subject_of
+from decube.kit.crypto.certificates import facts_of, subject_of
 from decube.kit.errors import Unauthenticated
 
 if TYPE_CHECKING:

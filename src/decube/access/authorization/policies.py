@@ -29,7 +29,7 @@ from decube.access.authorization.types import (
     Subject,
 )
 from decube.kit.errors import Corrupt, Invalid
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.model.selector import Selector
 from decube.objects.cache import Cache
 from decube.objects.codec import Codec

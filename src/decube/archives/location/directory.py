@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, BinaryIO, Final, TypeVar
 
 from decube.archives.location.protocol import StoredObject
-from decube.kit.durable_files import sync_directory
 from decube.kit.errors import DecubeError, Denied, Exhausted, NotFound, Unavailable, system_reason
+from decube.kit.files import sync_directory
 from decube.kit.ids import RandomIds
 
 if TYPE_CHECKING:

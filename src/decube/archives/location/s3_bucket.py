@@ -19,7 +19,7 @@ from decube.archives.location.s3_requests import S3RefusalError
 from decube.kit.backoff import Backoff
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
-from decube.kit.network_threads import in_network_thread
+from decube.kit.tasks import in_network_thread
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

@@ -127,7 +127,7 @@ def delete(
 
 
 def _items(document: Any) -> list[Any]:  # noqa: ANN401 - what YAML holds
-    from decube.kit.manifest_yaml import list_items
+    from decube.kit.documents.manifests import list_items
 
     items = list_items({"kind": "List", **document}) if isinstance(document, dict) else None
     return [document] if items is None else items

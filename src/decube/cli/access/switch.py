@@ -17,7 +17,7 @@ from decube.client import tokens
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, TOKENS, USER
 from decube.kit.errors import Conflict, Unavailable
-from decube.kit.unix_sockets import OWNER_SOCKET
+from decube.kit.net.unix_sockets import OWNER_SOCKET
 
 ADMINISTRATORS: Final = "system:masters"
 

@@ -16,8 +16,8 @@ from decube.cli.table import Columns
 from decube.cli.ttl import ttl_seconds
 from decube.client.rest import RestClient
 from decube.client.routes import SIGNED_TOKENS, TOKENS
-from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, NotFound
+from decube.kit.net.addresses import Address
 
 app = App(name="tokens", help="Create, list and revoke tokens.", version_flags=[])
 

@@ -152,7 +152,7 @@ def reset(
 
         decube agent reset
     """
-    from decube.kit.reserved_directories import reserved
+    from decube.kit.process.directory_lock import reserved
     from decube.parts.orchestrator.agent.reset import AgentPaths
     from decube.parts.orchestrator.agent.reset import reset as remove_all
 

@@ -11,8 +11,8 @@ from decube.cli.options import Node, Output
 from decube.cli.orchestrator.access import MOUNT, connect, find_access
 from decube.cli.output import print_line, print_object
 from decube.cli.ttl import ttl_seconds
-from decube.kit.addresses import Address
 from decube.kit.errors import DecubeError
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient

@@ -50,8 +50,8 @@ def init(
         decube certs init
         decube certs init --dir /etc/decube/certs --valid-for 730d
     """
-    from decube.kit.certificate_authority import Validity, make_authority
     from decube.kit.clock import SystemClock
+    from decube.kit.crypto.ca import Validity, make_authority
 
     check_name(name)
     validity = Validity(SystemClock().now(), timedelta(seconds=valid_for.seconds))
@@ -89,9 +89,9 @@ def issue(
         decube certs issue --name admin --client --group system:masters
         decube certs issue --name node-2 --host node-2.example --client --valid-for 90d
     """
-    from decube.kit.certificate_authority import LeafRequest, Validity
-    from decube.kit.certificate_authority import issue as sign
     from decube.kit.clock import SystemClock
+    from decube.kit.crypto.ca import LeafRequest, Validity
+    from decube.kit.crypto.ca import issue as sign
 
     check_name(name, is_file=True)
     if name == CA_NAME:
@@ -121,7 +121,7 @@ def inspect(place: str, /, *, output: Form = "table") -> None:
     """
     from decube.cli.certs.files import read_file
     from decube.cli.certs.server import certificates_of
-    from decube.kit.certificates import facts_of
+    from decube.kit.crypto.certificates import facts_of
 
     path = Path(place)
     found = read_file(path) if path.exists() else certificates_of(place)

@@ -10,16 +10,16 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, cast
 
-from decube.kit.durable_files import replace_file
+from decube.kit.crypto.pem import read_pem
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import AlreadyExists, Denied, Invalid, system_reason
-from decube.kit.pem_files import read_pem
+from decube.kit.files import replace_file
 
 if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes
 
-    from decube.kit.certificate_authority import Authority, Issued
+    from decube.kit.crypto.ca import Authority, Issued
 
 _NAME_LENGTH_MAX = 64  # the standard's limit for a common name
 _FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*")
@@ -75,8 +75,8 @@ def write_pair(directory: Path, name: str, issued: "Issued", *, force: bool) -> 
 
 def read_authority(certificate: Path, key: Path) -> "Authority":
     """Read the CA that signs. Raises `Invalid`."""
-    from decube.kit.certificate_authority import Authority
-    from decube.kit.certificates import belong_together, facts_of, read_private_key
+    from decube.kit.crypto.ca import Authority
+    from decube.kit.crypto.certificates import belong_together, facts_of, read_private_key
 
     if not certificate.exists():
         raise Invalid(
@@ -98,7 +98,7 @@ def read_authority(certificate: Path, key: Path) -> "Authority":
 
 def read_file(path: Path) -> "list[x509.Certificate]":
     """Read the certificates of a file. Raises `Invalid`."""
-    from decube.kit.certificates import read_certificates
+    from decube.kit.crypto.certificates import read_certificates
 
     try:
         return read_certificates(_read(path))

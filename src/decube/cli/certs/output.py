@@ -11,7 +11,7 @@ from decube.cli.table import print_table
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.kit.certificates import CertificateFacts
+    from decube.kit.crypto.certificates import CertificateFacts
 
 Form = Annotated[
     Literal["table", "json", "yaml"],

@@ -4,8 +4,8 @@ import socket
 import ssl
 from typing import TYPE_CHECKING
 
-from decube.kit.addresses import parse_address
 from decube.kit.errors import Invalid, Unavailable, system_reason
+from decube.kit.net.addresses import parse_address
 
 if TYPE_CHECKING:
     from cryptography import x509

@@ -55,7 +55,7 @@ def generate(
         decube cluster certs gen server --alt-names etcd.example.com,10.0.0.5
     """
     from decube.kit.clock import SystemClock
-    from decube.kit.own_address import default_route_host
+    from decube.kit.net.local_addresses import default_route_host
     from decube.parts.etcd_clusters.pki.certificates import ROLES, files_of, renew_certificates
 
     hosts = [*_LOOPBACK, default_route_host(), *hosts_of(alt_names)]

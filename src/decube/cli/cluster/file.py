@@ -5,7 +5,7 @@ from typing import Final
 
 from decube.cli.standard_input import read_input
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.text_files import decode
+from decube.kit.text import decode
 
 STDIN: Final = "-"
 FILE_DEFAULT: Final = "config.yaml"

@@ -11,7 +11,7 @@ from typing import Any, Final
 from decube.cli.failures import report
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.logging import level_of
-from decube.kit.text_files import read_text
+from decube.kit.text import read_text
 from decube.parts.jobs.executor.options import sanitize_name
 
 DEFAULT_OCTAVIUS_FILE: Final = Path("executor_config.json")

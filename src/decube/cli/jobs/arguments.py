@@ -36,7 +36,7 @@ def read_argument_file(file: Path | None) -> dict[str, str]:
     """Read a parameter file, as `decube jobs template` writes it. Empty values are left out."""
     if file is None:
         return {}
-    from decube.kit.yaml_documents import TEXTS
+    from decube.kit.documents.yaml_reader import TEXTS
 
     name, documents = read_documents(file, TEXTS)
     if not documents:  # the template of a job without parameters

@@ -10,8 +10,8 @@ from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, user_config_file
 from decube.cli.options import Output
 from decube.cli.output import as_yaml, print_line, print_object
 from decube.client.rest import RestClient
-from decube.kit.durable_files import replace_file
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.files import replace_file
 
 
 def config(

@@ -42,7 +42,7 @@ class FileJob(NamedTuple):
 def read_jobs(file: Path) -> list[FileJob]:
     """Read the jobs of a file. Raises `Invalid`. The server checks their fields."""
     from decube.cli.jobs.job_yaml import resolve_scalars
-    from decube.kit.yaml_documents import SCALARS
+    from decube.kit.documents.yaml_reader import SCALARS
 
     name, documents = read_documents(file, SCALARS)
     try:

@@ -5,7 +5,7 @@ Import this module only to read a file: it imports the YAML library.
 
 from typing import Any, Final
 
-from decube.kit.yaml_documents import Scalar
+from decube.kit.documents.yaml_reader import Scalar
 
 _STRING_FIELDS: Final = frozenset(
     {"name", "description", "image_name", "command", "labels", "requires", "resource_version"}

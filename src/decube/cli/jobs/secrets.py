@@ -15,7 +15,7 @@ from decube.cli.standard_input import ask_hidden, read_input
 from decube.cli.table import print_table
 from decube.client.routes import JOB_SECRETS
 from decube.kit.errors import Invalid, NotFound, system_reason
-from decube.kit.text_files import decode
+from decube.kit.text import decode
 
 _ROTATION_S_MAX: Final = 3600.0
 

@@ -5,7 +5,7 @@ from typing import Annotated
 from cyclopts import Parameter
 
 from decube.kit.errors import Invalid
-from decube.kit.escaping import unescaped
+from decube.kit.text import unescaped
 from decube.store.types import KeyRange
 
 Prefix = Annotated[bool, Parameter(negative=(), help="All keys that start with KEY.")]

@@ -15,7 +15,7 @@ from pathlib import Path
 
 from decube.cli.failures import NOT_EXECUTABLE, NOT_FOUND
 from decube.kit.errors import DecubeError, system_reason
-from decube.kit.programs import signal_at_parent_end
+from decube.kit.process.subprocesses import signal_at_parent_end
 
 
 class CannotRun(DecubeError):

@@ -11,7 +11,7 @@ from cyclopts import Parameter
 
 from decube.cli.standard_input import ask_hidden
 from decube.kit.errors import Invalid, Unavailable, system_reason
-from decube.kit.text_files import read_text
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

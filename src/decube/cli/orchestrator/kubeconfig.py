@@ -12,9 +12,9 @@ from decube.cli.orchestrator.access import MOUNT, Connection, connect, kubeconfi
 from decube.cli.output import print_line, print_object
 from decube.client.kubernetes.kubeconfig_file import encode_pem_data, kubeconfig_of
 from decube.client.tokens import user_kubeconfig_file
-from decube.kit.addresses import Address
-from decube.kit.durable_files import replace_file
 from decube.kit.errors import AlreadyExists, Invalid, system_reason
+from decube.kit.files import replace_file
+from decube.kit.net.addresses import Address
 
 app = App(name="kubeconfig", version_flags=[])
 

@@ -112,7 +112,7 @@ def _files(file: Path, *, recursive: bool) -> Iterator[Path]:
 
 
 def _items(document: Any, source: str) -> Iterator["Object"]:  # noqa: ANN401 - what YAML holds
-    from decube.kit.manifest_yaml import list_items
+    from decube.kit.documents.manifests import list_items
 
     if not isinstance(document, dict):
         raise Invalid(f"{source} is not an object", field="file")

@@ -52,7 +52,7 @@ def runtime(
         decube agent --containerd /run/simulated.sock
     """
     from decube.containers.simulated.server import SimulatedRuntimeOptions, serve
-    from decube.kit.until_signal import run_until_signal
+    from decube.kit.process.signals import run_until_signal
 
     log_to_stderr()
     options = SimulatedRuntimeOptions(socket=socket, images=images, faults=faults, cni=cni_dir)

@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.cli.snapshots.restore import Offline
-    from decube.kit.encryption import Encryption
+    from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import RecoveryPlan, Rows
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest

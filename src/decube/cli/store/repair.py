@@ -18,9 +18,9 @@ from decube.access.authorization.kinds import (
 from decube.access.state import KEY, AccessState
 from decube.keyring import row as keyring
 from decube.kit.clock import SystemClock
-from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Conflict, Unavailable, system_reason
-from decube.kit.escaping import escaped
+from decube.kit.files import replace_file, sync_directory
+from decube.kit.text import escaped
 from decube.model.recovery import TIMELINE_KEY, Timeline
 from decube.model.server_secrets import SERVER_SECRETS
 from decube.model.timestamps import rfc3339

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from decube.client.destination import Destination
+from decube.kit.documents.go_base64 import decode_base64
+from decube.kit.documents.yaml_reader import parse_document
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.go_base64 import decode_base64
-from decube.kit.text_files import read_text
-from decube.kit.yaml_documents import parse_document
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence

@@ -10,7 +10,7 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.kit.certificate_authority import Issued
+    from decube.kit.crypto.ca import Issued
 
 
 def kubeconfig(address: str, ca: bytes, client: Issued, *, user: str) -> bytes:

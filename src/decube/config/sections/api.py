@@ -8,8 +8,8 @@ from msgspec import Meta
 
 from decube.config import texts
 from decube.config.sections.base import Section, count, text
-from decube.kit.addresses import Address
 from decube.kit.durations import Duration, parse_duration
+from decube.kit.net.addresses import Address
 
 _MIB = 1 << 20
 

@@ -8,8 +8,8 @@ from msgspec import Meta
 
 from decube.config import texts
 from decube.config.sections.base import Section, file, text
-from decube.kit.addresses import Address
 from decube.kit.durations import Duration, parse_duration
+from decube.kit.net.addresses import Address
 
 
 class OrchestratorSettings(Section, frozen=True, kw_only=True):

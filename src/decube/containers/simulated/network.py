@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.errors import Unavailable
-from decube.kit.memory_files import memory_file
+from decube.kit.files import memory_file
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final, ParamSpec, TypeVar
 
 from decube.containers.simulated import launcher
 from decube.containers.simulated.namespaces import LIBC, check
-from decube.kit.memory_files import memory_file
+from decube.kit.files import memory_file
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.config.clusters import GOSSIP_PORT_DISTANCE, secures_members
 from decube.config.listener_tls import tls_of
 from decube.keyring.sources import configured_secrets
-from decube.kit.addresses import ALL_INTERFACES, Address
 from decube.kit.durations import Duration
+from decube.kit.net.addresses import ALL_INTERFACES, Address
 from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery

@@ -8,11 +8,11 @@ import msgspec
 
 from decube.config.load import Loaded
 from decube.kit.exit_codes import ExitCode, StartFailure
-from decube.kit.own_address import is_own_host
+from decube.kit.net.local_addresses import is_own_host
 
 if TYPE_CHECKING:
     from decube.config.settings import Settings
-    from decube.kit.addresses import Address
+    from decube.kit.net.addresses import Address
 
 
 class LocalMember(NamedTuple):

@@ -6,7 +6,7 @@ import socket
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable, system_reason
-from decube.kit.unix_sockets import short_address
+from decube.kit.net.unix_sockets import short_address
 
 if TYPE_CHECKING:
     from pathlib import Path

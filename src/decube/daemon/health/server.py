@@ -18,7 +18,7 @@ import structlog
 from decube.daemon.health.checks import unhealthy_reason
 from decube.daemon.health.client import SOCKET_FILE, TIMEOUT_S
 from decube.kit.errors import DecubeError, system_reason
-from decube.kit.unix_sockets import KEEP_FILE, private_socket
+from decube.kit.net.unix_sockets import KEEP_FILE, private_socket
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
     from decube.config.sections.snapshot import SnapshotSettings
     from decube.kit.clock import Clock
-    from decube.kit.encryption import Encryption
+    from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import Rows
     from decube.store.protocol import Store
 

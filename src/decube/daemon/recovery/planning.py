@@ -22,7 +22,7 @@ from decube.store.types import Delete, KeyRange, Put, RangeRequest, RangeResult,
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Awaitable, Callable, Collection, Iterator, Mapping
 
-    from decube.kit.encryption import Encryption
+    from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import Rollback, Rows
     from decube.store.protocol import Store
     from decube.store.types import Compare, Operation, TxnResult

@@ -20,8 +20,8 @@ import structlog
 from decube.daemon.recovery.gate import GatedStore
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
-from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Closed, DecubeError, Unavailable, system_reason
+from decube.kit.files import replace_file, sync_directory
 from decube.model.recovery import Rollback
 from decube.parts.snapshots.dependencies import PreparedRestore
 from decube.serving.part import Task
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.daemon.backends.backend import Backend
     from decube.kit.clock import Clock
-    from decube.kit.encryption import Encryption
+    from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import Consequence, Rows
     from decube.parts.snapshots.dependencies import Restore
     from decube.store.dump_files import DumpPiece

@@ -11,7 +11,7 @@ import socket
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from decube.kit.unix_sockets import short_address
+from decube.kit.net.unix_sockets import short_address
 
 if TYPE_CHECKING:
     import ssl

@@ -14,7 +14,7 @@ import msgspec
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
-from decube.kit.network_threads import in_network_thread
+from decube.kit.tasks import in_network_thread
 from decube.parts.etcd_clusters.types import ClusterStatus, KnownCluster
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from decube.kit.errors import Denied, Invalid, NotFound
-from decube.kit.escaping import escaped, unescaped
+from decube.kit.text import escaped, unescaped
 from decube.objects.kind import ROOT
 from decube.store.types import (
     LATEST,

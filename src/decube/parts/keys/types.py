@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.store.types import NO_LEASE, lease_text
 
 if TYPE_CHECKING:

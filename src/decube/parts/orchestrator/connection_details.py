@@ -8,8 +8,8 @@ import msgspec
 from litestar.types import Scope
 
 from decube.client.routes import KUBERNETES
-from decube.kit.addresses import Address
 from decube.kit.errors import Unavailable
+from decube.kit.net.addresses import Address
 from decube.serving.part import Part
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.routing import RestRoutes, RestStreams, get

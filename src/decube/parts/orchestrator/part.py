@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from litestar.types import ASGIApp
 
     from decube.access.always_on import AlwaysOn
-    from decube.kit.encryption import Encryption
+    from decube.kit.crypto.encryption import Encryption
     from decube.parts.orchestrator.controllers.runtime.controller import AnyController
     from decube.parts.orchestrator.identity.files import ClusterIdentity
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory

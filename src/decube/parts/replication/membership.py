@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from contextlib import AbstractAsyncContextManager
 
     from decube.config.settings import Settings
-    from decube.kit.addresses import Address
     from decube.kit.clock import Clock
+    from decube.kit.net.addresses import Address
     from decube.model.replication import ReplicationState
     from decube.parts.replication.service import SentRevision
     from decube.store.dump_files import DumpPiece

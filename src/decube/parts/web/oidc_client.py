@@ -24,8 +24,8 @@ from decube.access.authentication.issuers.source import (
 from decube.kit.errors import Unauthenticated, Unavailable, system_reason
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
-from decube.kit.network_threads import in_network_thread
-from decube.kit.text_files import read_text
+from decube.kit.tasks import in_network_thread
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

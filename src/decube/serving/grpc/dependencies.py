@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
     from decube.access.guard import Guard
     from decube.access.guarded_mode import GuardedMode
-    from decube.kit.addresses import Address
+    from decube.kit.net.addresses import Address
     from decube.serving.certificate import ServerCertificate
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.part import Part

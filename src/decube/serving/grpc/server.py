@@ -10,9 +10,9 @@ import grpc
 from grpc_health.v1 import health
 from grpc_reflection.v1alpha import reflection
 
-from decube.kit.addresses import Address
 from decube.kit.clock import SystemClock
 from decube.kit.errors import require
+from decube.kit.net.addresses import Address
 from decube.serving.grpc.access import GrpcAccess
 from decube.serving.grpc.health import ServingHealth
 from decube.serving.grpc.metrics import GrpcMetrics

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
     from decube.access.guard import Guard
     from decube.access.guarded_mode import GuardedMode
-    from decube.kit.addresses import Address
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
+    from decube.kit.net.addresses import Address
     from decube.serving.certificate import ServerCertificate
     from decube.serving.part import Part
 

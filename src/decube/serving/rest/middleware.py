@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Final
 from prometheus_client import CollectorRegistry, Counter, Histogram, disable_created_metrics
 
 from decube.access.web_sessions import SESSION_START
-from decube.kit.addresses import Address
 from decube.kit.errors import DecubeError
+from decube.kit.net.addresses import Address
 from decube.model.names import shown
 from decube.serving.rest.access import RestAccess, set_session
 from decube.serving.rest.cors import Cors

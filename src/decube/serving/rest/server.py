@@ -19,7 +19,7 @@ from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
 from decube.serving.rest.transport.protocol import ConnectionLimits
 
 if TYPE_CHECKING:
-    from decube.kit.addresses import Address
+    from decube.kit.net.addresses import Address
     from decube.serving.rest.dependencies import RestDependencies
     from decube.serving.rest.routing import RestRoutes
 

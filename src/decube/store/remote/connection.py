@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, TypeVar
 from grpc import ChannelConnectivity
 
 from decube.kit.backoff import Backoff
-from decube.kit.cancellation import is_being_cancelled
 from decube.kit.errors import Closed, Unavailable
+from decube.kit.tasks import is_being_cancelled
 from decube.store.remote.member import Member
 from decube.store.remote.options import Endpoint
 from decube.store.types import NOT_SENT

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 import grpc
 
+from decube.kit.crypto.pem import read_pem
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.pem_files import read_pem
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -14,7 +14,7 @@ from tests.support.cost import calls_on_loop, cpu_ratio, peak_bytes
 from tests.support.effort import EFFORT
 from tests.support.stores import embedded
 
-from decube.kit.manifest_yaml import to_yaml
+from decube.kit.documents.manifests import to_yaml
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable

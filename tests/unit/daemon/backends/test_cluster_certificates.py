@@ -11,8 +11,8 @@ from cryptography.exceptions import InvalidSignature
 from decube.config.load import load
 from decube.daemon.backends.cluster_options import derive_certificates
 from decube.daemon.backends.local_member import find_local_member
-from decube.kit.certificates import read_certificates
 from decube.kit.clock import SystemClock
+from decube.kit.crypto.certificates import read_certificates
 from decube.parts.etcd_clusters.pki.certificates import (
     CertificateFiles,
     derive_authority,

@@ -15,8 +15,8 @@ from decube.daemon.backends.cluster_options import (
     surroundings,
 )
 from decube.daemon.backends.local_member import LocalMember, find_local_member
-from decube.kit.addresses import parse_address
 from decube.kit.exit_codes import StartFailure
+from decube.kit.net.addresses import parse_address
 
 
 def find(peers: str, own: str = "") -> LocalMember:

@@ -23,7 +23,7 @@ from decube.access.authentication.bearer_tokens.types import (
 )
 from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Corrupt, DecubeError, Invalid, NotFound, Unauthenticated
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.model.timestamps import rfc3339

@@ -26,10 +26,10 @@ import msgspec
 
 from decube.access.authentication.issuers.faults import faults_of
 from decube.access.authentication.issuers.web_client import WebClient, with_absolute_path
+from decube.kit.documents.yaml_reader import YamlError, parse_document
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import Invalid
-from decube.kit.text_files import read_text
-from decube.kit.yaml_documents import YamlError, parse_document
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
 from decube.access.authentication.issuers.web_client import client_faults
-from decube.kit.certificates import read_certificates
+from decube.kit.crypto.certificates import read_certificates
 from decube.kit.durations import parse_duration
 
 if TYPE_CHECKING:

@@ -20,8 +20,8 @@ from decube.access.authentication.issuers.faults import url_fault
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
-from decube.kit.network_threads import in_network_thread
-from decube.kit.text_files import decode
+from decube.kit.tasks import in_network_thread
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
     from http.client import HTTPResponse

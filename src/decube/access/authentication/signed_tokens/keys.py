@@ -25,7 +25,7 @@ from joserfc.errors import JoseError
 from joserfc.jwk import ECKey
 
 from decube.kit.errors import Corrupt, DecubeError, NotFound
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.model.metadata import ObjectMeta, Resource
 from decube.model.names import Name
 from decube.model.server_secrets import SIGNING_KEYS_PREFIX

@@ -6,10 +6,10 @@ import asyncio
 import socket
 from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
-from decube.kit.addresses import parse_address
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.http.server import HttpServer
-from decube.kit.unix_sockets import KEEP_FILE, private_socket
+from decube.kit.net.addresses import parse_address
+from decube.kit.net.unix_sockets import KEEP_FILE, private_socket
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -15,7 +15,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.archives.location.directory import failure
-from decube.kit.durable_files import sync_directory
 from decube.kit.errors import (
     AlreadyExists,
     Damaged,
@@ -25,6 +24,7 @@ from decube.kit.errors import (
     NotFound,
     Unavailable,
 )
+from decube.kit.files import sync_directory
 from decube.parts.etcd_clusters.process.binary import Version, environment, read_version
 
 if TYPE_CHECKING:

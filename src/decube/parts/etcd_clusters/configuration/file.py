@@ -12,9 +12,9 @@ from typing import Annotated, Any, Final, Literal
 import msgspec
 from msgspec import Meta
 
-from decube.kit.addresses import Address, parse_address
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import Invalid
+from decube.kit.net.addresses import Address, parse_address
 from decube.parts.etcd_clusters.backups.settings import BackupSettings
 from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
@@ -133,7 +133,10 @@ class ClusterFile(_Section, frozen=True, kw_only=True):
 
 def read_cluster_file(text: str, name: str) -> ClusterFile:
     """Parse the text of `cluster.yaml`. Raises `Invalid`, naming the wrong key."""
-    from decube.kit.yaml_documents import YamlError, parse_document  # noqa: PLC0415 - only here
+    from decube.kit.documents.yaml_reader import (
+        YamlError,  # noqa: PLC0415 - only here
+        parse_document,  # noqa: PLC0415 - only here
+    )
 
     try:
         content = parse_document(text)

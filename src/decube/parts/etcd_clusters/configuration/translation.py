@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import quote
 
-from decube.kit.addresses import Address
 from decube.kit.errors import Invalid
-from decube.kit.own_address import default_route_host
-from decube.kit.text_files import decode
+from decube.kit.net.addresses import Address
+from decube.kit.net.local_addresses import default_route_host
+from decube.kit.text import decode
 from decube.parts.etcd_clusters.backups.e2d import e2d_key
 from decube.parts.etcd_clusters.backups.locations import open_backups
 from decube.parts.etcd_clusters.configuration.file import E2D_VERSIONS, ClusterFile

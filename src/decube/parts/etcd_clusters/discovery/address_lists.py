@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Invalid, Unavailable, system_reason
-from decube.kit.network_threads import in_network_thread
+from decube.kit.tasks import in_network_thread
 from decube.parts.etcd_clusters.discovery.addresses import LIST_BYTES_MAX, read_list
 from decube.parts.etcd_clusters.process.child_process import run
 

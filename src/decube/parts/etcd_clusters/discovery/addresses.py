@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.addresses import parse_address
 from decube.kit.errors import Invalid
-from decube.kit.text_files import decode
+from decube.kit.net.addresses import parse_address
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.kit.addresses import Address
+    from decube.kit.net.addresses import Address
 
 LIST_BYTES_MAX: Final = 1 << 20
 _PEERS: Final = "discovery.initialPeers"

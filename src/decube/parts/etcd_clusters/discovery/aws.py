@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, Unavailable
+from decube.kit.net.addresses import Address
 from decube.parts.etcd_clusters.process.child_process import run
 
 if TYPE_CHECKING:

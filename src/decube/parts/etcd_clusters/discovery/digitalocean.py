@@ -11,12 +11,12 @@ from urllib.parse import urlencode
 import msgspec
 import structlog
 
-from decube.kit.addresses import Address
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid, Unavailable
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
-from decube.kit.network_threads import in_network_thread
+from decube.kit.net.addresses import Address
+from decube.kit.tasks import in_network_thread
 from decube.parts.etcd_clusters.discovery.settings import validate_url
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from aiodns import DNSResolver
 from aiodns.error import ARES_EBADNAME, ARES_ENODATA, DNSError
 from pycares import SRVRecordData
 
-from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, Unavailable
+from decube.kit.net.addresses import Address
 from decube.parts.etcd_clusters.discovery.addresses import read_address
 
 if TYPE_CHECKING:

@@ -18,6 +18,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from decube.kit.crypto.pem import client_context, load_pair
 from decube.kit.errors import (
     Conflict,
     DecubeError,
@@ -28,7 +29,6 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.kit.http.connections import new_connection
-from decube.kit.pem_files import client_context, load_pair
 from decube.parts.etcd_clusters.etcd_api.messages import GatewayError, SnapshotLine
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final, Literal
 
 import msgspec
 
-from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Corrupt
+from decube.kit.files import replace_file, sync_directory
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, MemberId
 from decube.parts.etcd_clusters.peers.metadata import (
     BootstrapProposal,

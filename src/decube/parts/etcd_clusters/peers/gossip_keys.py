@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError, Invalid, system_reason
-from decube.kit.text_files import read_text
+from decube.kit.text import read_text
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

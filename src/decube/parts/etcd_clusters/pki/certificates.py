@@ -24,8 +24,8 @@ from __future__ import annotations
 from datetime import timedelta
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
-from decube.kit.durable_files import replace_file
 from decube.kit.errors import Invalid, NotFound, system_reason
+from decube.kit.files import replace_file
 from decube.parts.etcd_clusters.etcd_api.gateway import ClientTls
 from decube.parts.etcd_clusters.process.options import TlsFiles
 
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes
 
-    from decube.kit.certificate_authority import Authority, Issued
+    from decube.kit.crypto.ca import Authority, Issued
 
 Role = Literal["server", "peer", "client"]
 
@@ -60,7 +60,10 @@ def files_of(directory: Path, role: str) -> CertificateFiles:
 
 def create_ca(directory: Path, now: datetime) -> CertificateFiles:
     """Generate a self-signed CA. Raises `Conflict` if the directory already has one."""
-    from decube.kit.certificate_authority import Validity, make_authority  # noqa: PLC0415
+    from decube.kit.crypto.ca import (
+        Validity,  # noqa: PLC0415
+        make_authority,  # noqa: PLC0415
+    )
     from decube.kit.errors import Conflict  # noqa: PLC0415
 
     files = files_of(directory, "ca")
@@ -77,7 +80,10 @@ def derive_authority(directory: Path, secrets: Sequence[str]) -> CertificateFile
     Call it before etcd starts. If the first secret has changed, this machine's private keys are
     deleted, because whoever knew the old secret may know them. Raises `Invalid` if that fails.
     """
-    from decube.kit.certificate_authority import Issued, derive_authority  # noqa: PLC0415
+    from decube.kit.crypto.ca import (
+        Issued,  # noqa: PLC0415
+        derive_authority,  # noqa: PLC0415
+    )
 
     derived = [derive_authority("DeCube cluster", secret.strip()) for secret in secrets]
     desired = Issued(b"".join(ca.certificate for ca in derived), derived[0].private_key)
@@ -131,7 +137,7 @@ def _existing_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
     """Load a certificate's existing private key, None if it is missing or unusable."""
     from cryptography.hazmat.primitives.asymmetric import ec, rsa  # noqa: PLC0415
 
-    from decube.kit.certificates import read_private_key  # noqa: PLC0415
+    from decube.kit.crypto.certificates import read_private_key  # noqa: PLC0415
 
     try:
         key = read_private_key(path.read_bytes())
@@ -147,11 +153,11 @@ def _issue(
     now: datetime,
     key: CertificateIssuerPrivateKeyTypes | None,
 ) -> Issued:
-    from decube.kit.certificate_authority import (  # noqa: PLC0415
-        WRONG_TIME_ZONE,
-        LeafRequest,
-        Validity,
-        issue,
+    from decube.kit.crypto.ca import (
+        WRONG_TIME_ZONE,  # noqa: PLC0415
+        LeafRequest,  # noqa: PLC0415
+        Validity,  # noqa: PLC0415
+        issue,  # noqa: PLC0415
     )
 
     request = LeafRequest(f"etcd-{role}", hosts, server=role != "client", client=True)
@@ -160,7 +166,10 @@ def _issue(
 
 def _subject_alt_names(path: Path) -> Sequence[str]:
     """Return the subject alternative names of a certificate, none if it cannot be read."""
-    from decube.kit.certificates import facts_of, read_certificates  # noqa: PLC0415
+    from decube.kit.crypto.certificates import (
+        facts_of,  # noqa: PLC0415
+        read_certificates,  # noqa: PLC0415
+    )
 
     try:
         return facts_of(read_certificates(path.read_bytes())[0]).names
@@ -172,11 +181,11 @@ def _is_up_to_date(
     files: CertificateFiles, ca: x509.Certificate, hosts: Sequence[str], now: datetime
 ) -> bool:
     """Return whether a certificate matches its key, CA and hosts, and is not due for renewal."""
-    from decube.kit.certificates import (  # noqa: PLC0415
-        belong_together,
-        facts_of,
-        read_certificates,
-        read_private_key,
+    from decube.kit.crypto.certificates import (
+        belong_together,  # noqa: PLC0415
+        facts_of,  # noqa: PLC0415
+        read_certificates,  # noqa: PLC0415
+        read_private_key,  # noqa: PLC0415
     )
 
     try:
@@ -205,11 +214,11 @@ def _is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
 
 
 def _load_ca(ca: CertificateFiles) -> Authority:
-    from decube.kit.certificate_authority import Authority  # noqa: PLC0415
-    from decube.kit.certificates import (  # noqa: PLC0415
-        belong_together,
-        read_certificates,
-        read_private_key,
+    from decube.kit.crypto.ca import Authority  # noqa: PLC0415
+    from decube.kit.crypto.certificates import (
+        belong_together,  # noqa: PLC0415
+        read_certificates,  # noqa: PLC0415
+        read_private_key,  # noqa: PLC0415
     )
 
     try:

@@ -15,7 +15,7 @@ from collections import deque
 from functools import partial
 from typing import IO, TYPE_CHECKING, Final, NamedTuple, cast
 
-from decube.kit.network_threads import in_network_thread
+from decube.kit.tasks import in_network_thread
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence

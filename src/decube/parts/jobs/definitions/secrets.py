@@ -13,7 +13,7 @@ import msgspec
 
 from decube.keyring.keys import SecretMissing
 from decube.kit.clock import SystemClock
-from decube.kit.encryption import UnknownSecret, secret_id
+from decube.kit.crypto.encryption import UnknownSecret, secret_id
 from decube.kit.errors import AlreadyExists, Invalid, NotFound, Unavailable
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta, Resource

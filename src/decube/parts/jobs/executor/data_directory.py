@@ -13,11 +13,11 @@ import os
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.durable_files import PARTIAL, replace_file
 from decube.kit.errors import Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.files import PARTIAL, replace_file
 from decube.kit.ids import RandomIds
-from decube.kit.reserved_directories import reserved, unusable
+from decube.kit.process.directory_lock import reserved, unusable
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -13,8 +13,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
-from decube.kit.addresses import Address
 from decube.kit.errors import Invalid, Unavailable, system_reason
+from decube.kit.net.addresses import Address
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 
 if TYPE_CHECKING:

@@ -19,7 +19,7 @@ from aiodns.error import DNSError
 
 from decube.kit.errors import Denied, Unavailable, system_reason
 from decube.kit.http.messages import MalformedMessage, encode_request_head, read_response_head
-from decube.kit.refused_addresses import read_address, refusal_of
+from decube.kit.net.denied_addresses import read_address, refusal_of
 from decube.kit.version import product_version
 from decube.model.names import shown
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
@@ -27,7 +27,7 @@ from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
 
-    from decube.kit.refused_addresses import AnyNetwork
+    from decube.kit.net.denied_addresses import AnyNetwork
     from decube.parts.jobs.definitions.webhook_urls import WebhookUrl
 
     Resolve = Callable[[str, int], Awaitable[Sequence[str]]]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound, require
-from decube.kit.portions import in_portions
+from decube.kit.tasks import in_portions
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import stamped

@@ -13,8 +13,8 @@ from litestar.types import Scope
 from msgspec import UNSET, UnsetType
 
 from decube.access.users import ADMINISTRATORS
+from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.errors import Invalid
-from decube.kit.go_base64 import decode_base64
 from decube.parts.keys.service import LIMIT_DEFAULT, LIMIT_MAX
 from decube.parts.keys.types import Encoding, KeyInfo, KeyView, info_of, view_of
 from decube.serving.rest.access import user_of

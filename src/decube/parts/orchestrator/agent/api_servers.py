@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.client.destination import FailoverList, ServerAddress
-from decube.kit.durable_files import replace_file
 from decube.kit.errors import system_reason
+from decube.kit.files import replace_file
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -18,11 +18,16 @@ from decube.client.kubernetes.kubeconfig import ClientConfig, read_client_certif
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.client.rest import RestClient
 from decube.client.tls import insecure_tls_context
-from decube.kit.addresses import Address
-from decube.kit.certificate_authority import Issued, key_pem
-from decube.kit.certificates import facts_of, fingerprint_of, read_certificates, read_private_key
-from decube.kit.durable_files import replace_file
+from decube.kit.crypto.ca import Issued, key_pem
+from decube.kit.crypto.certificates import (
+    facts_of,
+    fingerprint_of,
+    read_certificates,
+    read_private_key,
+)
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, system_reason
+from decube.kit.files import replace_file
+from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
     from datetime import datetime

@@ -14,7 +14,7 @@ import structlog
 
 from decube.containers.image_import import ARCHITECTURES
 from decube.kit.errors import AlreadyExists, DecubeError
-from decube.kit.own_address import default_route_host
+from decube.kit.net.local_addresses import default_route_host
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.eviction import (
     DISK_PRESSURE,

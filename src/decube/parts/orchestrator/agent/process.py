@@ -16,10 +16,10 @@ from decube.containers.managed_containerd import ManagedContainerd
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.imports import import_dnspython
-from decube.kit.memory import settle, share_one_heap
-from decube.kit.reserved_directories import reserved
+from decube.kit.process.directory_lock import reserved
+from decube.kit.process.memory import settle, share_one_heap
+from decube.kit.process.signals import run_until_signal
 from decube.kit.supervision import run_supervised
-from decube.kit.until_signal import run_until_signal
 from decube.parts.orchestrator.agent.api_servers import ApiServers
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
 from decube.parts.orchestrator.agent.csi.mounter import CsiPlugin

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import structlog
 
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.portions import in_portions
+from decube.kit.tasks import in_portions
 from decube.parts.orchestrator.dns.forwarder import Forwarder
 from decube.parts.orchestrator.dns.listeners import TcpListener, UdpListener, listening_sockets
 from decube.parts.orchestrator.dns.resolver import Resolver

@@ -16,23 +16,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.access.users import ADMINISTRATORS
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.config.listener_tls import ListenerTls, NamedFile
-from decube.kit.certificate_authority import (
-    WRONG_TIME_ZONE,
-    LeafRequest,
-    Validity,
-    derive_authority,
-    issue,
-)
-from decube.kit.certificates import facts_of, read_certificates
-from decube.kit.durable_files import replace_file
+from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, derive_authority, issue
+from decube.kit.crypto.certificates import facts_of, read_certificates
+from decube.kit.files import replace_file
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from datetime import datetime
     from pathlib import Path
 
-    from decube.kit.certificate_authority import Issued
-    from decube.kit.certificates import CertificateFacts
+    from decube.kit.crypto.ca import Issued
+    from decube.kit.crypto.certificates import CertificateFacts
 
 DIRECTORY: Final = "kubernetes"
 

@@ -14,8 +14,8 @@ import structlog
 from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from decube.kit.certificates import facts_of, read_certificates
-from decube.kit.own_address import own_addresses, own_host_names
+from decube.kit.crypto.certificates import facts_of, read_certificates
+from decube.kit.net.local_addresses import own_addresses, own_host_names
 from decube.parts.orchestrator.model.networks import API_ADDRESS
 from decube.serving.certificate import ServerCertificate
 
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 
     from prometheus_client.metrics_core import Metric
 
-    from decube.kit.certificates import CertificateFacts
     from decube.kit.clock import Clock
+    from decube.kit.crypto.certificates import CertificateFacts
     from decube.parts.orchestrator.identity.files import IdentityFiles
 
 _CHECK_S: Final = 5.0

@@ -11,8 +11,8 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 
-from decube.kit.certificate_authority import WRONG_TIME_ZONE, LeafRequest, Validity, certify
-from decube.kit.certificates import fingerprint_of, read_certificates, read_request
+from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, certify
+from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_request
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.model.errors import bad_request
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
     from datetime import datetime
 
-    from decube.kit.certificate_authority import Authority
+    from decube.kit.crypto.ca import Authority
     from decube.parts.orchestrator.model.api import CertificateSigningRequestSpec
 
 _NODE_VALIDITY: Final = timedelta(days=90)

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import serialization
 from joserfc import jwt
 from joserfc.jwk import ECKey
 
-from decube.kit.certificate_authority import derive_key
+from decube.kit.crypto.ca import derive_key
 
 if TYPE_CHECKING:
     from decube.access.authentication.jwt import Jwt

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.document_limits import abridged
+from decube.kit.documents.limits import abridged
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

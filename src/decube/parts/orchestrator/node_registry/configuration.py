@@ -9,7 +9,7 @@ import msgspec
 
 from decube.kit.durations import parse_duration
 from decube.kit.errors import Invalid
-from decube.kit.text_files import read_text
+from decube.kit.text import read_text
 from decube.parts.orchestrator.validation import formats
 
 if TYPE_CHECKING:

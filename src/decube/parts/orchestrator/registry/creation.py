@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.document_limits import EXPANSION_BYTES_MAX
+from decube.kit.documents.limits import EXPANSION_BYTES_MAX
 from decube.kit.offload import LARGE, offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import (

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import Compacted
-from decube.kit.portions import in_portions
+from decube.kit.tasks import in_portions
 from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER

@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Unavailable
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Mapping

@@ -13,9 +13,9 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from decube.kit.addresses import ALL_INTERFACES
 from decube.kit.errors import system_reason
 from decube.kit.http.server import HEALTH_CHECK_LIMITS, HttpServer, Request, Response
+from decube.kit.net.addresses import ALL_INTERFACES
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.service_proxy.desired_state import DesiredState

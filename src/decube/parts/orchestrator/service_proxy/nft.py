@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.errors import Internal, Unavailable
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.service_proxy.netlink import has_ipv4_rules, has_ipv4_table
 from decube.parts.orchestrator.service_proxy.table import DELETE_TABLE, TABLE, Feature, empty_table
 

@@ -13,7 +13,7 @@ from itertools import count
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import system_reason
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.service_proxy.nft import ROUTE_PROTOCOL
 from decube.parts.orchestrator.service_proxy.relays import TcpRelay, UdpRelay
 

@@ -10,7 +10,7 @@ import structlog
 from decube.client.kubernetes.client import KubernetesClient
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unavailable
-from decube.kit.until_signal import run_until_signal
+from decube.kit.process.signals import run_until_signal
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.node_state.lease import (

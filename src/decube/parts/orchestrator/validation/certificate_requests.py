@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from cryptography.x509.oid import NameOID
 
 from decube.access.users import ADMINISTRATORS
-from decube.kit.certificates import read_request
+from decube.kit.crypto.certificates import read_request
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:

@@ -17,10 +17,10 @@ import structlog
 import uvicorn
 from uvicorn.server import ServerState
 
-from decube.kit.addresses import Address
 from decube.kit.clock import SystemClock
 from decube.kit.errors import system_reason
-from decube.kit.unix_sockets import KEEP_FILE, private_socket
+from decube.kit.net.addresses import Address
+from decube.kit.net.unix_sockets import KEEP_FILE, private_socket
 from decube.serving.listening import BACKLOG, listen_on
 from decube.serving.rest.transport.protocol import BoundedHttpProtocol, ConnectionLimits
 from decube.serving.rest.transport.tls import Handshakes, TlsProtocol

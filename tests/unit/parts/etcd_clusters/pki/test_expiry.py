@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.kit.certificate_authority import Validity, make_authority
+from decube.kit.crypto.ca import Validity, make_authority
 from decube.parts.etcd_clusters.pki.expiry import expiry_of
 
 if TYPE_CHECKING:

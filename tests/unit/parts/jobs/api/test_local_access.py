@@ -12,8 +12,8 @@ from decube.config.sections.api import ApiSettings, RestSettings
 from decube.config.sections.jobs import JobsSettings
 from decube.config.sections.node import NodeSettings
 from decube.config.settings import Settings
-from decube.kit.addresses import Address
 from decube.kit.errors import Denied, Unauthenticated
+from decube.kit.net.addresses import Address
 from decube.parts.jobs.api.local_access import LocalAccess
 from decube.serving.rest.access import set_user
 from decube.serving.rest.headers import HEADERS_KEY

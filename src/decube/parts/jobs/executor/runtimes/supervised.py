@@ -25,7 +25,7 @@ import decube
 from decube.kit.backoff import Backoff
 from decube.kit.boot_clock import timestamp
 from decube.kit.errors import DecubeError, Internal, Unavailable
-from decube.kit.unix_sockets import private_socket, short_address
+from decube.kit.net.unix_sockets import private_socket, short_address
 from decube.parts.jobs.executor.runtimes.interface import attempt_key
 from decube.parts.jobs.executor.secret_forms import secret_encodings
 from decube.parts.jobs.executor.supervisor.protocol import MessageDecoder, encode_messages

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kit.errors import Compacted, Corrupt
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.dispatch.long_poll import LongPolls
 from decube.parts.jobs.runs.storage import RUNS

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
-from decube.kit.durable_files import replace_file
+from decube.kit.files import replace_file
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

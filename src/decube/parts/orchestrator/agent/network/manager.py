@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import DecubeError, system_reason
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.agent.network import policy_table, setup
 from decube.parts.orchestrator.agent.network.routes import TUNNEL, NodeRoutes, RouteController

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import DecubeError
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, Problem

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import Unavailable, system_reason
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.model.networks import POD_NETWORK, SERVICE_NETWORK
 from decube.parts.orchestrator.service_proxy.nft import commit, has_rules
 

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple, cast
 import structlog
 
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
-from decube.kit.text_files import decode
+from decube.kit.text import decode
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.metadata import (
@@ -194,7 +194,10 @@ def _read_normalized(path: Path) -> str:
 
 def _parse_manifest(content: str, node: str, now: datetime) -> Pod:
     """Return the defaulted and validated static pod in a manifest. Raises `Invalid`."""
-    from decube.kit.yaml_documents import YamlError, parse_document  # noqa: PLC0415
+    from decube.kit.documents.yaml_reader import (
+        YamlError,  # noqa: PLC0415
+        parse_document,  # noqa: PLC0415
+    )
     from decube.parts.orchestrator.model.errors import StatusError  # noqa: PLC0415
 
     uid = sha256(f"{node}\n{content}".encode()).hexdigest()[:_UID_LENGTH]
@@ -212,8 +215,11 @@ def _parse_manifest(content: str, node: str, now: datetime) -> Pod:
 
 def _single_object(content: str) -> Object:
     """Return the only object in a manifest, parsed as kubectl does. Raises `YamlError`."""
-    from decube.kit.manifest_yaml import KUBECTL, list_items  # noqa: PLC0415
-    from decube.kit.yaml_documents import parse_documents  # noqa: PLC0415
+    from decube.kit.documents.manifests import (
+        KUBECTL,  # noqa: PLC0415
+        list_items,  # noqa: PLC0415
+    )
+    from decube.kit.documents.yaml_reader import parse_documents  # noqa: PLC0415
 
     documents = parse_documents(content, KUBECTL, repeated=[])
     if len(documents) == 1 and isinstance(documents[0], dict):

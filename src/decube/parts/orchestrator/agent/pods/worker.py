@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.cancellation import is_being_cancelled
 from decube.kit.errors import DecubeError
+from decube.kit.tasks import is_being_cancelled
 from decube.parts.orchestrator.agent.pods.sync import PodSyncer, deletion_grace_s, terminate_pod
 from decube.parts.orchestrator.agent.runtime.plan import PodAction, is_lost, plan_sync
 from decube.parts.orchestrator.agent.runtime.state import (

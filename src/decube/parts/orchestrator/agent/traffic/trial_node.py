@@ -18,7 +18,7 @@ from decube.containers.simulated import namespaces
 from decube.containers.simulated.network import CniNetwork
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable, system_reason
-from decube.kit.programs import run_program
+from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.agent.network import setup
 from decube.parts.orchestrator.agent.network.manager import API_PORT, DNS_PORT
 from decube.parts.orchestrator.agent.network.policy_table import (

@@ -18,8 +18,8 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.client.kubernetes.informer import Informer
-from decube.kit.durable_files import replace_file, sync_directory
 from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
+from decube.kit.files import replace_file, sync_directory
 from decube.parts.orchestrator.agent.mounts import mounts_in
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES

@@ -7,15 +7,15 @@ from typing import TYPE_CHECKING, Any, Final, Literal
 
 import msgspec
 
-from decube.kit.document_limits import TooLarge
-from decube.kit.json_documents import check_limits, decode_json
+from decube.kit.documents.json_reader import check_limits, decode_json
+from decube.kit.documents.limits import TooLarge
 from decube.kit.offload import LARGE, offload, weigh
-from decube.kit.text_files import decode
+from decube.kit.text import decode
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.schema import protobuf
 
 if TYPE_CHECKING:
-    from decube.kit.yaml_values import RepeatedKey
+    from decube.kit.documents.yaml_parser import RepeatedKey
     from decube.parts.orchestrator.model.metadata import Object
 
 _PROTOBUF: Final = "application/vnd.kubernetes.protobuf"
@@ -96,8 +96,8 @@ async def _read_yaml(content: bytes) -> RequestBody:
 
 
 def _decode_yaml(content: bytes) -> RequestBody:
-    from decube.kit.manifest_yaml import KUBECTL  # noqa: PLC0415 - few need it
-    from decube.kit.yaml_documents import parse_documents  # noqa: PLC0415
+    from decube.kit.documents.manifests import KUBECTL  # noqa: PLC0415 - few need it
+    from decube.kit.documents.yaml_reader import parse_documents  # noqa: PLC0415
 
     duplicates: list[RepeatedKey] = []
     documents = parse_documents(decode(content), KUBECTL, repeated=duplicates, is_request=True)

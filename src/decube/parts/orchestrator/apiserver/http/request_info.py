@@ -12,7 +12,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import parse_qsl, unquote
 
-from decube.kit.document_limits import DIGITS_MAX
+from decube.kit.documents.limits import DIGITS_MAX
 from decube.parts.orchestrator.apiserver.http.responses import path_not_found
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 

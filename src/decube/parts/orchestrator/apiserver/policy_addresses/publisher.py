@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Compacted, Invalid
-from decube.kit.portions import in_portions
+from decube.kit.tasks import in_portions
 from decube.model.label_selector import read_selector
 from decube.model.selector import EVERYTHING, Selector
 from decube.parts.orchestrator.apiserver.policy_addresses.groups import (

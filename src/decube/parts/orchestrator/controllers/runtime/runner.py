@@ -20,7 +20,7 @@ import msgspec
 from typing_extensions import override
 
 from decube.kit.errors import DecubeError
-from decube.kit.portions import in_portions
+from decube.kit.tasks import in_portions
 from decube.parts.orchestrator.controllers.runtime.controller import (
     AnyController,
     ControllerContext,

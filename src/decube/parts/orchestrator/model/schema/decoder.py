@@ -9,7 +9,7 @@ from __future__ import annotations
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.kit.document_limits import abridged
+from decube.kit.documents.limits import abridged
 from decube.parts.orchestrator.model.schema.types import fields_of
 from decube.parts.orchestrator.model.schema.values import (
     SCALAR_READERS,

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.kit.document_limits import TooDeep
-from decube.kit.json_documents import check_limits, decode_json
+from decube.kit.documents.json_reader import check_limits, decode_json
+from decube.kit.documents.limits import TooDeep
 from decube.parts.orchestrator.model.schema.types import own_fields, type_of
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from datetime import UTC, datetime
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from decube.kit.document_limits import abridged
-from decube.kit.go_base64 import decode_base64
+from decube.kit.documents.go_base64 import decode_base64
+from decube.kit.documents.limits import abridged
 from decube.parts.orchestrator.model.quantities import canonical
 
 if TYPE_CHECKING:

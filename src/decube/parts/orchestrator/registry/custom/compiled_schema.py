@@ -9,7 +9,7 @@ from weakref import WeakKeyDictionary
 
 import msgspec
 
-from decube.kit.document_limits import TooLarge
+from decube.kit.documents.limits import TooLarge
 from decube.kit.offload import HUGE
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.model.schema.values import WrongType

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.kit.document_limits import (
+from decube.kit.documents.json_reader import check_limits, count_values
+from decube.kit.documents.limits import (
     EXPANSION_BYTES_MAX,
     VALUES_MAX,
     TooDeep,
     TooLarge,
     too_many_values,
 )
-from decube.kit.json_documents import check_limits, count_values
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 
 if TYPE_CHECKING:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Corrupt, Invalid
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.model.selector import EVERYTHING, Selector
 from decube.model.selector_text import parse_selector
 from decube.parts.orchestrator.model.errors import bad_request

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.errors import Corrupt
-from decube.kit.escaping import escaped
+from decube.kit.text import escaped
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import built_in_kinds
 from decube.parts.orchestrator.model.schema.stored_types import stored_type

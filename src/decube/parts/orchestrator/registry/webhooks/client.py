@@ -28,7 +28,7 @@ import msgspec
 from decube.client.destination import Destination
 from decube.client.http_client import HttpClient, Request
 from decube.kit.errors import DecubeError, system_reason
-from decube.kit.refused_addresses import read_address, refusal_of
+from decube.kit.net.denied_addresses import read_address, refusal_of
 from decube.parts.orchestrator.model.kinds import (
     ENDPOINT_SLICES,
     NODES,

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from tests.support.api_servers import JsonResponse, OwnApi, Request
 from tests.support.stores import embedded
 
-from decube.kit.certificates import read_certificates
+from decube.kit.crypto.certificates import read_certificates
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from decube.kit.document_limits import TooLarge
+from decube.kit.documents.limits import TooLarge
 from decube.kit.offload import LARGE
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors

@@ -8,7 +8,7 @@ import pytest
 from tests.support.stores import embedded
 
 from decube.kit.clock import SystemClock
-from decube.kit.encryption import Encryption
+from decube.kit.crypto.encryption import Encryption
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import NAMESPACES, SECRETS

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from decube.kit.certificate_authority import LeafRequest, Validity, issue, make_authority
+from decube.kit.crypto.ca import LeafRequest, Validity, issue, make_authority
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from decube.kit.document_limits import abridged
+from decube.kit.documents.limits import abridged
 from decube.kit.offload import LARGE, offload, weigh
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrors

@@ -9,7 +9,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.kit.document_limits import abridged
+from decube.kit.documents.limits import abridged
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrors
 from decube.parts.orchestrator.registry.custom.schema.string_formats import (

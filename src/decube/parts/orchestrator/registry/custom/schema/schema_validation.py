@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.kit.document_limits import TooLarge, abridged
+from decube.kit.documents.limits import TooLarge, abridged
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 from decube.parts.orchestrator.model.schema.values import WrongType

@@ -10,7 +10,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_interface
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
-from decube.kit.go_base64 import decode_base64
+from decube.kit.documents.go_base64 import decode_base64
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.formats import parses_with
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.kit.document_limits import EXPANSION_BYTES_MAX, TooLarge
+from decube.kit.documents.limits import EXPANSION_BYTES_MAX, TooLarge
 from decube.parts.orchestrator.model.schema.decoder import UnknownFields, normalize
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.registry.patches.managed.shapes import (

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
-from decube.kit.json_documents import decode_json
+from decube.kit.documents.json_reader import decode_json
 from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
 from decube.parts.orchestrator.registry.patches.managed.entries import (
     APPLY,

@@ -17,8 +17,8 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.kit.document_limits import abridged
-from decube.kit.json_documents import decode_json
+from decube.kit.documents.json_reader import decode_json
+from decube.kit.documents.limits import abridged
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.kit.document_limits import abridged
+from decube.kit.documents.limits import abridged
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     MEMBER,
     SELF,

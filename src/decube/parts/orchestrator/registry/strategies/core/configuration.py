@@ -5,7 +5,7 @@ from __future__ import annotations
 import base64
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.json_documents import decode_json
+from decube.kit.documents.json_reader import decode_json
 from decube.parts.orchestrator.model.api import ConfigMap, Secret, ServiceAccount
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
 from decube.parts.orchestrator.model.service_accounts import (

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
-from decube.kit.document_limits import (
+from decube.kit.documents.limits import (
     DEPTH_MAX,
     DIGITS_MAX,
     EXTREME_NUMBERS_MAX,

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from decube.kit.manifest_yaml import KUBECTL, list_items, to_yaml
-from decube.kit.yaml_documents import parse_documents
+from decube.kit.documents.manifests import KUBECTL, list_items, to_yaml
+from decube.kit.documents.yaml_reader import parse_documents
 
 
 @pytest.mark.parametrize(

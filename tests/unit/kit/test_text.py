@@ -1,13 +1,17 @@
-"""Keys of the store are shown as text, from which all bytes can be recovered."""
+"""Keys are escaped losslessly, and output survives an ASCII locale."""
 
 from __future__ import annotations
+
+import os
+import subprocess
+import sys
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from decube.kit.errors import Invalid
-from decube.kit.escaping import escaped, unescaped
+from decube.kit.text import escaped, unescaped
 
 
 @given(st.binary())
@@ -34,3 +38,23 @@ def test_only_unprintable_characters_and_backslashes_are_escaped(content: bytes,
 def test_an_invalid_escape_is_refused_with_its_position(text: bytes) -> None:
     with pytest.raises(Invalid, match="the backslash at byte"):
         unescaped(text)
+
+
+PROGRAM = """
+import sys
+from decube.kit.text import accept_all_characters
+accept_all_characters()
+for stream in (sys.stdout, sys.stderr):
+    stream.write("node-\\xe4\\u4e00 \\udcff")
+"""
+
+
+def test_characters_that_an_ascii_terminal_cannot_show_become_escapes() -> None:
+    """With an ASCII locale, a letter of a pod's name ended the command with a traceback."""
+    done = subprocess.run(
+        [sys.executable, "-c", PROGRAM],
+        env={**os.environ, "PYTHONIOENCODING": "ascii"},
+        capture_output=True,
+        check=True,
+    )
+    assert done.stdout == done.stderr == b"node-\\xe4\\u4e00 \xff"

@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from decube.kit.refused_addresses import read_address, refusal_of
+from decube.kit.net.denied_addresses import read_address, refusal_of
 
 
 @pytest.mark.parametrize(

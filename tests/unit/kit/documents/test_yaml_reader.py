@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 import yaml
 
-from decube.kit.yaml_documents import YamlError, parse_document, parse_documents
+from decube.kit.documents.yaml_reader import YamlError, parse_document, parse_documents
 
 
 def test_empty_documents_are_left_out() -> None:

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
-from decube.kit.certificates import read_certificates, read_private_key, subject_of
+from decube.kit.crypto.certificates import read_certificates, read_private_key, subject_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -14,9 +14,8 @@ from typing import Any, Final, Self
 
 import yaml
 
-from decube.kit.document_limits import DIGITS_MAX, TooLarge, abridged
-from decube.kit.yaml_events import TAG, events_of
-from decube.kit.yaml_values import Builder, Dialect, RepeatedKey
+from decube.kit.documents.limits import DIGITS_MAX, TooLarge, abridged
+from decube.kit.documents.yaml_parser import TAG, Builder, Dialect, RepeatedKey, events_of
 
 _OTHER_SPACES: Final = re.compile(r"[^\S \t\n\r\x85\u2028\u2029]")
 _LINE_BREAK: Final = re.compile("\r\n|[\r\n\x85\u2028\u2029]")

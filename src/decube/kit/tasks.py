@@ -1,8 +1,4 @@
-"""Runs blocking calls over the network, each in its own thread.
-
-`asyncio.to_thread` has few threads, which all parts of the server share, and the process waits for
-them when it exits. A remote server that does not answer would block all of that.
-"""
+"""Tools for asyncio tasks: blocking network calls, cancellation and cooperative batching."""
 
 from __future__ import annotations
 
@@ -13,20 +9,20 @@ import threading
 from typing import TYPE_CHECKING, TypeVar
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import AsyncIterator, Callable, Iterable
 
     Outcome = Callable[[], None]
 
-Result = TypeVar("Result")
+T = TypeVar("T")
 
 
-async def in_network_thread(call: Callable[[], Result]) -> Result:
+async def in_network_thread(call: Callable[[], T]) -> T:
     """Call a function in a new thread. If this is cancelled, the thread ends by itself later.
 
     The caller limits the number of calls, and the function the time of each.
     """
     loop = asyncio.get_running_loop()
-    result: asyncio.Future[Result] = loop.create_future()
+    result: asyncio.Future[T] = loop.create_future()
 
     def deliver(outcome: Outcome) -> None:
         if not result.done():
@@ -43,3 +39,17 @@ async def in_network_thread(call: Callable[[], Result]) -> Result:
 
     threading.Thread(target=run, name="decube-network", daemon=True).start()
     return await result
+
+
+def is_being_cancelled() -> bool:
+    """Return whether the current task was cancelled, and not only something that it awaited."""
+    task = asyncio.current_task()
+    return task is None or task.cancelling() > 0
+
+
+async def in_portions(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
+    """Return the present items, a few at a time."""
+    found = list(items)
+    for start in range(0, len(found), size):
+        yield found[start : start + size]
+        await asyncio.sleep(0)

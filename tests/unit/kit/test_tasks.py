@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 
-from decube.kit.portions import in_portions
+from decube.kit.tasks import in_portions
 
 
 async def test_other_tasks_run_between_the_portions() -> None:

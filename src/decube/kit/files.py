@@ -1,4 +1,4 @@
-"""Small files and renames that survive a power loss."""
+"""Atomic and durable file writes, change detection, and in-memory files."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
 PARTIAL: Final = ".partial"
 """The end of the names of unfinished files."""
+_CLOSE_ON_EXEC: Final = 1
 
 
 def replace_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
@@ -53,3 +54,20 @@ def sync_directory(folder: Path) -> None:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
+
+
+def memory_file(name: str) -> int:
+    """Return the descriptor of a new file that is on no disk. The name is only for people.
+
+    Builds of Python for old systems, such as conda-forge's, lack `os.memfd_create`.
+    """
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create(name)
+    import ctypes  # noqa: PLC0415 - rarely needed
+
+    system = ctypes.CDLL(None, use_errno=True)
+    descriptor = int(system.memfd_create(name.encode(), _CLOSE_ON_EXEC))
+    if descriptor < 0:
+        code = ctypes.get_errno()
+        raise OSError(code, os.strerror(code))
+    return descriptor

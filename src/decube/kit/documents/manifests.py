@@ -13,10 +13,9 @@ from typing import Any, Final
 
 import yaml
 
-from decube.kit.document_limits import DIGITS_MAX, abridged
-from decube.kit.go_base64 import decode_base64
-from decube.kit.yaml_events import TAG
-from decube.kit.yaml_values import Dialect
+from decube.kit.documents.go_base64 import decode_base64
+from decube.kit.documents.limits import DIGITS_MAX, abridged
+from decube.kit.documents.yaml_parser import TAG, Dialect
 
 _WORDS: Final[dict[str, Any]] = {
     spelling: value

@@ -1,16 +1,14 @@
-"""Files that are replaced in one step."""
+"""Atomic file writes, change detection, and in-memory files."""
 
 from __future__ import annotations
 
+import os
 from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING
+from pathlib import Path
 
 import pytest
 
-from decube.kit.durable_files import replace_file
-
-if TYPE_CHECKING:
-    from pathlib import Path
+from decube.kit.files import memory_file, replace_file
 
 
 def test_several_writers_leave_one_complete_file(tmp_path: Path) -> None:
@@ -30,3 +28,21 @@ def test_a_failed_write_leaves_nothing(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="directory"):
         replace_file(directory, b"content")
     assert list(tmp_path.iterdir()) == [directory]
+
+
+@pytest.fixture(params=["present", "missing"])
+def _call(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Run with a Python that has the call, and with one that lacks it."""
+    if request.param == "missing":
+        monkeypatch.delattr(os, "memfd_create")
+
+
+@pytest.mark.usefixtures("_call")
+def test_a_file_in_memory_can_be_read_by_its_path() -> None:
+    file = memory_file("secret")
+    try:
+        os.write(file, b"key")
+        assert Path(f"/proc/self/fd/{file}").read_bytes() == b"key"
+        assert not os.get_inheritable(file)
+    finally:
+        os.close(file)

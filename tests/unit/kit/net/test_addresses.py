@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.kit.addresses import Address, parse_address
+from decube.kit.net.addresses import Address, parse_address
 
 
 @pytest.mark.parametrize(

@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from decube.kit.certificate_authority import Authority, LeafRequest, Validity, issue
-from decube.kit.certificates import facts_of, read_certificates, read_private_key
+from decube.kit.crypto.ca import Authority, LeafRequest, Validity, issue
+from decube.kit.crypto.certificates import facts_of, read_certificates, read_private_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -6,7 +6,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from decube.kit.text_files import decode
+from decube.kit.text import decode
 
 if TYPE_CHECKING:
     import ssl

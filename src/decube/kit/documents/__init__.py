@@ -1,0 +1,1 @@
+"""Parsers for untrusted JSON and YAML, with limits on size, depth and alias expansion."""

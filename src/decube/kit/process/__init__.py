@@ -1,0 +1,1 @@
+"""The operating system process: memory, signals, subprocesses and the data directory lock."""
