@@ -87,7 +87,7 @@ def _validate_headers(scope: Scope) -> None:
     """
     headers, endpoint = headers_of(scope), endpoint_of(scope)
     if (IF_MATCH in headers or IF_NONE_MATCH in headers) and not endpoint.route.conditional:
-        reject_unsupported_preconditions(scope)
+        reject_unsupported_preconditions(scope, endpoint.route.method)
     # `Expect: 100-continue` asks for an error before the body is sent (RFC 9110, 10.1.1).
     if b"expect" in headers and endpoint.body_type is not None:
         validate_media_type(headers)

@@ -94,7 +94,7 @@ def _malformed(field: bytes, value: bytes) -> HttpError:
     return HttpError(_BAD_REQUEST, "invalid", message, field=name)
 
 
-def reject_unsupported_preconditions(scope: Scope) -> None:
+def reject_unsupported_preconditions(scope: Scope, method: str) -> None:
     """Reject a write whose route cannot evaluate its precondition. Raises `HttpError`."""
     headers = headers_of(scope)
     expected = read_tags(headers, IF_MATCH)
@@ -102,7 +102,7 @@ def reject_unsupported_preconditions(scope: Scope) -> None:
     if expected is not None and not expected.is_any:
         raise precondition_failed("If-Match cannot be met: this resource has no ETag")
     # A POST or PUT without ETags only creates, which is the meaning of `*`.
-    if scope["method"] == "DELETE" and excluded is not None and excluded.is_any:
+    if method == "DELETE" and excluded is not None and excluded.is_any:
         raise precondition_failed("If-None-Match: * allows no deletion")
 
 
