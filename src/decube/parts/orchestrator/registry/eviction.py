@@ -22,7 +22,7 @@ from decube.parts.orchestrator.model.metadata import is_terminating, key_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_ready, is_record
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
-from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
+from decube.parts.orchestrator.registry.storage.listing import ListParameters, read_page
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
@@ -97,7 +97,7 @@ def _needs_no_disruption(pod: Pod, budget: PodDisruptionBudget) -> bool:
 async def _budgets_of(store: Store, pod: Pod) -> list[PodDisruptionBudget]:
     """Read the PodDisruptionBudgets that select a pod from the store, not from a cache."""
     metadata = pod["metadata"]
-    query = ListQuery(
+    query = ListParameters(
         namespace=metadata["namespace"], selection=SelectionPredicate(POD_DISRUPTION_BUDGETS)
     )
     page = await read_page(store, POD_DISRUPTION_BUDGETS, query)

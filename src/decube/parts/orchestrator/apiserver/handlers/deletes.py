@@ -17,7 +17,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import parse_delete_options
-from decube.parts.orchestrator.registry.storage.listing import Listing
+from decube.parts.orchestrator.registry.storage.listing import ListIterator
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -91,7 +91,7 @@ class DeleteHandler:
         memory.
         """
         kind, query = target.kind, list_query(target, request.query)
-        listing = Listing(self._store, kind, query)
+        listing = ListIterator(self._store, kind, query)
         while not listing.is_complete:
             keys = [row.key for row in await listing.next()]
             if query.selection.is_everything:  # no selector can match an unreadable row
@@ -104,7 +104,7 @@ class DeleteHandler:
                     if error.reason != "NotFound":
                         raise
         at_list_revision = msgspec.structs.replace(query, revision=listing.revision)
-        deleted = Listing(self._store, kind, at_list_revision)
+        deleted = ListIterator(self._store, kind, at_list_revision)
         return await list_response(kind, deleted, request, self._clock.now())
 
 

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
 )
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.cache.node_listing import open_listing
-from decube.parts.orchestrator.registry.storage.listing import ListQuery
+from decube.parts.orchestrator.registry.storage.listing import ListParameters
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row, response_json
 from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
@@ -43,7 +43,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchEvent
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.storage.listing import Listing
+    from decube.parts.orchestrator.registry.storage.listing import ListIterator
     from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
@@ -190,7 +190,9 @@ class _WatchEncoder:
         self.has_failed = False
         """Whether the watch has to end, because an object cannot be converted."""
 
-    async def initial_events(self, listing: Listing, rows: list[KeyValue]) -> AsyncGenerator[bytes]:
+    async def initial_events(
+        self, listing: ListIterator, rows: list[KeyValue]
+    ) -> AsyncGenerator[bytes]:
         """Yield an `ADDED` event per existing object, in chunks. `rows` is the first page."""
         yield b"".join([self._encode_row("ADDED", row) for row in rows])
         while not listing.is_complete:
@@ -277,12 +279,12 @@ def _predicate_of(target: Target, query: Query) -> SelectionPredicate:
     return parse_predicate(target.kind, query.get("labelSelector", ""), fields)
 
 
-def list_query(target: Target, query: Query, limit: int | None = None) -> ListQuery:
+def list_query(target: Target, query: Query, limit: int | None = None) -> ListParameters:
     """Parse the selectors, paging and revision of a list request. Raises `StatusError`."""
     revision = LATEST
     if query.get("resourceVersionMatch") == "Exact":
         revision = query.integer("resourceVersion")  # type: ignore[assignment]
-    return ListQuery(
+    return ListParameters(
         namespace=target.namespace,
         selection=_predicate_of(target, query),
         limit=query.integer("limit") if limit is None else limit,
@@ -292,7 +294,7 @@ def list_query(target: Target, query: Query, limit: int | None = None) -> ListQu
 
 
 async def list_response(
-    kind: ResourceKind, listing: Listing, request: ApiRequest, now: datetime
+    kind: ResourceKind, listing: ListIterator, request: ApiRequest, now: datetime
 ) -> Response | ChunkedResponse:
     """Return a list in the negotiated representation, chunked if large. Raises `StatusError`."""
     encoder = _ListEncoder(kind, request, now)
@@ -316,7 +318,7 @@ def _unreadable_warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> li
 
 
 async def _list_chunks(
-    listing: Listing, encoder: _ListEncoder, head: dict[str, Any], items: bytes
+    listing: ListIterator, encoder: _ListEncoder, head: dict[str, Any], items: bytes
 ) -> AsyncGenerator[bytes]:
     """Yield a list in chunks. `metadata` comes last, since `continue` is only known at the end."""
     yield b'%b,"%b":[%b' % (_encode_unclosed(head), encoder.items_field, items)
@@ -373,7 +375,7 @@ def _encode_unclosed(head: dict[str, Any]) -> bytes:
     return msgspec.json.encode(head)[:-1]
 
 
-def _list_metadata(listing: Listing) -> dict[str, Any]:
+def _list_metadata(listing: ListIterator) -> dict[str, Any]:
     metadata: dict[str, Any] = {"resourceVersion": str(listing.revision)}
     if listing.token:
         metadata["continue"] = listing.token

@@ -5,35 +5,35 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, Listing
+from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListIterator
 from decube.parts.orchestrator.registry.storage.records import POD_KEY_PREFIX
 from decube.store.types import LATEST, KeyRange, RangeRequest, RangeResult, Revision
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
-    from decube.parts.orchestrator.registry.storage.listing import ListQuery
+    from decube.parts.orchestrator.registry.storage.listing import ListParameters
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
 _CACHE_WAIT_S_MAX: Final = 1.0
 
 
-def open_listing(store: Store, watch_cache: WatchCache, query: ListQuery) -> Listing:
-    """Return the `Listing` for a query. Raises `StatusError` for an invalid `continue` token."""
+def open_listing(store: Store, watch_cache: WatchCache, query: ListParameters) -> ListIterator:
+    """Return the `ListIterator` for a query. Raises `StatusError` for an invalid `continue` token."""
     is_latest = query.revision == LATEST and not query.token
     if (
         is_latest
         and watch_cache.kind.key_prefix == POD_KEY_PREFIX
         and query.selection.value_of("spec.nodeName")
     ):
-        return _NodeListing(store, watch_cache, query)
-    return Listing(store, watch_cache.kind, query, watch_cache.cache)
+        return _NodeListIterator(store, watch_cache, query)
+    return ListIterator(store, watch_cache.kind, query, watch_cache.cache)
 
 
-class _NodeListing(Listing):
+class _NodeListIterator(ListIterator):
     """A consistent read from the cache: it waits until the cache reaches the store's revision."""
 
-    def __init__(self, store: Store, watch_cache: WatchCache, query: ListQuery) -> None:
+    def __init__(self, store: Store, watch_cache: WatchCache, query: ListParameters) -> None:
         super().__init__(store, watch_cache.kind, query, watch_cache.cache)
         self._pods = watch_cache.cache
         self._node = query.selection.value_of("spec.nodeName")

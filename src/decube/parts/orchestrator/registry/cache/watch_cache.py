@@ -126,11 +126,11 @@ class Subscription:
     async def next(self, timeout_s: float) -> list[WatchEvent]:
         """Return the next events, or an empty list on a timeout or if the watch `is_expired`."""
         while not self.is_expired and await self._notifier.wait(timeout_s):
-            if events := self._take():
+            if events := self._drain():
                 return events
         return []
 
-    def _take(self) -> list[WatchEvent]:
+    def _drain(self) -> list[WatchEvent]:
         events = self._buffer
         if self._replay_after is not None:
             try:
@@ -157,7 +157,7 @@ class _LastReadableCache(Cache[ObjectView]):
     keeps_last_readable = True
 
 
-def _checked_view(row: KeyValue) -> ObjectView:
+def _view_if_readable(row: KeyValue) -> ObjectView:
     require_intact(row)
     return view_of(row)
 
@@ -169,7 +169,10 @@ class WatchCache:
         self.kind = kind
         self.name = f"{kind.resource}-watch-cache"
         self.cache: Cache[ObjectView] = _LastReadableCache(
-            store, KeyRange.prefix(kind.key_prefix.encode()), view=_checked_view, indexes=INDEXES
+            store,
+            KeyRange.prefix(kind.key_prefix.encode()),
+            view=_view_if_readable,
+            indexes=INDEXES,
         )
         self.revision = Revision(0)
         self.wake_queue = WakeQueue()

@@ -86,10 +86,10 @@ def new_environment(
         _declare("sum", _ANY, sum, _LIST),
         _declare("min", _ANY, min, _LIST),
         _declare("max", _ANY, max, _LIST),
-        _declare("find", _STRING, _find, _STRING, _STRING),
-        _declare("findAll", _LIST, _find_all, _STRING, _STRING),
-        _declare("indexOf", _INT, _index, _LIST, _ANY),
-        _declare("lastIndexOf", _INT, _last_index, _LIST, _ANY),
+        _declare("find", _STRING, _regex_find, _STRING, _STRING),
+        _declare("findAll", _LIST, _regex_find_all, _STRING, _STRING),
+        _declare("indexOf", _INT, _index_of, _LIST, _ANY),
+        _declare("lastIndexOf", _INT, _last_index_of, _LIST, _ANY),
         _declare("sets.contains", _BOOL, _set_contains, _LIST, _LIST, is_member=False),
         _declare("sets.equivalent", _BOOL, _is_equivalent, _LIST, _LIST, is_member=False),
         _declare("sets.intersects", _BOOL, _intersects, _LIST, _LIST, is_member=False),
@@ -106,16 +106,16 @@ def new_environment(
     )
 
 
-def _find(text: str, pattern: str) -> str:
+def _regex_find(text: str, pattern: str) -> str:
     match = re2.search(pattern, text)
     return match.group() if match else ""
 
 
-def _index(items: list[Any], element: object) -> int:
+def _index_of(items: list[Any], element: object) -> int:
     return next((index for index, candidate in enumerate(items) if candidate == element), -1)
 
 
-def _last_index(items: list[Any], element: object) -> int:
+def _last_index_of(items: list[Any], element: object) -> int:
     return max((index for index, candidate in enumerate(items) if candidate == element), default=-1)
 
 
@@ -131,7 +131,7 @@ def _intersects(items: list[Any], other_items: list[Any]) -> bool:
     return any(element in items for element in other_items)
 
 
-def _find_all(text: str, pattern: str) -> list[str]:
+def _regex_find_all(text: str, pattern: str) -> list[str]:
     return [match.group() for match in re2.finditer(pattern, text)]
 
 
@@ -160,18 +160,22 @@ def _declare(
 def _type_functions() -> Iterator[cel.FunctionDecl]:
     """Yield the constructors and methods of quantities, versions, URLs, IPs, CIDRs and formats."""
     for name, predicate_name, parse in (
-        ("quantity", "isQuantity", _quantity),
-        ("semver", "isSemver", _semver),
-        ("url", "isURL", _url),
-        ("ip", "isIP", _ip),
-        ("cidr", "isCIDR", _cidr),
+        ("quantity", "isQuantity", _parse_quantity),
+        ("semver", "isSemver", _parse_semver),
+        ("url", "isURL", _parse_url),
+        ("ip", "isIP", _parse_ip),
+        ("cidr", "isCIDR", _parse_cidr),
     ):
         yield _declare(name, _MAP, parse, _STRING, is_member=False)
         yield _declare(predicate_name, _BOOL, parses_with(parse), _STRING, is_member=False)
     for name in _FORMATS:
         yield _declare(f"format.{name}", _MAP, _constant({"format": name}), is_member=False)
     yield _declare(
-        "ip.isCanonical", _BOOL, lambda text: _ip(text)["ip"] == text, _STRING, is_member=False
+        "ip.isCanonical",
+        _BOOL,
+        lambda text: _parse_ip(text)["ip"] == text,
+        _STRING,
+        is_member=False,
     )
     for name, (return_type, body) in _PROPERTIES.items():
         yield _declare(name, return_type, body, _MAP)
@@ -183,25 +187,25 @@ def _constant(value: _Value) -> Callable[[], _Value]:
     return lambda: value
 
 
-def _quantity(text: str) -> _Value:
+def _parse_quantity(text: str) -> _Value:
     return {"nano": str(parse_quantity(text).nano)}  # it can exceed 64 bits
 
 
-def _nano(value: _Value | int) -> int:
+def _nano_units(value: _Value | int) -> int:
     return value * _NANO if isinstance(value, int) else int(value["nano"])
 
 
 def _is_integer(value: _Value) -> bool:
-    return not _nano(value) % _NANO and abs(_nano(value)) // _NANO < 1 << 63
+    return not _nano_units(value) % _NANO and abs(_nano_units(value)) // _NANO < 1 << 63
 
 
 def _as_integer(value: _Value) -> int:
     if not _is_integer(value):
         raise ValueError("cannot convert value to integer")
-    return _nano(value) // _NANO
+    return _nano_units(value) // _NANO
 
 
-def _semver(text: str) -> _Value:
+def _parse_semver(text: str) -> _Value:
     match = _SEMVER.fullmatch(text)
     if match is None:
         raise ValueError(f"{text!r} is not a semantic version")
@@ -211,7 +215,7 @@ def _semver(text: str) -> _Value:
 def _sort_key(value: _Value) -> tuple[object, ...]:
     """Return the sort key of a quantity or version. A release sorts after its prereleases."""
     if "nano" in value:
-        return (_nano(value),)
+        return (_nano_units(value),)
     identifiers = value["prerelease"].split(".")
     prerelease = [
         (0, int(identifier), "") if identifier.isdecimal() else (1, 0, identifier)
@@ -224,7 +228,7 @@ def _compare(first: _Value, second: _Value) -> int:
     return (_sort_key(first) > _sort_key(second)) - (_sort_key(first) < _sort_key(second))
 
 
-def _url(text: str) -> _Value:
+def _parse_url(text: str) -> _Value:
     parts = urlsplit(text)
     if not (parts.scheme or text.startswith("/")) or " " in parts.netloc:
         raise ValueError(f"{text!r} is neither an absolute URL nor an absolute path")
@@ -238,25 +242,25 @@ def _url(text: str) -> _Value:
     }
 
 
-def _ip(text: str) -> _Value:
+def _parse_ip(text: str) -> _Value:
     address = ip_address(text)
     if "%" in text or getattr(address, "ipv4_mapped", None):
         raise ValueError(f"{text!r} has a zone, or is an IPv4 address in the form of IPv6")
     return {"ip": str(address)}
 
 
-def _cidr(text: str) -> _Value:
+def _parse_cidr(text: str) -> _Value:
     address, _, length = text.partition("/")
     if not length.isdecimal():
         raise ValueError(f"{text!r} lacks the length of its prefix")
-    return {"cidr": str(ip_interface(f"{_ip(address)['ip']}/{length}"))}
+    return {"cidr": str(ip_interface(f"{_parse_ip(address)['ip']}/{length}"))}
 
 
 def _address(value: _Value) -> IPv4Address | IPv6Address:
     return ip_address(value["ip"])
 
 
-def _is_global(value: _Value) -> bool:
+def _is_global_unicast(value: _Value) -> bool:
     address = _address(value)
     is_special = address.is_unspecified or address.is_loopback or address.is_link_local
     return not (is_special or address.is_multicast or value["ip"] == "255.255.255.255")
@@ -281,7 +285,7 @@ _PROPERTIES: Final[dict[str, tuple[cel.Type, Callable[[_Value], Any]]]] = {
     "sign": (_INT, lambda value: _compare(value, {"nano": "0"})),
     "isInteger": (_BOOL, _is_integer),
     "asInteger": (_INT, _as_integer),
-    "asApproximateFloat": (cel.Type.DOUBLE, lambda value: _nano(value) / _NANO),
+    "asApproximateFloat": (cel.Type.DOUBLE, lambda value: _nano_units(value) / _NANO),
     "major": (_INT, lambda value: value["numbers"][0]),
     "minor": (_INT, lambda value: value["numbers"][1]),
     "patch": (_INT, lambda value: value["numbers"][2]),
@@ -295,7 +299,7 @@ _PROPERTIES: Final[dict[str, tuple[cel.Type, Callable[[_Value], Any]]]] = {
     "isUnspecified": (_BOOL, lambda value: _address(value).is_unspecified),
     "isLoopback": (_BOOL, lambda value: _address(value).is_loopback),
     "isLinkLocalUnicast": (_BOOL, lambda value: _address(value).is_link_local),
-    "isGlobalUnicast": (_BOOL, _is_global),
+    "isGlobalUnicast": (_BOOL, _is_global_unicast),
     "ip": (_MAP, lambda value: {"ip": str(ip_interface(value["cidr"]).ip)}),
     "masked": (_MAP, lambda value: {"cidr": str(ip_interface(value["cidr"]).network)}),
     "prefixLength": (_INT, lambda value: ip_interface(value["cidr"]).network.prefixlen),
@@ -307,18 +311,18 @@ _OPERATIONS: Final[dict[str, tuple[cel.Type, Callable[[_Value, Any], Any]]]] = {
     "compareTo": (_INT, _compare),
     "isGreaterThan": (_BOOL, lambda first, second: _compare(first, second) > 0),
     "isLessThan": (_BOOL, lambda first, second: _compare(first, second) < 0),
-    "add": (_MAP, lambda first, second: {"nano": str(_nano(first) + _nano(second))}),
-    "sub": (_MAP, lambda first, second: {"nano": str(_nano(first) - _nano(second))}),
+    "add": (_MAP, lambda first, second: {"nano": str(_nano_units(first) + _nano_units(second))}),
+    "sub": (_MAP, lambda first, second: {"nano": str(_nano_units(first) - _nano_units(second))}),
     "containsIP": (
         _BOOL,
         lambda cidr, operand: _cidr_contains(
-            cidr, _ip(operand) if isinstance(operand, str) else operand
+            cidr, _parse_ip(operand) if isinstance(operand, str) else operand
         ),
     ),
     "containsCIDR": (
         _BOOL,
         lambda cidr, operand: _cidr_contains(
-            cidr, _cidr(operand) if isinstance(operand, str) else operand
+            cidr, _parse_cidr(operand) if isinstance(operand, str) else operand
         ),
     ),
     "validate": (_MAP, _validate_format),

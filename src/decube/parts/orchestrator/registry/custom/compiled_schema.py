@@ -18,7 +18,7 @@ from decube.parts.orchestrator.registry.custom.schema.structural import (
     StructuralSchema,
     prune_and_default_object,
 )
-from decube.parts.orchestrator.registry.patches.managed.shapes import ATOMIC, Shape, shape_of
+from decube.parts.orchestrator.registry.patches.managed.shapes import ATOMIC, MergeShape, shape_of
 from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectType
 
 if TYPE_CHECKING:
@@ -64,7 +64,7 @@ class CompiledSchema:
         implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": shape_of(META)}
         shape = self.root.shape
         return ObjectType(
-            Shape(lambda: {**shape.fields, **implicit}, shape.items), {"metadata": {}}
+            MergeShape(lambda: {**shape.fields, **implicit}, shape.items), {"metadata": {}}
         )
 
     @property

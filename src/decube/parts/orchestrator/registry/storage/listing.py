@@ -36,7 +36,7 @@ _CONTINUE_EXPIRED: Final = (
 )
 
 
-class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
+class ListParameters(msgspec.Struct, frozen=True, kw_only=True):
     """The parameters of a LIST, like `ListOptions`. `token` is `continue`; namespace "" is all."""
 
     namespace: str = ""
@@ -46,7 +46,7 @@ class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
     revision: int = LATEST
 
 
-class Page(NamedTuple):
+class ListResult(NamedTuple):
     """The complete result of a list, with its revision and the unreadable rows it skipped."""
 
     rows: list[KeyValue]
@@ -54,7 +54,7 @@ class Page(NamedTuple):
     unreadable: dict[bytes, str]
 
 
-class Listing:
+class ListIterator:
     """An iterator over the chunks of a list, all from the same revision.
 
     Once it `is_complete`, `token` and `remaining` are `metadata.continue` and `remainingItemCount`.
@@ -65,7 +65,7 @@ class Listing:
         self,
         store: Store,
         kind: ResourceKind,
-        query: ListQuery,
+        query: ListParameters,
         cache: Cache[ObjectView] | None = None,
     ) -> None:
         """Parse the query's `continue` token. Raises `StatusError` if it is invalid.
@@ -176,13 +176,13 @@ class Listing:
         return error
 
 
-async def read_page(store: Store, kind: ResourceKind, query: ListQuery) -> Page:
+async def read_page(store: Store, kind: ResourceKind, query: ListParameters) -> ListResult:
     """Read all chunks of a list. Raises `StatusError`."""
-    listing = Listing(store, kind, query)
+    listing = ListIterator(store, kind, query)
     rows: list[KeyValue] = []
     while not listing.is_complete:
         rows += await listing.next()
-    return Page(rows, listing.revision, listing.unreadable)
+    return ListResult(rows, listing.revision, listing.unreadable)
 
 
 def _parse_continue_token(token: str, digest: str) -> Position:

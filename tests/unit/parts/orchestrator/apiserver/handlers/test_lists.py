@@ -9,7 +9,11 @@ from tests.support.api_servers import OwnApi, Request
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, Listing, ListQuery
+from decube.parts.orchestrator.registry.storage.listing import (
+    CHUNK_BYTES,
+    ListIterator,
+    ListParameters,
+)
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.store.types import Put, Revision, Txn
@@ -46,7 +50,7 @@ async def api(store: Store) -> OwnApi:
 async def test_a_long_list_is_in_memory_only_in_pieces(api: OwnApi, store: Store) -> None:
     """A list was built completely before it was sent."""
     assert api is not None
-    listing = Listing(store, MAP, ListQuery(selection=parse_predicate(MAP, "", "")))
+    listing = ListIterator(store, MAP, ListParameters(selection=parse_predicate(MAP, "", "")))
     pieces = []
     while not listing.is_complete:
         pieces.append(await listing.next())
@@ -64,7 +68,7 @@ async def test_large_objects_after_small_ones_are_read_in_pieces(store: Store) -
         metadata = {"namespace": "default", "name": MAP.parse_key(key)[1], "uid": "1"}
         value = encode(MAP, {"metadata": metadata, "data": {"text": text}})
         await store.txn(Txn(success=(Put(key, value),)))
-    listing = Listing(store, MAP, ListQuery(selection=parse_predicate(MAP, "", "")))
+    listing = ListIterator(store, MAP, ListParameters(selection=parse_predicate(MAP, "", "")))
     found = []
     while not listing.is_complete:
         rows = await listing.next()

@@ -11,7 +11,7 @@ from tests.support.stores import embedded
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.registry.cache.node_listing import open_listing
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
-from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListQuery
+from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.store.types import Put, Txn
@@ -37,7 +37,9 @@ async def write(store: Store, namespace: str, name: str, node: str, text: str = 
     return (await store.txn(Txn(success=(put,)))).revision
 
 
-async def names(store: Store, watch_cache: WatchCache, query: ListQuery) -> tuple[list[str], str]:
+async def names(
+    store: Store, watch_cache: WatchCache, query: ListParameters
+) -> tuple[list[str], str]:
     listing = open_listing(store, watch_cache, query)
     rows = await listing.next()
     assert listing.is_complete
@@ -54,9 +56,9 @@ async def test_a_list_has_all_earlier_writes(store: Store) -> None:
         await write(store, "a", f"other-{index}", "two")
         await write(store, "a", f"pod-{index:02}", "one")
         expected.append(f"pod-{index:02}")
-        assert await names(store, watch_cache, ListQuery(selection=of_node)) == (expected, "")
+        assert await names(store, watch_cache, ListParameters(selection=of_node)) == (expected, "")
     await write(store, "b", "elsewhere", "one")
-    assert (await names(store, watch_cache, ListQuery(selection=of_node, namespace="a")))[
+    assert (await names(store, watch_cache, ListParameters(selection=of_node, namespace="a")))[
         0
     ] == expected
     running.cancel()
@@ -68,9 +70,9 @@ async def test_a_limited_list_continues(store: Store) -> None:
     running = asyncio.create_task(watch_cache.run())
     for index in range(5):
         await write(store, "a", f"pod-{index}", "one")
-    first, token = await names(store, watch_cache, ListQuery(selection=of_node, limit=3))
+    first, token = await names(store, watch_cache, ListParameters(selection=of_node, limit=3))
     await write(store, "a", "pod-9", "one")
-    rest, end = await names(store, watch_cache, ListQuery(selection=of_node, token=token))
+    rest, end = await names(store, watch_cache, ListParameters(selection=of_node, token=token))
     assert (first, rest, end) == (["pod-0", "pod-1", "pod-2"], ["pod-3", "pod-4"], "")
     running.cancel()
 
@@ -82,7 +84,7 @@ async def test_large_pods_of_a_node_are_listed_in_chunks(store: Store) -> None:
     for index in range(5):
         await write(store, "a", f"pod-{index}", "one", text="x" * CHUNK_BYTES)
     of_node = parse_predicate(PODS, "", "spec.nodeName=one")
-    listing = open_listing(store, watch_cache, ListQuery(selection=of_node))
+    listing = open_listing(store, watch_cache, ListParameters(selection=of_node))
     result = []
     while not listing.is_complete:
         (row,) = await listing.next()

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import NAMESPACES, kind_of
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
+from decube.parts.orchestrator.registry.storage.listing import ListParameters, read_page
 from decube.parts.orchestrator.registry.storage.rows import read_row, response_json
 from decube.parts.orchestrator.registry.storage.selection import parse_predicate
 from decube.store.types import NO_LEASE
@@ -65,7 +65,7 @@ async def test_an_event_has_both_forms(store: Store, registry: Registry) -> None
         (EVENTS_V1, "reportingController=example.com/agent"),
         (EVENTS, "source=example.com/agent"),
     ):
-        query = ListQuery(selection=parse_predicate(kind, "", fields))
+        query = ListParameters(selection=parse_predicate(kind, "", fields))
         assert len((await read_page(store, kind, query)).rows) == 1
 
 

@@ -12,7 +12,7 @@ from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.kinds import LEASES, NAMESPACES
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.parts.orchestrator.registry.storage.listing import ListQuery, read_page
+from decube.parts.orchestrator.registry.storage.listing import ListParameters, read_page
 from decube.parts.orchestrator.registry.storage.node_leases import (
     NODE_LEASE_NAMESPACE,
     NodeLeaseStore,
@@ -66,7 +66,9 @@ async def test_a_renewal_is_read_but_not_written(server: Server) -> None:
     result = await server.registry.get(LEASES, *KEY)
     assert result == created
     assert result["spec"]["renewTime"] == "2026-01-01T00:00:10.000000Z"
-    page = await read_page(server.store, LEASES, ListQuery(selection=SelectionPredicate(LEASES)))
+    page = await read_page(
+        server.store, LEASES, ListParameters(selection=SelectionPredicate(LEASES))
+    )
     assert b"00:00:10.0" in page.rows[0].value
     assert await server.registry.revision() == before
     assert server.store.last_renewal_s("n1") == server.clock.monotonic_s()

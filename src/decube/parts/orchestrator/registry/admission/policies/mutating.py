@@ -44,7 +44,11 @@ from decube.parts.orchestrator.registry.patches.managed.apply import (
     InvalidConfiguration,
     configured_fields,
 )
-from decube.parts.orchestrator.registry.patches.managed.shapes import SCHEMALESS, Shape, shape_of
+from decube.parts.orchestrator.registry.patches.managed.shapes import (
+    SCHEMALESS,
+    MergeShape,
+    shape_of,
+)
 from decube.parts.orchestrator.registry.patches.managed.typed_values import merge
 
 if TYPE_CHECKING:
@@ -271,7 +275,7 @@ def _literal_type(value: JsonValue) -> str:
     return str(value.get("=", OBJECT)) if isinstance(value, dict) else OBJECT
 
 
-def _atomic_paths(value: JsonValue, shape: Shape, path: str) -> Iterator[str]:
+def _atomic_paths(value: JsonValue, shape: MergeShape, path: str) -> Iterator[str]:
     """Yield the paths of atomic lists, maps and structs, which a policy may not set."""
     if isinstance(value, dict):
         if shape.is_atomic:

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.registry.patches.managed.shapes import (
     ATOMIC,
     SCHEMALESS,
-    Shape,
+    MergeShape,
     shape_of,
 )
 
@@ -96,7 +96,7 @@ class StructuralSchema:
         return self.fields.get(name) or self.entries
 
     @cached_property
-    def shape(self) -> Shape:
+    def shape(self) -> MergeShape:
         """How server-side apply merges this value, by its list type or map type."""
         source = self.source
         if source.get("x-kubernetes-map-type") == "atomic":
@@ -108,19 +108,19 @@ class StructuralSchema:
             fields = {name: child.shape for name, child in self.fields.items()}
             if self.is_embedded_resource:
                 fields |= implicit
-            return Shape(lambda: fields, items=SCHEMALESS if self.preserves_unknown else None)
+            return MergeShape(lambda: fields, items=SCHEMALESS if self.preserves_unknown else None)
         if self.is_map:
-            return Shape(items=self.entries.shape if self.entries else SCHEMALESS)
+            return MergeShape(items=self.entries.shape if self.entries else SCHEMALESS)
         return SCHEMALESS if self.preserves_unknown else ATOMIC
 
-    def _shape_of_list(self) -> Shape:
+    def _shape_of_list(self) -> MergeShape:
         list_type = self.source.get("x-kubernetes-list-type", "atomic")
         if list_type == "atomic" or self.items is None:
             return ATOMIC
         names = sorted(self.source.get("x-kubernetes-list-map-keys", ()))
         fields = self.items.fields
         keys = {name: fields[name].default for name in names if name in fields}
-        return Shape(items=self.items.shape, keys=keys if list_type == "map" else {})
+        return MergeShape(items=self.items.shape, keys=keys if list_type == "map" else {})
 
 
 def prune_and_default_object(

@@ -49,7 +49,7 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import (
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.registry.patches.managed.shapes import Shape
+    from decube.parts.orchestrator.registry.patches.managed.shapes import MergeShape
     from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectType
 
 _ERRORS_MAX: Final = 100
@@ -74,7 +74,7 @@ class InvalidConfiguration(Exception):
     """An applied configuration does not match the schema of its kind."""
 
 
-class ApplyResult(NamedTuple):
+class AppliedObject(NamedTuple):
     """The object and its `managedFields` after an apply."""
 
     item: Object
@@ -83,7 +83,7 @@ class ApplyResult(NamedTuple):
 
 def apply_configuration(
     live: Object, config: Object, object_type: ObjectType, writer: FieldWriter, *, is_forced: bool
-) -> ApplyResult:
+) -> AppliedObject:
     """Apply a configuration to a live object, like `Updater.Apply`.
 
     Raises `ApplyConflict` and `InvalidConfiguration`.
@@ -111,10 +111,10 @@ def apply_configuration(
     elif item == live:
         # An apply that changes nothing does not count as a new one.
         managers[name] = {**entry, "time": last.get("time") if last else None}
-    return ApplyResult(item, sorted_entries(managers))
+    return AppliedObject(item, sorted_entries(managers))
 
 
-def configured_fields(config: Object, shape: Shape) -> FieldSet:
+def configured_fields(config: Object, shape: MergeShape) -> FieldSet:
     """Return the field set of a configuration. Raises `InvalidConfiguration`."""
     collector = FieldCollector()
     fields = collector.read(config, shape)
@@ -146,7 +146,7 @@ def _check_conflicts(managers: Managers, written: FieldSet, applier: ManagedEntr
         raise ApplyConflict(conflicts)
 
 
-def _pruned(item: Object, last: FieldSet, owned: FieldSet, shape: Shape) -> Object:
+def _pruned(item: Object, last: FieldSet, owned: FieldSet, shape: MergeShape) -> Object:
     """Remove the fields that the manager no longer applies, unless another manager owns them."""
     last, present = (
         with_parent_structs(last, shape),
@@ -164,7 +164,7 @@ def _pruned(item: Object, last: FieldSet, owned: FieldSet, shape: Shape) -> Obje
 
 def apply_with_migration(
     live: Object, config: Object, object_type: ObjectType, writer: FieldWriter, *, is_forced: bool
-) -> ApplyResult:
+) -> AppliedObject:
     """Apply a configuration, migrating from client-side apply for `kubectl` and `decube`.
 
     Raises `ApplyConflict` and `InvalidConfiguration`.
@@ -191,7 +191,7 @@ def apply_with_migration(
         return result
     annotations = {**annotations, LAST_APPLIED_ANNOTATION: _encode_last_applied(config)}
     metadata = {**result.item["metadata"], "annotations": annotations}
-    return ApplyResult({**result.item, "metadata": metadata}, result.entries)
+    return AppliedObject({**result.item, "metadata": metadata}, result.entries)
 
 
 def _adopt_client_side_fields(live: Object, writer: FieldWriter) -> Object:
@@ -213,7 +213,7 @@ def _adopt_client_side_fields(live: Object, writer: FieldWriter) -> Object:
     return {**live, "metadata": {**live["metadata"], "managedFields": entries}}
 
 
-def _unchanged_since_last_apply(live: Object, shape: Shape) -> FieldSet:
+def _unchanged_since_last_apply(live: Object, shape: MergeShape) -> FieldSet:
     """Return the fields that still have their value from the last-applied annotation."""
     annotations = live["metadata"].get("annotations") or {}
     try:

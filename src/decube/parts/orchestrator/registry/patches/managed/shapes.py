@@ -27,7 +27,7 @@ _CACHED_KEY_LENGTH_MAX: Final = 256
 _KEY_DEFAULTS: Final = {"protocol": "TCP"}
 
 
-class Shape:
+class MergeShape:
     """How server-side apply divides a value among field managers.
 
     `items` is the shape of a map's values or a list's items. `keys` maps the key fields of an
@@ -36,8 +36,8 @@ class Shape:
 
     def __init__(
         self,
-        fields: Callable[[], Mapping[str, Shape]] = dict,
-        items: Shape | None = None,
+        fields: Callable[[], Mapping[str, MergeShape]] = dict,
+        items: MergeShape | None = None,
         keys: Mapping[str, Any] | None = None,
         *,
         is_atomic: bool = False,
@@ -48,7 +48,7 @@ class Shape:
         self.is_atomic = is_atomic
 
     @cached_property
-    def fields(self) -> Mapping[str, Shape]:
+    def fields(self) -> Mapping[str, MergeShape]:
         """The shapes of a struct's fields, built lazily because types can be recursive."""
         return self._make_fields()
 
@@ -79,28 +79,28 @@ def _keyed_step(names: tuple[str, ...], *values: object) -> str:
     return step_of("k", {name: value for name, value in keys if value is not None})
 
 
-ATOMIC: Final = Shape(is_atomic=True)
-SCHEMALESS: Final = Shape()
+ATOMIC: Final = MergeShape(is_atomic=True)
+SCHEMALESS: Final = MergeShape()
 """The shape of a value without a schema: maps are granular, and lists atomic."""
 SCHEMALESS.items = SCHEMALESS
 
 
 @cache
-def shape_of(type_name: str, list_keys: str = "") -> Shape:
+def shape_of(type_name: str, list_keys: str = "") -> MergeShape:
     """Return the shape of a built-in type, for a field with these `list_keys`."""
     if type_name.startswith("[]"):
         if list_keys in ("", _ATOMIC):
             return ATOMIC
         struct = type_name[2:]
         keys = {} if list_keys == _SET else _key_defaults(struct, list_keys.split(","))
-        return Shape(items=shape_of(struct), keys=keys)
+        return MergeShape(items=shape_of(struct), keys=keys)
     if list_keys == _ATOMIC or (list_keys != _GRANULAR and is_atomic(type_name)):
         return ATOMIC
     if type_name.startswith("map "):
-        return Shape(items=shape_of(type_name[4:]))
+        return MergeShape(items=shape_of(type_name[4:]))
     if "/" not in type_name:
         return SCHEMALESS if type_name == "raw" else ATOMIC
-    return Shape(
+    return MergeShape(
         lambda: {
             name: shape_of(field.type, field.list_keys)
             for name, field in fields_of(type_name).items()

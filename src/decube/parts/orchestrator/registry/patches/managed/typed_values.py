@@ -1,4 +1,4 @@
-"""Compares, merges and prunes values by their `Shape`, like `typed.TypedValue`."""
+"""Compares, merges and prunes values by their `MergeShape`, like `typed.TypedValue`."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     recursive_difference,
     union,
 )
-from decube.parts.orchestrator.registry.patches.managed.shapes import SCHEMALESS, Shape
+from decube.parts.orchestrator.registry.patches.managed.shapes import SCHEMALESS, MergeShape
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -66,7 +66,7 @@ class ObjectType:
     `sections` caches the field sets of top-level fields of new objects, by a digest of their value.
     """
 
-    def __init__(self, shape: Shape, empty: Object) -> None:
+    def __init__(self, shape: MergeShape, empty: Object) -> None:
         self.shape = shape
         self.empty = empty
         self.empty_part = strip_unmanaged(empty)
@@ -88,7 +88,7 @@ def without_unmanaged(fields: FieldSet) -> FieldSet:
     return difference(fields, _UNMANAGED_FIELDS)
 
 
-def compare(old_map: Object, new_map: Object, shape: Shape) -> FieldDiff:
+def compare(old_map: Object, new_map: Object, shape: MergeShape) -> FieldDiff:
     """Return the fields that differ between two objects or maps."""
     diff = FieldDiff({}, {}, {})
     for name, value in new_map.items():
@@ -102,12 +102,12 @@ def compare(old_map: Object, new_map: Object, shape: Shape) -> FieldDiff:
     return diff
 
 
-def _child(shape: Shape, name: str) -> Shape:
+def _child(shape: MergeShape, name: str) -> MergeShape:
     return shape.fields.get(name) or shape.items or SCHEMALESS
 
 
 def _compare_values(
-    old: JsonValue, new: JsonValue, shape: Shape, diff: FieldDiff, step: str
+    old: JsonValue, new: JsonValue, shape: MergeShape, diff: FieldDiff, step: str
 ) -> None:
     """Add the differences between two unequal values. `null` counts as an empty map or list."""
     types = {type(value) for value in (old, new) if value is not None}
@@ -126,7 +126,7 @@ def _compare_values(
             fields[step] = child_fields
 
 
-def _compare_lists(old: list[Any], new: list[Any], shape: Shape) -> FieldDiff:
+def _compare_lists(old: list[Any], new: list[Any], shape: MergeShape) -> FieldDiff:
     """Compare associative lists item by item. Items with a duplicate key are treated as one."""
     diff, items = FieldDiff({}, {}, {}), shape.items or SCHEMALESS
     old_by_key, new_by_key = _by_step(old, shape), _by_step(new, shape)
@@ -150,14 +150,14 @@ def _compare_lists(old: list[Any], new: list[Any], shape: Shape) -> FieldDiff:
     return diff
 
 
-def _by_step(items: Iterable[Any], shape: Shape) -> dict[str, list[Any]]:
+def _by_step(items: Iterable[Any], shape: MergeShape) -> dict[str, list[Any]]:
     by_step: dict[str, list[Any]] = {}
     for item in items:
         by_step.setdefault(shape.step(item), []).append(item)
     return by_step
 
 
-def all_fields(value: JsonValue, shape: Shape) -> FieldSet:
+def all_fields(value: JsonValue, shape: MergeShape) -> FieldSet:
     """Return the field set of a value with all its descendants."""
     if not value or shape.is_atomic:
         return MEMBER
@@ -187,7 +187,7 @@ class FieldCollector:
     def __init__(self) -> None:
         self.errors: list[str] = []
 
-    def read(self, value: JsonValue, shape: Shape, path: str = "") -> FieldSet:
+    def read(self, value: JsonValue, shape: MergeShape, path: str = "") -> FieldSet:
         """Return the field set of a value."""
         if shape.is_atomic or not value:
             return {}
@@ -196,7 +196,7 @@ class FieldCollector:
             return self._read_map(value, shape, path)
         return self._read_list(value, shape, path) if isinstance(value, list) else {}
 
-    def _read_map(self, value: dict[str, Any], shape: Shape, path: str) -> FieldSet:
+    def _read_map(self, value: dict[str, Any], shape: MergeShape, path: str) -> FieldSet:
         fields: FieldSet = {}
         for name, item in value.items():
             field, child_path = shape.fields.get(name), f"{path}.{name}"
@@ -211,7 +211,7 @@ class FieldCollector:
                 fields[f"f:{name}"] = MEMBER
         return fields
 
-    def _read_list(self, value: list[Any], shape: Shape, path: str) -> FieldSet:
+    def _read_list(self, value: list[Any], shape: MergeShape, path: str) -> FieldSet:
         fields: FieldSet = {}
         for item in value if shape.keys is not None else ():
             step = shape.step(item)
@@ -225,7 +225,7 @@ class FieldCollector:
         return fields
 
 
-def _is_granular(value: JsonValue, shape: Shape) -> bool:
+def _is_granular(value: JsonValue, shape: MergeShape) -> bool:
     """Return whether a field set contains a value's children instead of the value itself."""
     if shape.is_atomic:
         return False
@@ -234,12 +234,12 @@ def _is_granular(value: JsonValue, shape: Shape) -> bool:
     )
 
 
-def fields_in(value: JsonValue, shape: Shape) -> FieldSet:
+def fields_in(value: JsonValue, shape: MergeShape) -> FieldSet:
     """Return the field set of a value, ignoring schema errors."""
     return FieldCollector().read(value, shape)
 
 
-def with_parent_structs(fields: FieldSet, shape: Shape) -> FieldSet:
+def with_parent_structs(fields: FieldSet, shape: MergeShape) -> FieldSet:
     """Add each struct that has a member field to a set, like `EnsureNamedFieldsAreMembers`."""
     result: FieldSet = {}
     for step, node in fields.items():
@@ -255,7 +255,7 @@ def with_parent_structs(fields: FieldSet, shape: Shape) -> FieldSet:
     return result
 
 
-def merge(live: JsonValue, config: JsonValue, shape: Shape) -> JsonValue:
+def merge(live: JsonValue, config: JsonValue, shape: MergeShape) -> JsonValue:
     """Merge an applied configuration into a live value. Nothing is removed."""
     if shape.is_atomic or not (live or config):
         return config
@@ -271,7 +271,7 @@ def merge(live: JsonValue, config: JsonValue, shape: Shape) -> JsonValue:
     return config
 
 
-def _merge_lists(live: list[Any], config: list[Any], shape: Shape) -> list[Any]:
+def _merge_lists(live: list[Any], config: list[Any], shape: MergeShape) -> list[Any]:
     """Merge associative lists by key, in the order of the configuration.
 
     An item that only the live list has stays behind its predecessor there.
@@ -310,7 +310,7 @@ def _merge_lists(live: list[Any], config: list[Any], shape: Shape) -> list[Any]:
     return merged
 
 
-def remove_fields(value: JsonValue, fields: FieldSet, shape: Shape) -> JsonValue:
+def remove_fields(value: JsonValue, fields: FieldSet, shape: MergeShape) -> JsonValue:
     """Return a value without the fields in a set, or None if nothing is left."""
     if not isinstance(value, (dict, list)):
         return value
