@@ -19,7 +19,7 @@ _CACHE_WAIT_S_MAX: Final = 1.0
 
 
 def open_listing(store: Store, watch_cache: WatchCache, query: ListParameters) -> ListIterator:
-    """Return the `ListIterator` for a query. Raises `StatusError` for an invalid `continue` token."""
+    """Start a list. Raises `StatusError` for an invalid `continue` token."""
     is_latest = query.revision == LATEST and not query.token
     if (
         is_latest
