@@ -19,7 +19,7 @@ etcd:
 api:
   rest:
     address: "127.0.0.1:8080"
-    # Web pages that may call the API, for example https://console.example.
+    # Allowed CORS origins, for example https://console.example.
     cors_origins: []
   grpc:
     address: "127.0.0.1:9090"

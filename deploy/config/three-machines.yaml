@@ -10,10 +10,10 @@ node:
     - "10.0.0.1:2380"
     - "10.0.0.2:2380"
     - "10.0.0.3:2380"
-  # The machines reach each other's etcd, with certificates that follow from their secret.
+  # The machines reach each other's etcd, with certificates derived from the cluster secret.
   listen_address: ":2379"
 
-# The secret of the machines is DECUBE_CLUSTER_SECRET in /etc/decube/environment.
+# The cluster secret is DECUBE_CLUSTER_SECRET in /etc/decube/environment.
 cluster:
   # A lost cluster waits for `decube cluster restore`.
   restore: "ask"

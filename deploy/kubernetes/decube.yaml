@@ -69,7 +69,7 @@ spec:
             exec: {command: [decube, health, --exclude, NOSPACE]}
             periodSeconds: 10
             timeoutSeconds: 10
-          # After an IO error the store refuses writes until a restart.
+          # After an IO error the store rejects writes until a restart.
           livenessProbe:
             exec: {command: [decube, health, --exclude, NOSPACE]}
             periodSeconds: 30

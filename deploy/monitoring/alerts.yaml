@@ -13,7 +13,7 @@ groups:
         expr: decube_store_latched == 1
         labels: {severity: critical}
         annotations:
-          summary: "the store of {{ $labels.instance }} refuses writes"
+          summary: "the store of {{ $labels.instance }} rejects writes"
           description: "An IO error or a defect stopped it; the log has the reason. Repair the disk and restart the server."
 
       - alert: DecubeStorageUpkeepFails
@@ -30,13 +30,13 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has used 90 % of etcd.quota_backend_bytes"
-          description: "At the quota, writes are refused. Delete keys, compact, or raise the quota."
+          description: "At the quota, writes are rejected. Delete keys, compact, or raise the quota."
 
       - alert: DecubeNoSpace
         expr: decube_store_alarms > 0
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} refuses writes that need space"
+          summary: "{{ $labels.instance }} rejects writes that need space"
           description: "It has reached etcd.quota_backend_bytes. Delete, compact, then disarm."
 
       - alert: DecubeHttpErrors
@@ -44,7 +44,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} answers {{ $value | humanize }} requests a second with 5xx"
+          summary: "{{ $labels.instance }} fails {{ $value | humanize }} requests a second with 5xx"
 
       - alert: DecubeHttpSlow
         expr: >-
@@ -69,7 +69,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} uses {{ $value | humanize }} % of its processors"
+          summary: "{{ $labels.instance }} uses {{ $value | humanize }} % of its CPU"
 
       - alert: DecubeMemoryNearlyUsed
         expr: decube_memory_usage / decube_memory_limit > 0.9
@@ -110,14 +110,14 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} cannot connect to {{ $labels.peer }}: there is one copy less"
+          summary: "{{ $labels.instance }} cannot connect to {{ $labels.peer }}: a replica is missing"
 
       - alert: DecubeTwoPrimaries
         expr: decube_replication_conflict == 1
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} and another primary refuse each other"
+          summary: "{{ $labels.instance }} and another primary reject each other"
 
       - alert: DecubeNoLeader
         expr: sum(decube_is_leader) == 0
@@ -161,13 +161,13 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "the etcd member of {{ $labels.instance }} does not answer"
+          summary: "the etcd member of {{ $labels.instance }} does not respond"
 
       - alert: DecubeClusterMemberRestarts
         expr: increase(decube_cluster_etcd_restarts_total[15m]) > 3
         labels: {severity: warning}
         annotations:
-          summary: "etcd ends again and again on {{ $labels.instance }}"
+          summary: "etcd keeps restarting on {{ $labels.instance }}"
 
       - alert: DecubeClusterMemberRemoved
         expr: time() - decube_cluster_last_removal_timestamp_seconds < 600

@@ -138,7 +138,7 @@ def test_the_guide_upgrades_a_server_and_returns_to_the_old_version(machine: Mac
     assert machine.version() > old
     assert machine.version() in machine.new.name
     assert machine.run(read) == "pod/web\n"
-    first_commands = commands("Return to the old version").split("sudo systemctl start decube\n")[0]
+    first_commands = commands("Roll back").split("sudo systemctl start decube\n")[0]
     machine.run(f"{first_commands}sudo systemctl start decube\n")
     assert machine.version() == old
     assert machine.run(read) == "pod/web\n"
