@@ -1,4 +1,4 @@
-"""Runs a controller: its watches feed a work queue, whose workers plan and apply.
+"""Runs a controller: its watches fill a work queue, whose workers plan and apply.
 
 An object is reconciled only when the caches contain the writes of its previous plan and of all
 earlier leaders. Otherwise a controller would create the same missing pods twice. This replaces

@@ -50,7 +50,7 @@ async def test_secrets_and_attachments_of_drivers_are_for_the_node_of_the_pod() 
         await running.create(PODS, {"metadata": {"name": "web"}, "spec": spec})
         await running.until(lambda: running.all(VOLUME_ATTACHMENTS), "the volume is attached")
         attachment = running.all(VOLUME_ATTACHMENTS)[0]["metadata"]["name"]
-        access = NodeAuthorizer(running.feeds)
+        access = NodeAuthorizer(running.caches)
 
         def allowed(node: str) -> list[str]:
             targets = [
