@@ -30,8 +30,8 @@ if TYPE_CHECKING:
 ABOUT: Final = """\
 A client reads pods and updates every tenth: first alone, then with 10,000 watches of the pods of
 one node each, 100 of all pods, one that never reads, and a client that lists all 50,000 pods in a
-loop. All share the cores. The second row has the processor time that the server's event loop uses
-between a request and its answer, which depends less on other programs."""
+loop. All share the cores. The second row has the CPU time that the server's event loop uses
+between a request and its response, which depends less on other programs."""
 PEER: Final = "alone"
 NODES: Final = 10_000
 PODS_OF_A_NODE: Final = 5
@@ -99,14 +99,14 @@ class Client:
 
 
 def loop_ms(pid: int) -> float:
-    """Return the processor time of a server's event loop."""
+    """Return the CPU time of a server's event loop."""
     return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e6
 
 
 def p99_ms(plane: Plane, pods: int, requests: int) -> tuple[float, float]:
     """Read pods, and update every tenth.
 
-    Return the 99th percentiles of the times, and of the event loop's processor time in them.
+    Return the 99th percentiles of the times, and of the event loop's CPU time in them.
     """
     client, pid = Client(plane.kubeconfig), plane.pids[0]
     found, used = [], []
@@ -126,7 +126,7 @@ def p99_ms(plane: Plane, pods: int, requests: int) -> tuple[float, float]:
 
 
 def list_kb(plane: Plane, lists: int) -> float:
-    """Return the memory that a running list needs while its client does not read on."""
+    """Return the memory that a running list needs while its client has stopped reading."""
     before_mib = plane.memory_mib()
     clients = [Client(plane.kubeconfig) for _ in range(lists)]
     for client in clients:
@@ -158,11 +158,11 @@ def measure(bench: Bench) -> Section:
         lists = clients.enter_context(held([sys.executable, "-m", __name__, str(own)]))
         crowd = p99_ms(plane, nodes, requests)
         print(f"  {lists.end()['lists']} lists at the same time", flush=True)
-    names = ("p99 of a request", "p99 of the event loop's processor time")
+    names = ("p99 of a request", "p99 of the event loop's CPU time")
     figures = [Figure(names[one], "ms", alone[one], crowd[one], 3.0) for one in range(2)]
     lines = [
         _limited("a watch", watch_kb, WATCH_KB_MAX),
-        _limited("a running list whose client does not read on", used_kb, LIST_KB_MAX),
+        _limited("a running list whose client has stopped reading", used_kb, LIST_KB_MAX),
     ]
     print("  " + "\n  ".join([*(one.line() for one in figures), *lines]), flush=True)
     return Section("Many watches", ABOUT, PEER, figures=figures, lines=lines)

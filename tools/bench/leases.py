@@ -1,4 +1,4 @@
-"""100,000 leases: processor use when idle, accuracy of expiry, and latency of puts during it."""
+"""100,000 leases: CPU use when idle, accuracy of expiry, and latency of puts during it."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ async def grant(store: Store, prefix: bytes, total: int, ttl_s: Callable[[], int
 
 
 async def idle_cpu(server: processes.Server) -> float:
-    """Measure the share of one processor that the server uses without clients."""
+    """Measure the share of one core that the server uses without clients."""
     await asyncio.sleep(2.0)
     before, began_s = server.cpu_s(), time.monotonic()
     await asyncio.sleep(IDLE_WINDOW_S)
@@ -162,7 +162,7 @@ async def measured(server: processes.Server, bench: Bench) -> list[str]:
         before, during, took_s = await expire_together(store, together)
     finally:
         await store.close()
-    idle = f"idle with {live:,} live leases: {full:.1%} of one processor; without any: {empty:.1%}"
+    idle = f"idle with {live:,} live leases: {full:.1%} of one core; without any: {empty:.1%}"
     ends = f"{TIMED:,} more, delay until a watcher saw their keys deleted: "
     ends += f"p50 {late[TIMED // 2]:.2f} s, "
     puts = f"puts while {together:,} leases end in one second (in {took_s:.1f} s): p99 "

@@ -33,7 +33,7 @@ class Plane:
         return pages * os.sysconf("SC_PAGE_SIZE") / 2**20
 
     def cpu_s(self) -> float:
-        """Return the processor time of all its processes."""
+        """Return the CPU time of all its processes."""
         return sum(map(cpu_s, self.pids))
 
     def kubectl(self, *arguments: str) -> str:
@@ -83,7 +83,7 @@ def kubernetes(directory: Path) -> Iterator[Plane]:
 
 
 def share_of_a_core(plane: Plane, seconds: float) -> float:
-    """Return the processor time that a control plane needs now, in percent of a core."""
+    """Return the CPU time that a control plane needs now, in percent of a core."""
     begun_s, before_s = time.monotonic(), plane.cpu_s()
     time.sleep(seconds)  # noqa: TID251 - measures other processes
     return 100 * (plane.cpu_s() - before_s) / (time.monotonic() - begun_s)

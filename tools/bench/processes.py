@@ -62,7 +62,7 @@ class Server:
         return f"127.0.0.1:{self.ports[what]}"
 
     def cpu_s(self) -> float:
-        """Return the processor time of all its threads."""
+        """Return the CPU time of all its threads."""
         return cpu_s(self.pid)
 
     def memory_bytes(self) -> int:
@@ -101,7 +101,7 @@ class Server:
 
 
 def cpu_s(pid: int) -> float:
-    """Return the processor time of all threads of a process."""
+    """Return the CPU time of all threads of a process."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 

@@ -20,7 +20,7 @@ use all cores, the server's CPU per operation is the better measure.
 
 Repeat it with `make bench` (more than an hour on two idle cores), or measure one part with
 `.venv/bin/python -m tools.bench --only NAMES --output docs/benchmarks.md`. etcd has a quota that no
-test reaches, and a data directory in memory is refused.
+test reaches, and a data directory in memory is rejected.
 """
 RATES = """
 | load | peer | peer/s | DeCube/s | ratio | target | peer CPU us | DeCube CPU us | ratio | target | p50 / p99 ms peer | p50 / p99 ms DeCube |

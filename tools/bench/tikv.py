@@ -1,4 +1,4 @@
-"""The processor time of a server whose data is in a TiKV cluster."""
+"""The CPU time of a server whose data is in a TiKV cluster."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 ABOUT: Final = """\
 Kubernetes' load, as above, on `store.backend: tikv`. The cluster is the stand-in of the tests,
-which keeps its data in memory. Its processor time is not included, and the rates are those of the
-stand-in: only the processor time of DeCube is comparable."""
+which keeps its data in memory. Its CPU time is not included, and the rates are those of the
+stand-in: only the CPU time of DeCube is comparable."""
 CPU_TARGET: Final = 1.0
 
 

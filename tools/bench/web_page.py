@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
 
 ABOUT: Final = f"""\
-Chromium without a window, on the cores that it shares with the server. The page opens with an empty
+Headless Chromium, on the cores that it shares with the server. The page opens with an empty
 cache; it is complete when the overview has its figures. A change is a new ConfigMap, from its
 request until its row is in the page. 10,000 pods run on simulated nodes, and 50 of them change each
 second. Frames are those of a list that scrolls by 12 rows in each. Memory is that of the page's
