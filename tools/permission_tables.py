@@ -173,12 +173,12 @@ _HEAD: Final = """# Permissions
 
 {notice}
 What each command, route and call needs while [access control](howto/access.md) is on, as a verb and
-a resource with its API group. The last column is the built-in role with the fewest rights that has
-this permission. `decube access can-i VERB RESOURCE` asks for your own. What is marked with † needs
-it also without access control, in [guarded mode](howto/access.md#guarded-mode).
+a resource with its API group. The last column is the least privileged built-in role that has
+this permission. `decube access can-i VERB RESOURCE` checks your own. Entries marked with † need
+it even without access control, in [guarded mode](howto/access.md#guarded-mode).
 
 A route that can watch needs the verb `watch` for that. `decube kv` uses the etcd port, and the REST
-API only to find it. An executor needs no role: its token allows the work of its own name.
+API only to find it. An executor needs no role: its token authorizes calls for its own name.
 """
 
 

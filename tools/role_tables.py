@@ -40,7 +40,7 @@ They are in the API group `decube`. *read* is `get`, `list` and `watch`; *write*
 {decube}
 ## Kubernetes' resources
 
-Pods of the REST and gRPC APIs are Kubernetes' pods. A rule for `pods` does not contain subresources
+Pods of the REST and gRPC APIs are Kubernetes' pods. A rule for `pods` does not include subresources
 like `pods/log`.
 
 {kubernetes}
