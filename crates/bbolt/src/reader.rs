@@ -33,11 +33,11 @@ pub struct Database {
 pub struct Bucket {
     /// The name.
     pub name: Vec<u8>,
-    place: Place,
+    location: BucketRoot,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Place {
+enum BucketRoot {
     Page(u64),
     /// A small bucket is one node inside the tree of buckets.
     Inline {
@@ -54,7 +54,7 @@ struct Item<'a> {
 }
 
 /// Receives the items of a tree in order.
-type Take<'a, E> = dyn FnMut(&Item<'_>) -> Result<(), E> + 'a;
+type Visitor<'a, E> = dyn FnMut(&Item<'_>) -> Result<(), E> + 'a;
 
 impl Database {
     /// Opens a file by its newest valid meta page. Bytes after the last page are ignored.
@@ -80,8 +80,8 @@ impl Database {
         let mut buckets = Vec::new();
         let root = self.meta.root;
         self.walk(root, &mut |item: &Item<'_>| {
-            let place = bucket_place(root, item)?;
-            buckets.push(Bucket { name: item.key.to_vec(), place });
+            let location = bucket_root(root, item)?;
+            buckets.push(Bucket { name: item.key.to_vec(), location });
             Ok::<_, Error>(())
         })?;
         Ok(buckets)
@@ -93,8 +93,8 @@ impl Database {
         bucket: &Bucket,
         mut take: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
     ) -> Result<(), E> {
-        let root = match &bucket.place {
-            Place::Page(page) | Place::Inline { page, .. } => *page,
+        let root = match &bucket.location {
+            BucketRoot::Page(page) | BucketRoot::Inline { page, .. } => *page,
         };
         let mut take = |item: &Item<'_>| {
             if item.is_bucket {
@@ -102,9 +102,9 @@ impl Database {
             }
             take(item.key, item.value)
         };
-        match &bucket.place {
-            Place::Page(page) => self.walk(*page, &mut take),
-            Place::Inline { page, node } => {
+        match &bucket.location {
+            BucketRoot::Page(page) => self.walk(*page, &mut take),
+            BucketRoot::Inline { page, node } => {
                 let node = Node::parse(*page, node)?;
                 if node.header.flags != LEAF {
                     return Err(damaged(*page, "a small bucket is not a leaf").into());
@@ -115,7 +115,7 @@ impl Database {
     }
 
     /// Passes on the items of the tree with this root.
-    fn walk<E: From<Error>>(&mut self, root: u64, take: &mut Take<'_, E>) -> Result<(), E> {
+    fn walk<E: From<Error>>(&mut self, root: u64, take: &mut Visitor<'_, E>) -> Result<(), E> {
         let mut last = None;
         // The pages that follow, the next one last.
         let mut waiting: Vec<Child> = vec![(root, None)];
@@ -220,7 +220,7 @@ impl<'a> Node<'a> {
     fn leaf_items<E: From<Error>>(
         &self,
         last: &mut Option<Vec<u8>>,
-        take: &mut Take<'_, E>,
+        take: &mut Visitor<'_, E>,
     ) -> Result<(), E> {
         let mut room = self.room();
         for (at, mut element) in self.elements() {
@@ -271,15 +271,15 @@ fn check_first(page: u64, expected: Option<&[u8]>, node: &Node<'_>) -> Result<()
     Ok(())
 }
 
-fn bucket_place(root: u64, item: &Item<'_>) -> Result<Place, Error> {
+fn bucket_root(root: u64, item: &Item<'_>) -> Result<BucketRoot, Error> {
     let mut value = item.value;
     let found = value.try_get_u64_le().ok().filter(|_| item.is_bucket);
     let page = found.ok_or(damaged(root, "an item of the root is not a bucket"))?;
     value.try_get_u64_le().map_err(|_| damaged(root, "a bucket is too short"))?;
     if page > 0 {
-        Ok(Place::Page(page))
+        Ok(BucketRoot::Page(page))
     } else {
-        Ok(Place::Inline { page: root, node: value.to_vec() })
+        Ok(BucketRoot::Inline { page: root, node: value.to_vec() })
     }
 }
 

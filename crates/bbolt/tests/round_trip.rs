@@ -89,7 +89,7 @@ fn a_shorter_file_is_truncated_and_another_one_is_foreign() {
 }
 
 #[test]
-fn items_that_share_bytes_are_refused() {
+fn items_that_share_bytes_are_rejected() {
     let mut bytes = write(&[("a", numbered(3, 1_200))]);
     let header = |page: &&mut [u8]| page[8..12] == [2, 0, 3, 0];
     let leaf = bytes.chunks_mut(4_096).find(header).unwrap();

@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use decube_engine::vfs::Disk;
 use decube_engine::{
-    Answer, Command, Engine, KeyRange, LogLocation, Mailbox, Options, PutRequest, RangeRequest,
-    Storage,
+    Command, CommandResponse, Engine, KeyRange, LogLocation, Mailbox, Options, PutRequest,
+    RangeRequest, Storage,
 };
 
 const OUTSTANDING: usize = 1_000;
@@ -22,22 +22,22 @@ const OUTSTANDING: usize = 1_000;
 struct Window(Sender<usize>);
 
 impl Mailbox for Window {
-    fn deliver(&self, answers: Vec<Answer>) {
-        for answer in &answers {
-            answer.result.as_ref().expect("a put is answered");
+    fn deliver(&self, responses: Vec<CommandResponse>) {
+        for response in &responses {
+            response.result.as_ref().expect("a put is answered");
         }
-        self.0.send(answers.len()).expect("the submitting thread is running");
+        self.0.send(responses.len()).expect("the submitting thread is running");
     }
 }
 
 fn main() {
     let mut arguments = std::env::args().skip(1);
-    let place = arguments.next().unwrap_or_else(|| "memory".into());
+    let target = arguments.next().unwrap_or_else(|| "memory".into());
     let puts: u64 = arguments.next().map_or(1_000_000, |text| text.parse().expect("a number"));
     let keys: u64 = arguments.next().map_or(100_000, |text| text.parse().expect("a number"));
     let value_bytes = arguments.next().map_or(256, |text| text.parse().expect("a number"));
     let mut engine = None;
-    measure("open", 1, || engine = Some(open(&place)));
+    measure("open", 1, || engine = Some(open(&target)));
     let engine = engine.expect("opened");
     println!("{:?}", engine.recovered());
     measure("put", puts, || put_all(&engine, puts, keys, value_bytes));
@@ -46,11 +46,11 @@ fn main() {
     println!("resident: {} MiB", resident_mib());
 }
 
-fn open(place: &str) -> Engine {
-    let storage = if place == "memory" {
+fn open(target: &str) -> Engine {
+    let storage = if target == "memory" {
         Storage::Memory
     } else {
-        let dir = PathBuf::from(place);
+        let dir = PathBuf::from(target);
         let vfs = Arc::new(Disk);
         Storage::Log(LogLocation { log_dir: dir.clone(), checkpoint_dir: dir, vfs })
     };
@@ -64,20 +64,20 @@ fn key(number: u64, keys: u64) -> Bytes {
 }
 
 fn put_all(engine: &Engine, puts: u64, keys: u64, value_bytes: usize) {
-    let (sender, answered) = channel();
+    let (sender, receiver) = channel();
     let mailbox: Arc<dyn Mailbox> = Arc::new(Window(sender));
     let value = Bytes::from(vec![b'v'; value_bytes]);
     let mut outstanding = 0;
     for number in 0..puts {
         while outstanding >= OUTSTANDING {
-            outstanding -= answered.recv().expect("the store answers");
+            outstanding -= receiver.recv().expect("the store answers");
         }
         let put = PutRequest { key: key(number, keys), value: value.clone(), ..Default::default() };
         engine.submit(Command::Put(put), &mailbox, number).expect("the queue has room");
         outstanding += 1;
     }
     while outstanding > 0 {
-        outstanding -= answered.recv().expect("the store answers");
+        outstanding -= receiver.recv().expect("the store answers");
     }
 }
 

@@ -17,13 +17,13 @@ use parking_lot::{Condvar, Mutex};
 use crate::dump::{Walk, WalkEnd};
 use crate::entry::DumpItem;
 use crate::error::{Error, IoFailure, Named as _, describe_panic};
-use crate::log::{CheckpointWriter, Upkeep};
+use crate::log::{CheckpointWriter, Maintenance};
 use crate::store::Core;
 use crate::thread_priority::lower_priority;
 use crate::values::{self, References, Usage};
 
 /// Interval of the log's housekeeping.
-const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Slices that wait for the encoder.
 const SLICES_WAITING: usize = 2;
@@ -101,19 +101,19 @@ impl Checkpointer {
     }
 
     /// The thread's body.
-    pub(crate) fn run(&self, core: &Core, upkeep: &Upkeep, mut references: References) {
+    pub(crate) fn run(&self, core: &Core, maintenance: &Maintenance, mut references: References) {
         let mut inner = self.inner.lock();
         while !inner.is_closed {
             let Some(request) = inner.waiting.take() else {
                 drop(inner);
-                if let Err(lost) = upkeep.check_locks() {
-                    core.queue.refuse(Error::Latched { reason: lost.reason() });
+                if let Err(lost) = maintenance.check_locks() {
+                    core.queue.reject(Error::Latched { reason: lost.reason() });
                 }
-                let has_more = self.try_to(|| upkeep.run()) && upkeep.has_more();
-                self.try_to(|| references.remove_unused(core, &upkeep.checkpoints()));
+                let has_more = self.try_to(|| maintenance.run()) && maintenance.has_more();
+                self.try_to(|| references.remove_unused(core, &maintenance.checkpoints()));
                 inner = self.inner.lock();
                 if inner.waiting.is_none() && !inner.is_closed && !has_more {
-                    self.changed.wait_for(&mut inner, UPKEEP_INTERVAL);
+                    self.changed.wait_for(&mut inner, MAINTENANCE_INTERVAL);
                 }
                 continue;
             };
@@ -124,7 +124,7 @@ impl Checkpointer {
             self.try_to(|| {
                 let Some((sequence, usage)) = self.write(core, request)? else { return Ok(()) };
                 references.insert(sequence, usage);
-                references.reclaim(core, &upkeep.checkpoints(), unfinished)
+                references.reclaim(core, &maintenance.checkpoints(), unfinished)
             });
             // Another checkpoint may already be due, and no write may follow that would start it.
             core.queue.nudge();

@@ -112,18 +112,18 @@ fn a_checkpoint_in_the_way_of_a_compaction_for_too_long_is_given_up_and_that_is_
 fn closing_waits_for_the_last_checkpoint_up_to_a_limit() {
     let dir = tempfile::tempdir().expect("a directory");
     let ((engine, _), log) = (store_with_keys(), log(dir.path()));
-    let (checkpointer, upkeep) = (Checkpointer::default(), log.upkeep());
+    let (checkpointer, maintenance) = (Checkpointer::default(), log.maintenance());
     let last = request(&engine, &log);
     checkpointer.start_last(CheckpointRequest { writer: last.writer.hurry(), ..last });
     checkpointer.close(Duration::from_millis(1));
-    checkpointer.run(engine.core(), &upkeep, References::default());
+    checkpointer.run(engine.core(), &maintenance, References::default());
     assert_eq!(checkpoints(dir.path()), 0, "the checkpoint was not written in time");
 
     let checkpointer = Checkpointer::default();
     let last = request(&engine, &log);
     checkpointer.start_last(CheckpointRequest { writer: last.writer.hurry(), ..last });
     thread::scope(|scope| {
-        scope.spawn(|| checkpointer.run(engine.core(), &upkeep, References::default()));
+        scope.spawn(|| checkpointer.run(engine.core(), &maintenance, References::default()));
         checkpointer.close(Duration::from_secs(60));
     });
     assert_eq!(checkpoints(dir.path()), 1);
@@ -149,12 +149,12 @@ fn a_panic_counts_as_a_failure_and_does_not_end_the_thread() {
     let dir = tempfile::tempdir().expect("a directory");
     let clock = Arc::new(Trap::default());
     let (engine, log) = (store_with_keys_by(Arc::<Trap>::clone(&clock)), log(dir.path()));
-    let (checkpointer, upkeep) = (Checkpointer::default(), log.upkeep());
+    let (checkpointer, maintenance) = (Checkpointer::default(), log.maintenance());
     let last = request(&engine, &log);
     checkpointer.start_last(CheckpointRequest { writer: last.writer.hurry(), ..last });
     clock.0.store(true, Ordering::Relaxed);
     thread::scope(|scope| {
-        scope.spawn(|| checkpointer.run(engine.core(), &upkeep, References::default()));
+        scope.spawn(|| checkpointer.run(engine.core(), &maintenance, References::default()));
         checkpointer.close(Duration::from_secs(600));
     });
     let (count, reason) = checkpointer.failures();
@@ -191,7 +191,7 @@ fn a_state_with_an_interrupted_change_cannot_be_dumped() {
     assert_eq!(walk.next(core), Err(WalkEnd::HalfDone));
     assert!(matches!(engine.dump(true), Err(Error::DumpLost { .. })));
 
-    core.queue.refuse(Error::Latched { reason: "a panic".into() });
+    core.queue.reject(Error::Latched { reason: "a panic".into() });
     drop(walk);
     engine.close();
     assert_eq!(newest_checkpoint(&disk), before);

@@ -8,7 +8,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::error::Error;
-use crate::record::{Kept, Record, message_bytes};
+use crate::record::{IndexRecord, Record, message_bytes};
 use crate::state::{Span, State};
 use crate::store::Core;
 use crate::types::{KeyRange, Revision};
@@ -98,7 +98,7 @@ impl RangeChunks {
 
     /// Passes keys to `take` from the current position on. A key that `take` rejects is the first
     /// of the next walk.
-    fn walk(&mut self, mut take: impl FnMut(&State, &Kept) -> bool) -> Result<(), Error> {
+    fn walk(&mut self, mut take: impl FnMut(&State, &IndexRecord) -> bool) -> Result<(), Error> {
         while self.resume.is_some() {
             self.core.check_open()?;
             let state = self.core.state.read();
@@ -113,11 +113,11 @@ impl RangeChunks {
                 }
                 Span::Interval(_, end) => {
                     let mut entries = state.index.range(&from, end);
-                    let refused = entries.by_ref().take(SLICE_KEYS).find(|entry| {
+                    let rejected = entries.by_ref().take(SLICE_KEYS).find(|entry| {
                         entry.at(self.revision).is_some_and(|kept| !take(&state, kept))
                     });
-                    if let Some(refused) = refused {
-                        self.resume = Some(refused.key().into());
+                    if let Some(rejected) = rejected {
+                        self.resume = Some(rejected.key().into());
                         return Ok(());
                     }
                     entries.next().map(|entry| entry.key().into())

@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex, RwLockWriteGuard};
 
 use crate::error::Error;
 use crate::hash_kv::REMEMBERED_MAX;
-use crate::mailbox::Answer;
+use crate::mailbox::CommandResponse;
 use crate::state::Retired;
 use crate::store::Core;
 use crate::types::{Outcome, Revision};
@@ -33,21 +33,21 @@ pub(crate) struct Compactor {
 
 #[derive(Default)]
 struct Inner {
-    waiting: VecDeque<Due>,
+    waiting: VecDeque<PendingCompaction>,
     is_dropping: bool,
     /// The state was replaced after the thread took its current compaction.
     is_replaced: bool,
     /// Everything up to this revision is dropped in the current state; zero for nothing.
     dropped_through: Revision,
     /// Callers that wait until everything up to a revision is dropped.
-    askers: Vec<(Revision, Reply)>,
+    waiters: Vec<(Revision, Reply)>,
     /// Why dropping has ended.
     ended: Option<Error>,
 }
 
 /// A published compaction whose versions are not dropped yet.
 #[derive(Clone, Copy, Debug)]
-struct Due {
+struct PendingCompaction {
     /// The previous compaction.
     from: Revision,
     through: Revision,
@@ -59,7 +59,7 @@ impl Compactor {
     /// Queues a durable, published compaction. `from` is the previous one.
     pub(crate) fn start(&self, generation: u64, from: Revision, through: Revision) {
         let mut inner = self.inner.lock();
-        inner.waiting.push_back(Due { from, through, generation });
+        inner.waiting.push_back(PendingCompaction { from, through, generation });
         // The newest compaction also drops what the older ones would drop. Their hashes would be
         // forgotten before a client could ask for them.
         if inner.waiting.len() > REMEMBERED_MAX {
@@ -76,10 +76,10 @@ impl Compactor {
         if let Some(reason) = &inner.ended {
             return Err(reason.clone());
         }
-        inner.askers.push((through, reply));
-        let answered = inner.take_answered();
+        inner.waiters.push((through, reply));
+        let completed = inner.take_completed();
         drop(inner);
-        answer(answered, || Ok(()));
+        respond(completed, || Ok(()));
         Ok(())
     }
 
@@ -89,9 +89,9 @@ impl Compactor {
         inner.waiting.clear();
         inner.is_replaced = true;
         inner.dropped_through = Revision(0);
-        let answered = inner.take_answered();
+        let completed = inner.take_completed();
         drop(inner);
-        answer(answered, || Ok(()));
+        respond(completed, || Ok(()));
     }
 
     pub(crate) fn close(&self) {
@@ -102,9 +102,9 @@ impl Compactor {
     fn end(&self, reason: &Error) {
         let mut inner = self.inner.lock();
         inner.ended.get_or_insert_with(|| reason.clone());
-        let askers = std::mem::take(&mut inner.askers);
+        let waiters = std::mem::take(&mut inner.waiters);
         drop(inner);
-        answer(askers, || Err(reason.clone()));
+        respond(waiters, || Err(reason.clone()));
         self.wake.notify_one();
     }
 
@@ -113,7 +113,7 @@ impl Compactor {
         let ran = catch_unwind(AssertUnwindSafe(|| self.drop_what_is_due(core)));
         if let Err(panic) = ran {
             let latched = Error::latched_by_panic("compactor", &*panic);
-            core.queue.refuse(latched.clone());
+            core.queue.reject(latched.clone());
             self.end(&latched);
         }
     }
@@ -133,7 +133,7 @@ impl Compactor {
     }
 
     /// Drops versions until all are dropped, the state is replaced, or the store closes.
-    fn retire(&self, core: &Core, due: Due) {
+    fn retire(&self, core: &Core, due: PendingCompaction) {
         let mut progress = Retired::new(due.through);
         let (clock, meters) = (&*core.clock, &core.meters);
         let started = clock.monotonic();
@@ -179,12 +179,12 @@ impl Compactor {
         inner.is_dropping = false;
         // Nothing was dropped in a state that replaced the compacted one.
         inner.dropped_through = if inner.is_replaced { Revision(0) } else { through };
-        let answered = inner.take_answered();
+        let completed = inner.take_completed();
         drop(inner);
-        answer(answered, || Ok(()));
+        respond(completed, || Ok(()));
     }
 
-    fn wait(&self) -> Option<Due> {
+    fn wait(&self) -> Option<PendingCompaction> {
         let mut inner = self.inner.lock();
         loop {
             if inner.ended.is_some() {
@@ -202,23 +202,23 @@ impl Compactor {
 
 impl Inner {
     /// Removes the callers whose wait is over.
-    fn take_answered(&mut self) -> Vec<(Revision, Reply)> {
+    fn take_completed(&mut self) -> Vec<(Revision, Reply)> {
         let idle = !self.is_dropping && self.waiting.is_empty();
         let dropped = |through: Revision| idle || through <= self.dropped_through;
-        self.askers.extract_if(.., |(through, _)| dropped(*through)).collect()
+        self.waiters.extract_if(.., |(through, _)| dropped(*through)).collect()
     }
 }
 
-fn answer(askers: Vec<(Revision, Reply)>, result: impl Fn() -> Result<(), Error>) {
-    for (revision, (mailbox, ticket)) in askers {
+fn respond(waiters: Vec<(Revision, Reply)>, result: impl Fn() -> Result<(), Error>) {
+    for (revision, (mailbox, ticket)) in waiters {
         let result = result().map(|()| Outcome::Compact { revision });
-        mailbox.deliver(vec![Answer { ticket, result }]);
+        mailbox.deliver(vec![CommandResponse { ticket, result }]);
     }
 }
 
 /// Computes the hash of the revision before its versions are dropped. Returns false if the state
 /// was replaced.
-fn remember(core: &Core, due: Due) -> bool {
+fn remember(core: &Core, due: PendingCompaction) -> bool {
     let _pin = core.pin.read();
     let current = core.state.read().generation == due.generation;
     if current {

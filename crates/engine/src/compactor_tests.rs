@@ -43,12 +43,12 @@ fn latched(error: &Error) -> bool {
 struct UntilLatched(Arc<Core>, Arc<dyn Mailbox>);
 
 impl Mailbox for UntilLatched {
-    fn deliver(&self, _: Vec<Answer>) {
+    fn deliver(&self, _: Vec<CommandResponse>) {
         let Self(core, next) = self;
         let grant = Command::LeaseGrant { id: LeaseId::NONE, ttl_s: 60 };
         let (work, reply) = (Work::Command(grant, None), Some((Arc::clone(next), 1)));
-        if let Err(refused) = core.queue.put(Queued { work, reply }) {
-            next.deliver(vec![Answer { ticket: 1, result: Err(refused) }]);
+        if let Err(rejected) = core.queue.put(Queued { work, reply }) {
+            next.deliver(vec![CommandResponse { ticket: 1, result: Err(rejected) }]);
         }
         while core.queue.check_open().is_ok() {
             thread::yield_now();
@@ -56,59 +56,59 @@ impl Mailbox for UntilLatched {
     }
 }
 
-struct Answered(Mutex<Sender<Answer>>);
+struct ChannelMailbox(Mutex<Sender<CommandResponse>>);
 
-impl Mailbox for Answered {
-    fn deliver(&self, answers: Vec<Answer>) {
-        for answer in answers {
-            let _ = self.0.lock().send(answer);
+impl Mailbox for ChannelMailbox {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
+        for response in responses {
+            let _ = self.0.lock().send(response);
         }
     }
 }
 
 #[test]
-fn drops_in_a_replaced_state_do_not_answer_callers_of_the_new_one() {
+fn drops_in_a_replaced_state_do_not_respond_to_callers_of_the_new_one() {
     let compactor = Compactor::default();
     compactor.start(0, Revision(-1), Revision(100));
     compactor.wait().expect("a due compaction");
     compactor.forget();
     compactor.finish(Revision(100));
     compactor.start(1, Revision(-1), Revision(50));
-    let (sender, answers) = channel();
-    let mailbox: Arc<dyn Mailbox> = Arc::new(Answered(Mutex::new(sender)));
+    let (sender, responses) = channel();
+    let mailbox: Arc<dyn Mailbox> = Arc::new(ChannelMailbox(Mutex::new(sender)));
     compactor.notify_when_dropped(Revision(50), (mailbox, 1)).expect("the compactor is running");
-    assert!(answers.try_recv().is_err(), "the new state has dropped nothing yet");
+    assert!(responses.try_recv().is_err(), "the new state has dropped nothing yet");
     compactor.wait().expect("a due compaction");
     compactor.finish(Revision(50));
-    assert!(answers.try_recv().is_ok());
+    assert!(responses.try_recv().is_ok());
 }
 
 #[test]
-fn a_panic_of_the_compactor_latches_the_store_and_answers_waiting_callers() {
+fn a_panic_of_the_compactor_latches_the_store_and_fails_waiting_callers() {
     let engine = trapped();
-    let (sender, answers) = channel();
-    let mailbox: Arc<dyn Mailbox> = Arc::new(Answered(Mutex::new(sender)));
+    let (sender, responses) = channel();
+    let mailbox: Arc<dyn Mailbox> = Arc::new(ChannelMailbox(Mutex::new(sender)));
     engine.execute(Command::Compact(Revision(1))).expect("a compaction");
     // The panic may already have happened.
-    let refused = match engine.notify_when_dropped(Revision(1), &mailbox, 1) {
-        Ok(()) => answers.recv_timeout(PATIENCE).expect("an answer").result.map(drop),
-        refused => refused,
+    let rejected = match engine.notify_when_dropped(Revision(1), &mailbox, 1) {
+        Ok(()) => responses.recv_timeout(PATIENCE).expect("an answer").result.map(drop),
+        rejected => rejected,
     };
-    assert!(latched(&refused.expect_err("nothing was dropped")));
-    let refused = engine.execute(Command::Compact(Revision(1)));
-    assert!(latched(&refused.expect_err("the store is latched")));
+    assert!(latched(&rejected.expect_err("nothing was dropped")));
+    let rejected = engine.execute(Command::Compact(Revision(1)));
+    assert!(latched(&rejected.expect_err("the store is latched")));
 }
 
 #[test]
-fn queued_work_is_refused_when_the_compactor_panics() {
+fn queued_work_is_rejected_when_the_compactor_panics() {
     let engine = trapped();
-    let (sender, answers) = channel();
-    let mailbox = Arc::new(Answered(Mutex::new(sender)));
+    let (sender, responses) = channel();
+    let mailbox = Arc::new(ChannelMailbox(Mutex::new(sender)));
     let core = Arc::clone(engine.core());
     let holding: Arc<dyn Mailbox> = Arc::new(UntilLatched(core, mailbox));
     engine.submit(Command::Compact(Revision(1)), &holding, 0).expect("the store is open");
-    let refused = answers.recv_timeout(PATIENCE).expect("an answer").result;
-    assert!(latched(&refused.expect_err("the state is inconsistent")));
+    let rejected = responses.recv_timeout(PATIENCE).expect("an answer").result;
+    assert!(latched(&rejected.expect_err("the state is inconsistent")));
 }
 
 #[test]
@@ -117,7 +117,7 @@ fn an_interrupted_change_stops_the_writer_before_the_panic_is_reported() {
     let change = || engine.core().state.write().change(|_| panic!("interrupted"));
     catch_unwind(AssertUnwindSafe(change)).expect_err("the change panics");
     let grant = Command::LeaseGrant { id: LeaseId::NONE, ttl_s: 60 };
-    let refused = engine.execute(grant).expect_err("the state is inconsistent");
-    assert!(matches!(refused, Error::Latched { .. }), "{refused}");
+    let rejected = engine.execute(grant).expect_err("the state is inconsistent");
+    assert!(matches!(rejected, Error::Latched { .. }), "{rejected}");
     assert!(engine.leases().is_empty());
 }

@@ -69,11 +69,11 @@ pub enum Error {
     #[error("this member is not a standby and accepts no frames; demote it first")]
     NotStandby,
     /// Frames before the received one are missing.
-    #[error("frame {wanted} is missing; continue from there")]
-    FrameGap { wanted: u64 },
+    #[error("frame {expected} is missing; continue from there")]
+    FrameGap { expected: u64 },
     /// Revisions before the received one are missing.
-    #[error("revision {} is missing; continue from there", wanted.0)]
-    RevisionGap { wanted: Revision },
+    #[error("revision {} is missing; continue from there", expected.0)]
+    RevisionGap { expected: Revision },
     /// The frame does not continue this log: the two logs have diverged.
     #[error("frame {sequence} does not continue this log: {reason}; install a dump of the primary")]
     FrameUnfit { sequence: u64, reason: Arc<str> },
@@ -162,7 +162,7 @@ pub enum InstallError {
     Io(#[from] IoFailure),
     /// The store does not accept a dump.
     #[error(transparent)]
-    Refused(#[from] Error),
+    Rejected(#[from] Error),
     /// The state changed while it was being renumbered.
     #[error("the store was written to in the meantime; try again when nothing writes")]
     Moved,

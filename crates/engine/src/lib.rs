@@ -62,7 +62,7 @@ pub use format::{
 pub use import::Import;
 pub use install::{InstallMode, Installed, Installer};
 pub use log::{read_log, read_side_file};
-pub use mailbox::{Answer, Mailbox};
+pub use mailbox::{CommandResponse, Mailbox};
 pub use meters::{CommandKind, Counts, Histogram, Meters, Observed};
 pub use offline::{Created, NewNumbers, OfflineError, OfflineRestore, Point, ReplayTo};
 pub use options::{LogLocation, Options, Storage};
@@ -71,5 +71,5 @@ pub use role::{MemberRole, Role, TermStart};
 pub use txn::{check_range, check_txn, validate};
 pub use types::*;
 pub use watch::{
-    Event, Events, Notify, WatchId, WatchItem, WatchRefused, WatchRequest, WatchStream,
+    Event, Events, Notify, WatchId, WatchItem, WatchRejection, WatchRequest, WatchStream,
 };

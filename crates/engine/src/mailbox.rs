@@ -6,7 +6,7 @@ use crate::types::Outcome;
 
 /// The answer to one submitted command.
 #[derive(Debug)]
-pub struct Answer {
+pub struct CommandResponse {
     /// The ticket that was given to [`crate::Engine::submit`].
     pub ticket: u64,
     /// The result of the command. If it is `Ok`, it is durable.
@@ -17,5 +17,5 @@ pub struct Answer {
 /// engine.
 pub trait Mailbox: Send + Sync + 'static {
     /// Takes the answers of one group commit, in submission order.
-    fn deliver(&self, answers: Vec<Answer>);
+    fn deliver(&self, responses: Vec<CommandResponse>);
 }

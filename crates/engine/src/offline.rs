@@ -40,7 +40,7 @@ pub enum NewNumbers {
     /// older compacted. No client sees an old revision with a new meaning.
     FarAbove,
     /// The numbers of the dump and the log.
-    Kept,
+    IndexRecord,
 }
 
 /// A position in the history of a store.
@@ -81,8 +81,8 @@ pub enum OfflineError {
     #[error(transparent)]
     Open(#[from] OpenError),
     /// The log belongs to another store than the dump.
-    #[error("{} is the log of cluster {found:x}, but the snapshot is of cluster {wanted:x}", path.display())]
-    OtherCluster { path: PathBuf, found: u64, wanted: u64 },
+    #[error("{} is the log of cluster {found:x}, but the snapshot is of cluster {expected:x}", path.display())]
+    OtherCluster { path: PathBuf, found: u64, expected: u64 },
     /// Frames between the dump and the log are missing.
     #[error("the log begins after revision {}, but the snapshot ends at {}; use a later snapshot", begins.0, dump.0)]
     LogTooShort { begins: Revision, dump: Revision },
@@ -146,9 +146,9 @@ impl OfflineRestore {
             return Err(OfflineError::DumpTooNew { dump });
         }
         let archive = Archive::open(vfs, log_dir)?;
-        let wanted = self.cluster_id()?;
-        if let Some(found) = archive.cluster_id().filter(|found| *found != wanted) {
-            return Err(OfflineError::OtherCluster { path: log_dir.to_owned(), found, wanted });
+        let expected = self.cluster_id()?;
+        if let Some(found) = archive.cluster_id().filter(|found| *found != expected) {
+            return Err(OfflineError::OtherCluster { path: log_dir.to_owned(), found, expected });
         }
         if let Some((_, begins)) = archive.first().filter(|(first, _)| *first > dump.sequence + 1) {
             return Err(OfflineError::LogTooShort { begins, dump: dump.revision });
@@ -222,8 +222,8 @@ impl ReplayTo {
     /// Whether the point is after the end of the replay.
     fn is_before(self, point: &Point) -> bool {
         match self {
-            Self::Revision(wanted) => wanted < point.revision,
-            Self::Time(wanted) => wanted < point.wall,
+            Self::Revision(expected) => expected < point.revision,
+            Self::Time(expected) => expected < point.wall,
         }
     }
 }
@@ -234,7 +234,7 @@ impl ReplayTo {
 fn new_head(point: &Point, term: u64, numbers: NewNumbers) -> DumpHead {
     let (revisions, sequences) = match numbers {
         NewNumbers::FarAbove => (REVISIONS_ABOVE, SEQUENCES_ABOVE),
-        NewNumbers::Kept => (0, 0),
+        NewNumbers::IndexRecord => (0, 0),
     };
     let revision = Revision(point.revision.0 + revisions);
     DumpHead {

@@ -39,7 +39,7 @@ fn fill(engine: &Engine) {
     panic!("the quota was never reached");
 }
 
-fn refused(engine: &Engine, command: Command) {
+fn rejected(engine: &Engine, command: Command) {
     let error = engine.execute(command).unwrap_err();
     assert!(matches!(error, Error::NoSpace), "{error}");
 }
@@ -60,21 +60,21 @@ fn txn(success: Vec<Operation>, failure: Vec<Operation>) -> Command {
 }
 
 #[test]
-fn the_first_write_above_the_quota_raises_an_alarm_that_refuses_even_small_ones() {
+fn the_first_write_above_the_quota_raises_an_alarm_that_rejects_even_small_ones() {
     let engine = open(&Faulty::new(1));
     engine.execute(Command::LeaseGrant { id: LeaseId(1), ttl_s: 100 }).unwrap();
     assert_eq!(engine.status().alarms, []);
     fill(&engine);
     assert_eq!(engine.status().alarms, [our_alarm(&engine)]);
     let small = || put_request("small", "");
-    refused(&engine, Command::Put(small()));
+    rejected(&engine, Command::Put(small()));
     let mut unleased = small();
     unleased.lease = LeaseId(99);
-    refused(&engine, Command::Put(unleased));
-    refused(&engine, txn(vec![], vec![Operation::Put(small())]));
+    rejected(&engine, Command::Put(unleased));
+    rejected(&engine, txn(vec![], vec![Operation::Put(small())]));
     let nested = TxnRequest { success: vec![Operation::Put(small())], ..TxnRequest::default() };
-    refused(&engine, txn(vec![Operation::Txn(nested)], vec![]));
-    refused(&engine, Command::LeaseGrant { id: LeaseId(2), ttl_s: 100 });
+    rejected(&engine, txn(vec![Operation::Txn(nested)], vec![]));
+    rejected(&engine, Command::LeaseGrant { id: LeaseId(2), ttl_s: 100 });
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn rows_of_the_server_itself_can_exceed_the_quota() {
     let txn = TxnRequest { success, beyond_quota: true, ..TxnRequest::default() };
     engine.execute(Command::Txn(txn)).unwrap();
     assert!(get(&engine, "small", 0).is_some());
-    refused(&engine, Command::Put(put_request("small", "")));
+    rejected(&engine, Command::Put(put_request("small", "")));
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn room_alone_does_not_end_the_alarm_and_ending_it_alone_makes_no_room() {
     fill(&engine);
     let alarm = our_alarm(&engine);
     assert_eq!(end(&engine, alarm), Some(alarm));
-    refused(&engine, Command::Put(put_request("big", &"v".repeat(20_000))));
+    rejected(&engine, Command::Put(put_request("big", &"v".repeat(20_000))));
     assert_eq!(engine.status().alarms, [alarm], "the alarm is raised again");
     for number in 0..9 {
         delete(&engine, &format!("big-{number}"));
@@ -117,7 +117,7 @@ fn room_alone_does_not_end_the_alarm_and_ending_it_alone_makes_no_room() {
     while engine.status().db_size_bytes > QUOTA_BYTES / 2 {
         std::thread::yield_now();
     }
-    refused(&engine, Command::Put(put_request("small", "")));
+    rejected(&engine, Command::Put(put_request("small", "")));
     assert_eq!(end(&engine, alarm), Some(alarm));
     assert_eq!(end(&engine, alarm), None, "the alarm is cleared");
     put(&engine, "small", "");
@@ -133,7 +133,7 @@ fn an_alarm_survives_any_end_of_the_process_in_the_log_and_in_a_checkpoint() {
     let found = disk.crash(Crash::PowerLost);
     let engine = open(&found);
     assert_eq!(engine.status().alarms, raised);
-    refused(&engine, Command::Put(put_request("small", "")));
+    rejected(&engine, Command::Put(put_request("small", "")));
     for number in 0..9 {
         delete(&engine, &format!("big-{number}"));
     }
@@ -156,7 +156,7 @@ fn an_operator_may_raise_an_alarm_and_a_restore_ends_it() {
         assert!(matches!(outcome, Outcome::Alarm { alarm: Some(told), revision: at }
                 if told == alarm && at == revision));
     }
-    refused(&engine, Command::Put(put_request("small", "")));
+    rejected(&engine, Command::Put(put_request("small", "")));
     let with_alarm = engine.dump(false).unwrap().take(usize::MAX).unwrap();
     for bytes in [bytes, with_alarm] {
         let mut installer = engine.installer(InstallMode::Restore).unwrap();

@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use decube_engine::vfs::{Crash, Faulty, Vfs as _};
 use decube_engine::{
-    Access, Answer, AuthCaller, AuthChange, AuthError, AuthRequest, AuthRole, Command, Engine,
-    Error, InstallMode, KeyRange, LeaseId, LogLocation, Mailbox, Operation, Options, Permission,
-    PutRequest, ROOT, Storage, TxnRequest, User,
+    Access, AuthCaller, AuthChange, AuthError, AuthRequest, AuthRole, Command, CommandResponse,
+    Engine, Error, InstallMode, KeyRange, LeaseId, LogLocation, Mailbox, Operation, Options,
+    Permission, PutRequest, ROOT, Storage, TxnRequest, User,
 };
 use parking_lot::Mutex;
 use support::{put, put_request, range, range_to};
@@ -53,11 +53,11 @@ fn contents(engine: &Engine) -> Vec<AuthChange> {
 }
 
 #[derive(Default)]
-struct Answers(Mutex<Vec<Answer>>);
+struct TestMailbox(Mutex<Vec<CommandResponse>>);
 
-impl Mailbox for Answers {
-    fn deliver(&self, answers: Vec<Answer>) {
-        self.0.lock().extend(answers);
+impl Mailbox for TestMailbox {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
+        self.0.lock().extend(responses);
     }
 }
 
@@ -69,12 +69,12 @@ fn try_as(engine: &Engine, name: &str, command: Command) -> Option<AuthError> {
 }
 
 fn try_for(engine: &Engine, caller: Arc<AuthCaller>, command: Command) -> Option<AuthError> {
-    let answers = Arc::new(Answers::default());
-    let mailbox: Arc<dyn Mailbox> = Arc::<Answers>::clone(&answers);
+    let responses = Arc::new(TestMailbox::default());
+    let mailbox: Arc<dyn Mailbox> = Arc::<TestMailbox>::clone(&responses);
     engine.submit_for(Some(caller), command, &mailbox, 0).unwrap();
     // It is answered after the command before it.
     put(engine, "zz", "");
-    match answers.0.lock().pop().unwrap().result {
+    match responses.0.lock().pop().unwrap().result {
         Ok(_) => None,
         Err(Error::Auth(error)) => Some(error),
         Err(other) => panic!("{other}"),
@@ -214,8 +214,8 @@ fn a_change_of_roles_makes_earlier_tokens_stale() {
     };
     let caller = Arc::new(caller);
     change(&engine, AuthRequest::AddRole("other".into()));
-    let refused = try_for(&engine, caller, put_of("a1"));
-    assert_eq!(refused, Some(AuthError::OldRevision));
+    let rejected = try_for(&engine, caller, put_of("a1"));
+    assert_eq!(rejected, Some(AuthError::OldRevision));
 }
 
 #[test]

@@ -116,7 +116,7 @@ fn a_compaction_during_a_read_is_an_error() {
 }
 
 #[test]
-fn what_cannot_be_read_is_refused_at_once() {
+fn what_cannot_be_read_is_rejected_at_once() {
     let engine = filled();
     let open = |range: KeyRange, revision| {
         engine.range_chunks(range, Revision(revision)).map(|_| ()).unwrap_err()

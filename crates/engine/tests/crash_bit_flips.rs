@@ -43,7 +43,7 @@ fn flip_everywhere(close: bool, flips_per_file: u64) {
     let files = disk.files();
     let precious = [".log", ".checkpoint", "identity"];
     for suffix in precious {
-        let mut refused = 0;
+        let mut rejected = 0;
         let named = files.iter().filter(|(path, _)| path.to_str().unwrap().ends_with(suffix));
         for (path, bytes) in named {
             // An odd step reaches every bit position of a byte.
@@ -51,28 +51,29 @@ fn flip_everywhere(close: bool, flips_per_file: u64) {
             for bit in (0..bytes * 8).step_by(stride) {
                 let damaged = disk.crash(Crash::PowerLost);
                 assert!(damaged.flip_bit(path, bit));
-                refused += u32::from(!check(&damaged, &history, path, bit));
+                rejected += u32::from(!check(&damaged, &history, path, bit));
             }
         }
-        assert!(refused > 0, "no damage of a {suffix} was detected");
+        assert!(rejected > 0, "no damage of a {suffix} was detected");
     }
 }
 
 /// Opens a damaged store. Returns true if it has all data, and false if it refuses correctly.
 fn check(damaged: &Faulty, history: &History, path: &Path, bit: u64) -> bool {
-    let place = format!("bit {bit} of {}", path.display());
+    let context = format!("bit {bit} of {}", path.display());
     match Tape::open(damaged) {
         Ok((log, tape)) => {
-            let found = tape.prefix_of(&history.written).unwrap_or_else(|e| panic!("{place}: {e}"));
-            assert_eq!(found, history.acknowledged, "{place}: {:?}", log.recovered());
+            let found =
+                tape.prefix_of(&history.written).unwrap_or_else(|e| panic!("{context}: {e}"));
+            assert_eq!(found, history.acknowledged, "{context}: {:?}", log.recovered());
             true
         }
         Err(OpenError::Corrupt { path: named, offset, .. }) => {
-            assert_eq!(named, *path, "{place}");
-            assert!(offset <= bit / 8, "{place} was reported as byte {offset}");
+            assert_eq!(named, *path, "{context}");
+            assert!(offset <= bit / 8, "{context} was reported as byte {offset}");
             false
         }
-        Err(error) => panic!("{place}: {error:?}"),
+        Err(error) => panic!("{context}: {error:?}"),
     }
 }
 

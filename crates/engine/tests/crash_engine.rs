@@ -119,7 +119,7 @@ impl Action {
         let result = match self {
             Self::Command(command) => engine.execute(command.clone()).map(drop),
             Self::Restore(dump) => match restore(engine, dump) {
-                Err(InstallError::Refused(error)) => Err(error),
+                Err(InstallError::Rejected(error)) => Err(error),
                 Err(_) => return Ok(false),
                 Ok(()) => Ok(()),
             },
@@ -149,24 +149,24 @@ struct Run {
 
 impl Run {
     /// Opens the store, checks its content, sends commands until a fault ends it, and crashes.
-    fn live(&mut self, unanswered: Option<Action>) -> Option<Action> {
+    fn live(&mut self, pending: Option<Action>) -> Option<Action> {
         let location = location(&self.disk);
         let values_on_disk = self.values_on_disk && self.dice.roll(5) > 0;
         let storage = if values_on_disk { Storage::Disk(location) } else { Storage::Log(location) };
         let engine = open(storage).expect("nothing is damaged");
-        self.check(&engine, unanswered);
+        self.check(&engine, pending);
         let call = self.disk.calls() + 1 + self.dice.roll(120);
         let faults =
             [Fault::Halt, Fault::Halt, Fault::Fail(Errno::Io), Fault::Short(Errno::NoSpace)];
         self.disk.inject(call, faults[usize::try_from(self.dice.roll(4)).unwrap()]);
-        let unanswered = self.send(&engine);
+        let pending = self.send(&engine);
         if self.dice.roll(2) == 0 {
             engine.close();
         }
         let crashes = [Crash::Process, Crash::PowerLost, Crash::PowerTorn];
         self.disk = self.disk.crash(crashes[usize::try_from(self.dice.roll(3)).unwrap()]);
         engine.close();
-        unanswered
+        pending
     }
 
     /// Sends commands until one is not answered, and returns that one.
@@ -196,7 +196,7 @@ impl Run {
 
     /// Checks that the store contains everything acknowledged, with or without the unanswered
     /// command.
-    fn check(&mut self, engine: &Engine, unanswered: Option<Action>) {
+    fn check(&mut self, engine: &Engine, pending: Option<Action>) {
         let found = view(engine);
         let twin = open(Storage::Memory).unwrap();
         for action in &self.acknowledged {
@@ -206,7 +206,7 @@ impl Run {
         if found == without {
             return;
         }
-        let with = unanswered.filter(|action| action.run(&twin).unwrap());
+        let with = pending.filter(|action| action.run(&twin).unwrap());
         assert_eq!(found, view(&twin), "and not {without:?}");
         self.acknowledged.extend(with);
     }
@@ -226,9 +226,9 @@ fn crash_often(values_on_disk: bool) {
     for seed in 0..60 * effort::effort() {
         let (disk, dice) = (Faulty::new(seed), Dice(seed));
         let mut run = Run { disk, values_on_disk, dice, dump: None, acknowledged: vec![] };
-        let mut unanswered = None;
+        let mut pending = None;
         for _ in 0..6 {
-            unanswered = run.live(unanswered);
+            pending = run.live(pending);
         }
         assert!(run.acknowledged.len() > 20, "the faults left too little to check");
     }

@@ -118,7 +118,7 @@ fn crash_in_recovery(disk: &Faulty, history: &History, seed: u64) {
 }
 
 #[test]
-fn after_an_io_error_the_log_refuses_to_go_on_and_says_why() {
+fn after_an_io_error_the_log_stops_and_says_why() {
     for fault in [Fault::Fail(Errno::NoSpace), Fault::Short(Errno::NoSpace)] {
         let disk = Faulty::new(1);
         let (mut log, _) = Tape::open(&disk).unwrap();

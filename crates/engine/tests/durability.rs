@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use decube_engine::vfs::{Errno, Fault, Faulty, Vfs as _};
 use decube_engine::{
-    Answer, Clock, Command, Engine, Error, LeaseId, LogLocation, Mailbox, Operation, Options,
-    RangeRequest, Record, Revision, Role, Storage,
+    Clock, Command, CommandResponse, Engine, Error, LeaseId, LogLocation, Mailbox, Operation,
+    Options, RangeRequest, Record, Revision, Role, Storage,
 };
 use parking_lot::{Condvar, Mutex};
 use support::{Collector, engine, get, put, put_request, range_to, txn, wait_until};
@@ -75,7 +75,7 @@ fn a_failed_sync_stops_all_writes_and_no_reads() {
 }
 
 #[test]
-fn a_closed_store_refuses_and_opens_again_with_everything() {
+fn a_closed_store_rejects_and_opens_again_with_everything() {
     let disk = Faulty::new(5);
     let engine = Engine::open(on(&disk)).unwrap();
     for number in 0..100 {
@@ -193,7 +193,7 @@ fn a_checkpoint_that_became_due_during_another_is_written_without_a_write() {
 }
 
 #[test]
-fn commands_that_wait_are_committed_together_and_a_full_queue_refuses() {
+fn commands_that_wait_are_committed_together_and_a_full_queue_rejects() {
     let mut options = Options::new(Storage::Memory);
     options.queue_length_max = 10;
     let engine = Engine::open(options).unwrap();
@@ -276,10 +276,10 @@ fn a_queue_is_full_by_the_bytes_in_it_too_but_an_empty_one_takes_any_command() {
 }
 
 #[test]
-fn a_panic_in_the_writer_is_answered_and_stops_all_writes() {
+fn a_panic_in_the_writer_is_reported_and_stops_all_writes() {
     struct Panics;
     impl Mailbox for Panics {
-        fn deliver(&self, _: Vec<Answer>) {
+        fn deliver(&self, _: Vec<CommandResponse>) {
             panic!("a mailbox broke");
         }
     }
@@ -287,8 +287,8 @@ fn a_panic_in_the_writer_is_answered_and_stops_all_writes() {
     let mailbox: Arc<dyn Mailbox> = Arc::new(Panics);
     engine.submit(Command::Put(put_request("a", "1")), &mailbox, 0).unwrap();
     let after = || engine.execute(Command::Put(put_request("b", "1")));
-    let refused = after().and_then(|_in_the_same_group| after());
-    let Err(Error::Latched { reason }) = refused else { panic!("got {refused:?}") };
+    let rejected = after().and_then(|_in_the_same_group| after());
+    let Err(Error::Latched { reason }) = rejected else { panic!("got {rejected:?}") };
     assert!(reason.contains("a mailbox broke"), "{reason}");
     assert_eq!(get(&engine, "a", 0).unwrap().value(), b"1");
 }
@@ -351,20 +351,20 @@ fn a_store_notices_by_itself_that_its_directory_is_gone() {
 }
 
 #[test]
-fn a_store_without_its_directory_refuses_writes_and_does_not_touch_the_path() {
+fn a_store_without_its_directory_rejects_writes_and_does_not_touch_the_path() {
     let disk = Faulty::new(11);
     let engine = Engine::open(on(&disk)).unwrap();
     put(&engine, "a", "1");
     remove_all(&disk);
     // The next process finds no store and no lock.
     let next = Engine::open(on(&disk)).unwrap();
-    let refused = loop {
+    let rejected = loop {
         match engine.execute(Command::Put(put_request("b", &"x".repeat(10_000)))) {
             Ok(_) => {}
-            Err(refused) => break refused.to_string(),
+            Err(rejected) => break rejected.to_string(),
         }
     };
-    assert!(refused.contains("hold /store/lock: the data directory was removed"), "{refused}");
+    assert!(rejected.contains("hold /store/lock: the data directory was removed"), "{rejected}");
     assert_eq!(get(&engine, "a", 0).unwrap().value(), b"1");
     put(&next, "c", "3");
     engine.close();

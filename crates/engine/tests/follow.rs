@@ -17,17 +17,17 @@ use decube_engine::{
 };
 use support::put;
 
-struct Bell(Sender<()>);
+struct Notifier(Sender<()>);
 
-impl Notify for Bell {
+impl Notify for Notifier {
     fn notify(&self) {
         let _ = self.0.send(());
     }
 }
 
-fn bell() -> (Arc<dyn Notify>, Receiver<()>) {
-    let (sender, rung) = channel();
-    (Arc::new(Bell(sender)), rung)
+fn notifier() -> (Arc<dyn Notify>, Receiver<()>) {
+    let (sender, notifications) = channel();
+    (Arc::new(Notifier(sender)), notifications)
 }
 
 fn on(disk: &Faulty) -> Options {
@@ -40,7 +40,7 @@ fn on(disk: &Faulty) -> Options {
 }
 
 fn follow(engine: &Engine, from: u64) -> Result<Follower, FollowError> {
-    engine.follow(from, bell().0)
+    engine.follow(from, notifier().0)
 }
 
 fn take_all(follower: &mut Follower) -> Vec<CopiedFrame> {
@@ -96,20 +96,20 @@ fn a_follower_starts_anywhere_and_after_a_restart() {
     }
     assert!(take_all(&mut follow(&engine, 152).unwrap()).is_empty());
     let ahead = follow(&engine, 153).err();
-    assert!(matches!(ahead, Some(FollowError::Ahead { wanted: 153, last: 151 })), "{ahead:?}");
+    assert!(matches!(ahead, Some(FollowError::Ahead { requested: 153, last: 151 })), "{ahead:?}");
 }
 
 #[test]
 fn a_follower_is_woken_by_what_is_published_and_by_the_end() {
     let engine = Engine::open(on(&Faulty::new(3))).unwrap();
-    let (notify, rung) = bell();
+    let (notify, notifications) = notifier();
     let mut follower = engine.follow(1, notify).unwrap();
     assert!(follower.take(1_000).unwrap().is_none());
     engine.execute(Command::LeaseGrant { id: LeaseId(7), ttl_s: 60 }).unwrap();
-    rung.recv_timeout(Duration::from_secs(30)).expect("the follower is notified");
+    notifications.recv_timeout(Duration::from_secs(30)).expect("the follower is notified");
     assert_eq!(sequences(&take_all(&mut follower)), [1]);
     engine.close();
-    rung.recv_timeout(Duration::from_secs(30)).expect("the follower is notified");
+    notifications.recv_timeout(Duration::from_secs(30)).expect("the follower is notified");
     assert!(matches!(follower.take(1_000), Err(FollowError::Closed)));
 }
 
@@ -128,7 +128,7 @@ fn the_error_for_removed_frames_names_the_start_of_the_log() {
         number += 1;
         assert!(number < 100_000, "the first segment is never removed");
     }
-    let Err(FollowError::TooOld { wanted: 1, first }) = follow(&engine, 1) else { panic!() };
+    let Err(FollowError::TooOld { requested: 1, first }) = follow(&engine, 1) else { panic!() };
     assert_eq!(take_all(&mut follow(&engine, first).unwrap())[0].stamp().sequence, first);
     // Frames that it did not read in time may still be in memory, but never with a gap.
     match slow.take(1_000) {
@@ -159,8 +159,8 @@ fn frames_are_checked_however_the_stream_is_cut() {
 
 #[test]
 fn a_store_in_memory_has_no_log_to_follow() {
-    let refused = follow(&support::engine(), 1).err();
-    assert!(matches!(refused, Some(FollowError::NoLog)), "{refused:?}");
+    let rejected = follow(&support::engine(), 1).err();
+    assert!(matches!(rejected, Some(FollowError::NoLog)), "{rejected:?}");
 }
 
 #[test]

@@ -117,7 +117,7 @@ fn rewrite(disk: &Faulty, index: Index, damages: &[Damage]) {
 proptest! {
     #![proptest_config(config(400))]
     #[test]
-    fn a_store_of_damaged_files_is_refused_or_serves_only_what_was_written(
+    fn a_store_of_damaged_files_is_rejected_or_serves_only_what_was_written(
         files in vec((any::<Index>(), vec(damage(), 1..4)), 1..3)
     ) {
         let (disk, history) = &*DISK;
@@ -189,7 +189,7 @@ fn decode(bytes: &[u8], piece_bytes: usize) -> Option<Vec<DumpItem>> {
 proptest! {
     #![proptest_config(config(300))]
     #[test]
-    fn a_damaged_dump_is_refused(
+    fn a_damaged_dump_is_rejected(
         damages in vec(damage(), 1..4),
         piece_bytes in 1..100_000_usize,
     ) {
@@ -203,7 +203,7 @@ proptest! {
 }
 
 #[test]
-fn a_dump_of_versions_that_no_store_counts_to_is_refused() {
+fn a_dump_of_versions_that_no_store_counts_to_is_rejected() {
     let head = head(1, 1, 10, -1);
     assert!(decode(&dump(&head, &[record(b"a", [3, 4, 2], 0, 0)]), 1_000).is_some());
     for numbers in [[0, 4, 2], [5, 4, 2], [3, 4, 0], [3, 4, i64::MAX]] {
@@ -246,9 +246,9 @@ fn sorted(mut items: Vec<DumpItem>) -> Vec<DumpItem> {
     items
 }
 
-struct Silent;
+struct NoopNotifier;
 
-impl Notify for Silent {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
@@ -260,7 +260,7 @@ fn use_all(engine: &Engine) {
         drop(engine.range(&RangeRequest { range: all.clone(), revision, ..Default::default() }));
         drop(engine.hash_kv(revision));
     }
-    let watch = engine.watch_stream(Arc::new(Silent)).unwrap();
+    let watch = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
     let request =
         WatchRequest { range: all, start_revision: Revision(1), ..WatchRequest::default() };
     let _ = watch.create(request);
@@ -272,15 +272,15 @@ fn use_all(engine: &Engine) {
         Command::LeaseGrant { id: LeaseId(5), ttl_s: 60 },
         Command::LeaseRevoke { id: LeaseId(1) },
     ] {
-        let refused = engine.execute(command).err();
-        assert!(!matches!(refused, Some(Error::Latched { .. })), "the writer panicked");
+        let rejected = engine.execute(command).err();
+        assert!(!matches!(rejected, Some(Error::Latched { .. })), "the writer panicked");
     }
 }
 
 proptest! {
     #![proptest_config(config(300))]
     #[test]
-    fn a_dump_that_no_store_would_write_is_refused_or_used_without_a_panic(
+    fn a_dump_that_no_store_would_write_is_rejected_or_used_without_a_panic(
         numbers in (any::<u64>(), any::<u64>(), number(), number()),
         items in vec(item(), 0..8),
         in_order in any::<bool>(),

@@ -56,7 +56,7 @@ fn wait_until_gone(engine: &Engine, id: i64) {
 }
 
 #[test]
-fn a_grant_raises_short_ttls_and_refuses_long_ones_before_duplicates() {
+fn a_grant_raises_short_ttls_and_rejects_long_ones_before_duplicates() {
     let (engine, _) = engine();
     assert_eq!(grant(&engine, 7, -5).unwrap(), (LeaseId(7), 2));
     assert_eq!(grant(&engine, -7, 60).unwrap(), (LeaseId(-7), 60));
@@ -122,8 +122,8 @@ fn an_identity_can_be_granted_again_right_after_it_was_revoked() {
     submit(3, Command::Put(PutRequest { lease: LeaseId(1), ..put_request("c", "") }));
     collector.release();
     engine.close();
-    for answer in collector.answers() {
-        assert!(answer.result.is_ok(), "{answer:?}");
+    for response in collector.responses() {
+        assert!(response.result.is_ok(), "{response:?}");
     }
 }
 

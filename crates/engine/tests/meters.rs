@@ -147,7 +147,7 @@ fn a_commit_is_timed_with_its_write_its_sync_and_its_commands() {
 }
 
 #[test]
-fn slow_and_refused_commands_are_counted_separately() {
+fn slow_and_rejected_commands_are_counted_separately() {
     let engine = Engine::open(on(&Faulty::new(2), ticking(101))).expect("the store opens");
     put(&engine, "a", "1");
     engine.execute(Command::LeaseRevoke { id: LeaseId(7) }).expect_err("the lease does not exist");
@@ -193,16 +193,16 @@ fn a_compaction_records_dropped_versions_and_the_time() {
     assert!(meters.compaction_slice.observed().count() >= 1);
 }
 
-struct Silent;
+struct NoopNotifier;
 
-impl Notify for Silent {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
 #[test]
 fn waiting_events_and_dumps_in_progress_are_reported() {
     let engine = engine();
-    let stream = engine.watch_stream(Arc::new(Silent)).expect("a stream");
+    let stream = engine.watch_stream(Arc::new(NoopNotifier)).expect("a stream");
     for _ in 0..2 {
         let keys = range("a").into_range();
         let request = WatchRequest { range: keys, ..WatchRequest::default() };

@@ -29,12 +29,12 @@ fn options(disk: &Faulty, clock: &Arc<ManualClock>, dir: &str) -> Options {
 }
 
 /// A disk with a store, and their clock.
-struct Scene {
+struct Fixture {
     disk: Faulty,
     clock: Arc<ManualClock>,
 }
 
-impl Scene {
+impl Fixture {
     fn new() -> Self {
         Self { disk: Faulty::new(1), clock: Arc::new(ManualClock::new()) }
     }
@@ -86,7 +86,7 @@ fn names(engine: &Engine) -> Vec<String> {
 
 #[test]
 fn a_dump_makes_a_store_of_the_same_cluster_at_revisions_never_handed_out() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let old = scene.open(OLD);
     old.execute(Command::LeaseGrant { id: LeaseId(7), ttl_s: 100 }).unwrap();
     let mut leased = put_request("leased", "");
@@ -115,7 +115,7 @@ fn a_dump_makes_a_store_of_the_same_cluster_at_revisions_never_handed_out() {
 #[test]
 fn a_store_that_is_made_begins_a_term_above_those_of_its_dump() {
     for numbers in [NewNumbers::FarAbove, NewNumbers::Kept] {
-        let scene = Scene::new();
+        let scene = Fixture::new();
         let old = scene.open(OLD);
         old.demote().unwrap();
         old.promote().unwrap();
@@ -139,7 +139,7 @@ fn a_store_that_is_made_begins_a_term_above_those_of_its_dump() {
 
 #[test]
 fn a_dump_without_a_term_creates_a_store_above_all_earlier_terms() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let old = scene.open(OLD);
     old.demote().unwrap();
     old.learn_terms(&[TermStart { term: 5, raised_by: 99, after_sequence: 1 }]).unwrap();
@@ -153,8 +153,8 @@ fn a_dump_without_a_term_creates_a_store_above_all_earlier_terms() {
 }
 
 #[test]
-fn the_log_brings_the_dump_to_any_revision_or_moment_it_reaches() {
-    let scene = Scene::new();
+fn the_log_brings_the_dump_to_any_revision_or_time_it_reaches() {
+    let scene = Fixture::new();
     let old = scene.open(OLD);
     scene.write(&old, 0..20);
     let bytes = dump(&old);
@@ -186,17 +186,17 @@ fn the_log_brings_the_dump_to_any_revision_or_moment_it_reaches() {
 }
 
 #[test]
-fn a_target_that_the_log_does_not_reach_is_refused_with_how_far_it_does() {
-    let scene = Scene::new();
+fn a_target_that_the_log_does_not_reach_is_rejected_with_how_far_it_does() {
+    let scene = Fixture::new();
     let old = scene.open(OLD);
     scene.write(&old, 0..20);
     let bytes = dump(&old);
     let at_dump = old.revision();
     let last = scene.write(&old, 20..30);
     old.close();
-    let refused = |to| scene.replay(&mut scene.begin(&bytes), to).unwrap_err();
+    let rejected = |to| scene.replay(&mut scene.begin(&bytes), to).unwrap_err();
     for to in [ReplayTo::Revision(Revision(last + 1)), ReplayTo::Time(Duration::from_secs(31))] {
-        match refused(to) {
+        match rejected(to) {
             OfflineError::LogEnds { reached } => {
                 assert_eq!((reached.revision.0, reached.wall), (last, Duration::from_secs(30)));
             }
@@ -204,7 +204,7 @@ fn a_target_that_the_log_does_not_reach_is_refused_with_how_far_it_does() {
         }
     }
     for to in [ReplayTo::Revision(Revision(5)), ReplayTo::Time(Duration::from_secs(3))] {
-        match refused(to) {
+        match rejected(to) {
             OfflineError::DumpTooNew { dump } => assert_eq!(dump.revision, at_dump),
             error => panic!("{error}"),
         }
@@ -212,8 +212,8 @@ fn a_target_that_the_log_does_not_reach_is_refused_with_how_far_it_does() {
 }
 
 #[test]
-fn a_log_that_begins_after_the_dump_or_is_of_another_store_is_refused() {
-    let scene = Scene::new();
+fn a_log_that_begins_after_the_dump_or_is_of_another_store_is_rejected() {
+    let scene = Fixture::new();
     let other = Engine::open(Options::new(Storage::Memory)).unwrap();
     put(&other, "key", "");
     let old = scene.open(OLD);
@@ -231,7 +231,7 @@ fn a_log_that_begins_after_the_dump_or_is_of_another_store_is_refused() {
 
 #[test]
 fn a_replay_ends_where_the_store_was_restored_and_where_its_log_is_damaged() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let old = scene.open(OLD);
     scene.write(&old, 0..10);
     let bytes = dump(&old);
@@ -257,7 +257,7 @@ fn a_replay_ends_where_the_store_was_restored_and_where_its_log_is_damaged() {
 
 #[test]
 fn only_an_empty_directory_and_a_whole_dump_make_a_store() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let old = scene.open(OLD);
     scene.write(&old, 0..10);
     let bytes = dump(&old);
@@ -279,27 +279,27 @@ fn only_an_empty_directory_and_a_whole_dump_make_a_store() {
 
 #[test]
 fn what_a_crash_left_of_a_store_being_made_is_never_taken_for_one() {
-    let scene = Scene::new();
+    let scene = Fixture::new();
     let old = scene.open(OLD);
     scene.write(&old, 0..10);
     let bytes = dump(&old);
-    let wanted = names(&old);
+    let expected = names(&old);
     old.close();
     let before = scene.disk.calls();
-    let twin = Scene { disk: scene.disk.crash(Crash::Process), clock: Arc::clone(&scene.clock) };
+    let twin = Fixture { disk: scene.disk.crash(Crash::Process), clock: Arc::clone(&scene.clock) };
     scene.create(scene.begin(&bytes), NewNumbers::Kept).unwrap();
     let calls = scene.disk.calls() - before;
     let mut made = 0;
     for call in 1..=calls {
         for crash in [Crash::Process, Crash::PowerLost, Crash::PowerTorn] {
             let disk = twin.disk.crash(Crash::Process);
-            let scene = Scene { disk, clock: Arc::clone(&twin.clock) };
+            let scene = Fixture { disk, clock: Arc::clone(&twin.clock) };
             scene.disk.inject(scene.disk.calls() + call, Fault::Halt);
             assert!(scene.create(scene.begin(&bytes), NewNumbers::Kept).is_err());
             let disk = scene.disk.crash(crash);
             match Engine::open(options(&disk, &scene.clock, NEW)) {
                 Ok(engine) if engine.recovered().sequence > 0 => {
-                    assert_eq!(names(&engine), wanted);
+                    assert_eq!(names(&engine), expected);
                     made += 1;
                 }
                 // No file had its final name yet, so this is an empty directory.

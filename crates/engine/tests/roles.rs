@@ -119,7 +119,7 @@ fn a_promotion_that_meets_a_higher_term_is_none() {
         Ok(())
     });
     let promoted = engine.promote();
-    assert!(matches!(promoted, Err(InstallError::Refused(Error::NotPrimary))), "{promoted:?}");
+    assert!(matches!(promoted, Err(InstallError::Rejected(Error::NotPrimary))), "{promoted:?}");
     assert_eq!((engine.member_role().role, engine.member_role().term()), (Role::Standby, 9));
     assert!(!engine.takes_writes());
     assert_eq!(engine.meters().counts().leader_changes, 1);
@@ -180,8 +180,8 @@ fn a_member_in_the_middle_of_its_promotion_is_not_seeded() {
     staged.when(DUMP, move || {
         let mut installer = seeded.installer(InstallMode::Reseed).unwrap();
         installer.push(&bytes).unwrap();
-        let refused = installer.commit();
-        assert!(matches!(refused, Err(InstallError::Refused(Error::NotStandby))), "{refused:?}");
+        let rejected = installer.commit();
+        assert!(matches!(rejected, Err(InstallError::Rejected(Error::NotStandby))), "{rejected:?}");
         Ok(())
     });
     engine.promote().unwrap();
@@ -197,8 +197,8 @@ fn a_dump_that_comes_while_a_higher_term_is_met_is_not_installed() {
     let mut installer = engine.installer(InstallMode::Reseed).unwrap();
     installer.push(&dump(&stale)).unwrap();
     engine.learn_terms(&term(9)).unwrap();
-    let refused = installer.commit();
-    assert!(matches!(refused, Err(InstallError::Overtaken)), "{refused:?}");
+    let rejected = installer.commit();
+    assert!(matches!(rejected, Err(InstallError::Overtaken)), "{rejected:?}");
     assert_eq!((engine.status().keys, engine.member_role().term()), (0, 9));
 }
 
@@ -252,8 +252,8 @@ fn a_failed_demotion_leaves_a_primary_that_reports_the_reason() {
     put(&engine, "a", "1");
     staged.when("role", || Err(io::ErrorKind::StorageFull.into()));
     assert!(matches!(engine.demote(), Err(Error::Latched { .. })));
-    let refused = engine.execute(Command::Compact(Revision(1)));
-    assert!(matches!(refused, Err(Error::Latched { .. })), "{refused:?}");
+    let rejected = engine.execute(Command::Compact(Revision(1)));
+    assert!(matches!(rejected, Err(Error::Latched { .. })), "{rejected:?}");
 }
 
 #[test]
@@ -265,9 +265,9 @@ fn a_primary_that_is_latched_is_not_promoted() {
         staged.disk.inject(staged.disk.calls() + call, Fault::Fail(Errno::Io));
     }
     assert!(engine.execute(Command::Put(put_request("a", "1"))).is_err());
-    let refused = engine.promote();
-    let latched = matches!(refused, Err(InstallError::Refused(Error::Latched { .. })));
-    assert!(latched, "{refused:?}");
+    let rejected = engine.promote();
+    let latched = matches!(rejected, Err(InstallError::Rejected(Error::Latched { .. })));
+    assert!(latched, "{rejected:?}");
 }
 
 #[test]

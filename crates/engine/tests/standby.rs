@@ -9,41 +9,41 @@ use std::time::Duration;
 use decube_engine::log::FollowError;
 use decube_engine::vfs::{Crash, Errno, Fault, Faulty};
 use decube_engine::{
-    Answer, Command, CopiedFrame, Counts, Engine, Error, FrameReader, InstallMode, KeyRange,
-    LeaseId, LogLocation, Mailbox, ManualClock, MemberRole, Notify, Operation, Options, Outcome,
-    PutRequest, Revision, Role, Storage, TermStart, TxnRequest, WatchItem, WatchRequest,
+    Command, CommandResponse, CopiedFrame, Counts, Engine, Error, FrameReader, InstallMode,
+    KeyRange, LeaseId, LogLocation, Mailbox, ManualClock, MemberRole, Notify, Operation, Options,
+    Outcome, PutRequest, Revision, Role, Storage, TermStart, TxnRequest, WatchItem, WatchRequest,
 };
 use parking_lot::{Condvar, Mutex};
 use support::{bytes, delete, get, put, put_request, txn};
 
-struct Silent;
+struct NoopNotifier;
 
-impl Notify for Silent {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
 /// Waits for a single answer.
 #[derive(Default)]
-struct Box1 {
-    answer: Mutex<Option<Answer>>,
+struct BlockingMailbox {
+    response: Mutex<Option<CommandResponse>>,
     came: Condvar,
 }
 
-impl Mailbox for Box1 {
-    fn deliver(&self, answers: Vec<Answer>) {
-        *self.answer.lock() = answers.into_iter().next();
+impl Mailbox for BlockingMailbox {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
+        *self.response.lock() = responses.into_iter().next();
         self.came.notify_all();
     }
 }
 
 fn copy(standby: &Engine, frames: Vec<CopiedFrame>) -> Result<u64, Error> {
-    let waiting = Arc::new(Box1::default());
+    let waiting = Arc::new(BlockingMailbox::default());
     standby.copy(frames, &(Arc::clone(&waiting) as Arc<dyn Mailbox>), 0)?;
-    let mut answer = waiting.answer.lock();
-    while answer.is_none() {
-        waiting.came.wait(&mut answer);
+    let mut response = waiting.response.lock();
+    while response.is_none() {
+        waiting.came.wait(&mut response);
     }
-    match answer.take().expect("the answer has arrived").result? {
+    match response.take().expect("the answer has arrived").result? {
         Outcome::Copied { sequence } => Ok(sequence),
         other => panic!("answered by {other:?}"),
     }
@@ -51,7 +51,8 @@ fn copy(standby: &Engine, frames: Vec<CopiedFrame>) -> Result<u64, Error> {
 
 /// Reads the frames of a log, in pieces of about this size.
 fn frames(engine: &Engine, from: u64, piece_bytes: usize) -> Vec<Vec<CopiedFrame>> {
-    let mut follower = engine.follow(from, Arc::new(Silent)).expect("the log contains the frames");
+    let mut follower =
+        engine.follow(from, Arc::new(NoopNotifier)).expect("the log contains the frames");
     let mut reader = FrameReader::default();
     let mut pieces = Vec::new();
     while let Some(batch) = follower.take(piece_bytes).expect("the log can be read") {
@@ -201,7 +202,7 @@ fn following_a_standby_ends_when_it_is_seeded_with_another_history() {
     let mut installer = middle.installer(InstallMode::Reseed).unwrap();
     installer.push(&dump.take(1 << 20).unwrap()).unwrap();
     let next = middle.status().log_sequence + 1;
-    let mut follower = middle.follow(next, Arc::new(Silent)).unwrap();
+    let mut follower = middle.follow(next, Arc::new(NoopNotifier)).unwrap();
     assert!(follower.take(1).unwrap().is_none(), "the terms are known");
     installer.commit().unwrap();
     for _ in 0..20 {
@@ -214,7 +215,7 @@ fn following_a_standby_ends_when_it_is_seeded_with_another_history() {
 }
 
 #[test]
-fn repeats_are_ignored_and_gaps_are_refused_with_what_is_wanted() {
+fn repeats_are_ignored_and_gaps_are_rejected_with_the_expected_number() {
     let (primary, standby) = (primary(5), standby(6));
     for number in 0..10 {
         put(&primary, &format!("k{number}"), "x");
@@ -223,13 +224,13 @@ fn repeats_are_ignored_and_gaps_are_refused_with_what_is_wanted() {
     assert_eq!(copy(&standby, all[..4].to_vec()).unwrap(), 4);
     assert_eq!(copy(&standby, all[..2].to_vec()).unwrap(), 4);
     let gap = copy(&standby, all[6..].to_vec()).unwrap_err();
-    assert!(matches!(gap, Error::FrameGap { wanted: 5 }), "{gap}");
+    assert!(matches!(gap, Error::FrameGap { expected: 5 }), "{gap}");
     assert_eq!(copy(&standby, all[2..].to_vec()).unwrap(), 10);
     assert_equal(&primary, &standby);
 }
 
 #[test]
-fn a_frame_of_another_history_is_refused_and_changes_nothing() {
+fn a_frame_of_another_history_is_rejected_and_changes_nothing() {
     let (primary, other, standby) = (primary(7), primary(8), standby(9));
     put(&primary, "a", "1");
     catch_up(&primary, &standby);
@@ -245,15 +246,15 @@ fn a_frame_of_another_history_is_refused_and_changes_nothing() {
 }
 
 #[test]
-fn a_standby_refuses_commands_and_a_primary_refuses_frames() {
+fn a_standby_rejects_commands_and_a_primary_rejects_frames() {
     let (primary, standby) = (primary(10), standby(11));
     put(&primary, "a", "1");
     catch_up(&primary, &standby);
-    let refused = standby.execute(Command::Put(put_request("a", "2"))).unwrap_err();
-    assert!(matches!(refused, Error::NotPrimary), "{refused}");
+    let rejected = standby.execute(Command::Put(put_request("a", "2"))).unwrap_err();
+    assert!(matches!(rejected, Error::NotPrimary), "{rejected}");
     assert_eq!(get(&standby, "a", 0).unwrap().value(), b"1");
-    let refused = copy(&primary, frames(&primary, 1, 1 << 20).concat()).unwrap_err();
-    assert!(matches!(refused, Error::NotStandby), "{refused}");
+    let rejected = copy(&primary, frames(&primary, 1, 1 << 20).concat()).unwrap_err();
+    assert!(matches!(rejected, Error::NotStandby), "{rejected}");
 }
 
 #[test]
@@ -267,10 +268,10 @@ fn revisions_that_come_as_writes_are_applied_as_exactly_those() {
     assert_eq!(standby.copy_revision(Revision(next), writes("a")).unwrap(), Revision(next));
     assert_eq!(standby.copy_revision(Revision(next), writes("other")).unwrap(), Revision(next));
     let gap = standby.copy_revision(Revision(next + 2), writes("b")).unwrap_err();
-    assert!(matches!(gap, Error::RevisionGap { wanted } if wanted.0 == next + 1), "{gap}");
+    assert!(matches!(gap, Error::RevisionGap { expected } if expected.0 == next + 1), "{gap}");
     assert_eq!(standby.revision(), Revision(next), "missing and repeated frames change nothing");
-    let refused = primary(3).copy_revision(Revision(2), writes("a")).unwrap_err();
-    assert!(matches!(refused, Error::NotStandby), "{refused}");
+    let rejected = primary(3).copy_revision(Revision(2), writes("a")).unwrap_err();
+    assert!(matches!(rejected, Error::NotStandby), "{rejected}");
 }
 
 #[test]
@@ -299,7 +300,7 @@ fn only_the_primary_ends_leases_by_time() {
 #[test]
 fn watchers_of_a_standby_get_what_the_primary_wrote() {
     let (primary, standby) = (primary(14), standby(15));
-    let stream = standby.watch_stream(Arc::new(Silent)).unwrap();
+    let stream = standby.watch_stream(Arc::new(NoopNotifier)).unwrap();
     let range = KeyRange { key: bytes("a"), end: bytes("b") };
     stream.create(WatchRequest { range, ..WatchRequest::default() }).unwrap();
     let revisions: Vec<_> =
@@ -328,8 +329,8 @@ fn a_primary_that_meets_a_higher_term_stops_writing_for_good() {
     assert!(!engine.learn_terms(&[]).unwrap());
     put(&engine, "a", "2");
     assert!(engine.learn_terms(&[term(2, 99, 1)]).unwrap());
-    let refused = engine.execute(Command::Put(put_request("a", "3"))).unwrap_err();
-    assert!(matches!(refused, Error::NotPrimary), "{refused}");
+    let rejected = engine.execute(Command::Put(put_request("a", "3"))).unwrap_err();
+    assert!(matches!(rejected, Error::NotPrimary), "{rejected}");
     drop(engine);
     let disk = disk.crash(Crash::PowerLost);
     let engine = Engine::open(options(&disk, Role::Primary)).unwrap();

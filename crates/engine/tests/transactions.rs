@@ -86,7 +86,7 @@ fn nested_compares_see_the_state_before_the_transaction() {
 }
 
 #[test]
-fn a_put_that_relies_on_a_key_deleted_in_the_same_transaction_is_refused() {
+fn a_put_that_relies_on_a_key_deleted_in_the_same_transaction_is_rejected() {
     // `[a, "\0")` passes etcd's duplicate check as an empty interval, and then etcd panics.
     let engine = engine();
     put(&engine, "a", "1");
@@ -95,8 +95,8 @@ fn a_put_that_relies_on_a_key_deleted_in_the_same_transaction_is_refused() {
         &[],
         vec![Operation::DeleteRange(range_to("a", "\0").into_delete()), Operation::Put(keep)],
     );
-    let refused = engine.execute(Command::Txn(request)).unwrap_err();
-    assert!(matches!(refused, Error::KeyNotFound), "{refused}");
+    let rejected = engine.execute(Command::Txn(request)).unwrap_err();
+    assert!(matches!(rejected, Error::KeyNotFound), "{rejected}");
     assert_eq!(get(&engine, "a", 0).unwrap().value(), b"1");
 }
 
@@ -139,7 +139,7 @@ fn a_put_and_a_delete_of_one_key_in_two_nested_transactions_share_a_revision() {
 }
 
 #[test]
-fn a_refused_operation_leaves_no_trace_of_the_ones_before() {
+fn a_rejected_operation_leaves_no_trace_of_the_ones_before() {
     let engine = engine();
     let unknown_lease = PutRequest { lease: LeaseId(7), ..support::put_request("b", "2") };
     let request = txn(
@@ -165,7 +165,7 @@ fn a_nested_transaction_may_use_what_the_outer_one_left() {
 }
 
 #[test]
-fn a_compaction_below_the_last_one_or_above_the_revision_is_refused() {
+fn a_compaction_below_the_last_one_or_above_the_revision_is_rejected() {
     let engine = engine();
     put(&engine, "a", "1");
     put(&engine, "a", "2");
@@ -187,7 +187,7 @@ fn a_compaction_below_the_last_one_or_above_the_revision_is_refused() {
 /// A small request can rewrite large values. The log accepts at most 256 MiB in one entry, and a
 /// refusal after the change was applied would stop the store.
 #[test]
-fn a_transaction_that_keeps_more_than_an_entry_can_hold_is_refused_and_changes_nothing() {
+fn a_transaction_that_keeps_more_than_an_entry_can_hold_is_rejected_and_changes_nothing() {
     let engine = engine();
     let value = bytes::Bytes::from(vec![7; 90 << 20]);
     let large = ["a", "b", "c"]
@@ -202,7 +202,7 @@ fn a_transaction_that_keeps_more_than_an_entry_can_hold_is_refused_and_changes_n
     assert!(engine.execute(Command::Txn(txn(&[], two))).is_ok());
     let nested = |put| Operation::Txn(txn(&[], vec![keep(put)]));
     let three = large.iter().map(nested).collect();
-    let refused = engine.execute(Command::Txn(txn(&[], three)));
-    assert!(matches!(refused, Err(Error::RequestTooLarge)), "{:?}", refused.err());
+    let rejected = engine.execute(Command::Txn(txn(&[], three)));
+    assert!(matches!(rejected, Err(Error::RequestTooLarge)), "{:?}", rejected.err());
     assert_eq!(engine.revision(), Revision(5));
 }

@@ -63,8 +63,12 @@ fn either_engine_opens_what_the_other_wrote() {
     let mut disk = Faulty::new(1);
     let (keys, mut writes) = (100, 0);
     for turn in 0..8 {
-        let place = location(&disk);
-        let engine = open(if turn % 3 == 2 { Storage::Log(place) } else { Storage::Disk(place) });
+        let log_location = location(&disk);
+        let engine = open(if turn % 3 == 2 {
+            Storage::Log(log_location)
+        } else {
+            Storage::Disk(log_location)
+        });
         if writes > 0 {
             check(&engine, keys, writes);
         }
@@ -157,9 +161,9 @@ fn the_engine_log_soon_needs_no_value_files() {
     check(&open(Storage::Log(location(&disk))), 50, 200);
 }
 
-struct Quiet;
+struct NoopNotifier;
 
-impl Notify for Quiet {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
@@ -170,7 +174,7 @@ fn transactions_and_watches_see_values_in_files() {
     let disk = disk.crash(Crash::Process);
     // After the restart nothing is in memory.
     let engine = open(Storage::Disk(location(&disk)));
-    let stream = engine.watch_stream(Arc::new(Quiet)).unwrap();
+    let stream = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
     let range = range_to("a", "b").into_range();
     let request = WatchRequest { range, prev_kv: true, ..Default::default() };
     stream.create(request).unwrap();
@@ -211,15 +215,15 @@ fn a_damaged_value_fails_only_its_own_reads() {
     file.write_all_at(150, b"x").unwrap();
     let engine = open(Storage::Disk(location(&disk)));
     let request = support::range_request("key-0");
-    let refused = engine.range(&request).unwrap_err();
-    assert!(matches!(&refused, Error::Unreadable { reason } if reason.contains("damaged")));
+    let rejected = engine.range(&request).unwrap_err();
+    assert!(matches!(&rejected, Error::Unreadable { reason } if reason.contains("damaged")));
     assert_eq!(get(&engine, "key-1", 0).unwrap().value(), value(1).as_bytes());
-    let stream = engine.watch_stream(Arc::new(Quiet)).unwrap();
+    let stream = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
     let range = support::range("key-0").into_range();
     stream.create(WatchRequest { range, prev_kv: true, ..Default::default() }).unwrap();
     let returned = decube_engine::PutRequest { prev_kv: true, ..put_request("key-0", "no") };
-    let refused = engine.execute(Command::Put(returned)).unwrap_err();
-    assert!(matches!(refused, Error::Unreadable { .. }));
+    let rejected = engine.execute(Command::Put(returned)).unwrap_err();
+    assert!(matches!(rejected, Error::Unreadable { .. }));
     put(&engine, "key-0", "repaired");
     // The watcher wants the damaged value too. Others and the writer continue.
     wait_until(|| stream.take(usize::MAX).iter().any(|i| matches!(i, WatchItem::Latched { .. })));

@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use decube_engine::{Answer, Error, Mailbox, Outcome};
+use decube_engine::{CommandResponse, Error, Mailbox, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -25,13 +25,13 @@ use tokio::sync::Notify;
 pub(crate) struct Inbox {
     delivered: Mutex<Delivered>,
     slots: Mutex<Slots>,
-    bell: Notify,
+    stream_waker: Notify,
 }
 
 #[derive(Default)]
 struct Delivered {
-    answers: Vec<Answer>,
-    streams: Vec<Arc<StreamBell>>,
+    responses: Vec<CommandResponse>,
+    streams: Vec<Arc<StreamWaker>>,
 }
 
 #[derive(Default)]
@@ -43,7 +43,7 @@ struct Slots {
 enum Slot {
     Free,
     Waiting(Option<Waker>),
-    Answered(Result<Outcome, Error>),
+    Done(Result<Outcome, Error>),
     /// The caller is gone; the answer is still to come.
     Abandoned,
 }
@@ -53,25 +53,25 @@ impl Inbox {
     pub(crate) fn submit(
         self: &Arc<Self>,
         submit: impl FnOnce(u64) -> Result<(), Error>,
-    ) -> Result<PendingAnswer, Error> {
+    ) -> Result<PendingResponse, Error> {
         let slot = self.slots.lock().take_free();
         if let Err(error) = submit(slot as u64) {
             self.slots.lock().free(slot);
             return Err(error);
         }
-        Ok(PendingAnswer { inbox: Arc::clone(self), slot })
+        Ok(PendingResponse { inbox: Arc::clone(self), slot })
     }
 
     /// Passes deliveries of the engine to the waiting tasks; runs as long as the worker.
     pub(crate) async fn dispatch(self: Arc<Self>) {
         let mut wakers = Vec::new();
         loop {
-            self.bell.notified().await;
+            self.stream_waker.notified().await;
             let delivered = mem::take(&mut *self.delivered.lock());
             {
                 let mut slots = self.slots.lock();
-                for answer in delivered.answers {
-                    wakers.extend(slots.answer(answer));
+                for response in delivered.responses {
+                    wakers.extend(slots.respond(response));
                 }
             }
             wakers.drain(..).for_each(Waker::wake);
@@ -83,15 +83,15 @@ impl Inbox {
 }
 
 impl Mailbox for Inbox {
-    fn deliver(&self, answers: Vec<Answer>) {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
         let mut delivered = self.delivered.lock();
-        if delivered.answers.is_empty() {
-            delivered.answers = answers;
+        if delivered.responses.is_empty() {
+            delivered.responses = responses;
         } else {
-            delivered.answers.extend(answers);
+            delivered.responses.extend(responses);
         }
         drop(delivered);
-        self.bell.notify_one();
+        self.stream_waker.notify_one();
     }
 }
 
@@ -114,21 +114,21 @@ impl Slots {
         }
     }
 
-    fn answer(&mut self, answer: Answer) -> Option<Waker> {
-        let index = usize::try_from(answer.ticket).ok()?;
+    fn respond(&mut self, response: CommandResponse) -> Option<Waker> {
+        let index = usize::try_from(response.ticket).ok()?;
         let slot = self.slots.get_mut(index)?;
         match slot {
             Slot::Waiting(waker) => {
                 let waker = waker.take();
-                *slot = Slot::Answered(answer.result);
+                *slot = Slot::Done(response.result);
                 waker
             }
             Slot::Abandoned => {
                 self.free(index);
                 None
             }
-            Slot::Free | Slot::Answered(_) => {
-                tracing::error!(ticket = answer.ticket, "the engine answered a command twice");
+            Slot::Free | Slot::Done(_) => {
+                tracing::error!(ticket = response.ticket, "the engine answered a command twice");
                 None
             }
         }
@@ -136,12 +136,12 @@ impl Slots {
 }
 
 /// A command's future answer. Dropping it does not cancel the command.
-pub(crate) struct PendingAnswer {
+pub(crate) struct PendingResponse {
     inbox: Arc<Inbox>,
     slot: usize,
 }
 
-impl Future for PendingAnswer {
+impl Future for PendingResponse {
     type Output = Result<Outcome, Error>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -151,8 +151,8 @@ impl Future for PendingAnswer {
                 *waker = Some(context.waker().clone());
                 Poll::Pending
             }
-            Some(slot @ Slot::Answered(_)) => match mem::replace(slot, Slot::Free) {
-                Slot::Answered(result) => Poll::Ready(result),
+            Some(slot @ Slot::Done(_)) => match mem::replace(slot, Slot::Free) {
+                Slot::Done(result) => Poll::Ready(result),
                 _ => Poll::Ready(Err(Error::Closed)),
             },
             _ => Poll::Ready(Err(Error::Closed)),
@@ -160,12 +160,12 @@ impl Future for PendingAnswer {
     }
 }
 
-impl Drop for PendingAnswer {
+impl Drop for PendingResponse {
     fn drop(&mut self) {
         let mut slots = self.inbox.slots.lock();
         match slots.slots.get_mut(self.slot) {
             Some(slot @ Slot::Waiting(_)) => *slot = Slot::Abandoned,
-            Some(Slot::Answered(_) | Slot::Free) => slots.free(self.slot),
+            Some(Slot::Done(_) | Slot::Free) => slots.free(self.slot),
             Some(Slot::Abandoned) | None => {}
         }
     }
@@ -173,12 +173,12 @@ impl Drop for PendingAnswer {
 
 /// Wakes the task of one watch stream when its watchers have events.
 #[derive(Default)]
-pub(crate) struct StreamBell {
-    rung: AtomicBool,
+pub(crate) struct StreamWaker {
+    is_notified: AtomicBool,
     waker: Mutex<Option<Waker>>,
 }
 
-impl StreamBell {
+impl StreamWaker {
     /// Registers for the next ring and clears earlier ones, so check for events after this call.
     pub(crate) fn arm(&self, context: &Context<'_>) {
         let mut waker = self.waker.lock();
@@ -186,7 +186,7 @@ impl StreamBell {
             *waker = Some(context.waker().clone());
         }
         drop(waker);
-        self.rung.store(false, Ordering::Release);
+        self.is_notified.store(false, Ordering::Release);
     }
 
     fn wake(&self) {
@@ -197,17 +197,17 @@ impl StreamBell {
     }
 }
 
-/// The engine's side of a [`StreamBell`].
-pub(crate) struct Ringer {
-    pub(crate) bell: Arc<StreamBell>,
+/// The engine's side of a [`StreamWaker`].
+pub(crate) struct StreamNotifier {
+    pub(crate) stream_waker: Arc<StreamWaker>,
     pub(crate) inbox: Arc<Inbox>,
 }
 
-impl decube_engine::Notify for Ringer {
+impl decube_engine::Notify for StreamNotifier {
     fn notify(&self) {
-        if !self.bell.rung.swap(true, Ordering::AcqRel) {
-            self.inbox.delivered.lock().streams.push(Arc::clone(&self.bell));
-            self.inbox.bell.notify_one();
+        if !self.stream_waker.is_notified.swap(true, Ordering::AcqRel) {
+            self.inbox.delivered.lock().streams.push(Arc::clone(&self.stream_waker));
+            self.inbox.stream_waker.notify_one();
         }
     }
 }

@@ -15,11 +15,11 @@ pub(crate) struct Learner {
 
 /// Shared by all workers.
 #[derive(Debug, Default)]
-pub(crate) struct Members(Mutex<Changes>);
+pub(crate) struct Members(Mutex<MemberChanges>);
 
 /// The changes since the start.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Changes {
+pub(crate) struct MemberChanges {
     /// etcd allows one learner.
     pub(crate) learner: Option<Learner>,
     /// Peer URLs of the member; `None`: those of the settings.
@@ -29,11 +29,11 @@ pub(crate) struct Changes {
 }
 
 impl Members {
-    pub(crate) fn changes(&self) -> Changes {
+    pub(crate) fn changes(&self) -> MemberChanges {
         self.0.lock().clone()
     }
 
-    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Changes) -> T) -> T {
+    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut MemberChanges) -> T) -> T {
         change(&mut self.0.lock())
     }
 }

@@ -25,7 +25,7 @@ use crate::front::FrontRouter;
 use crate::inbox::Inbox;
 use crate::metrics::Counters;
 use crate::options::ServeOptions;
-use crate::router::{Answer, Router, Shared};
+use crate::router::{Handler, Router, Shared};
 use crate::store::Store;
 use crate::worker::{Accepted, Worker};
 
@@ -96,7 +96,7 @@ impl EtcdServer {
     }
 
     /// `router` creates the services of a worker.
-    fn open<Services: Answer>(
+    fn open<Services: Handler>(
         mut options: ServeOptions,
         router: impl Fn(&Worker, &Arc<Inbox>) -> io::Result<Services>,
     ) -> Result<Self, ServeError> {
@@ -120,7 +120,7 @@ impl EtcdServer {
             .map_err(|source| ServeError::Start { address: local_address, source })
     }
 
-    fn start_threads<Services: Answer>(
+    fn start_threads<Services: Handler>(
         router: impl Fn(&Worker, &Arc<Inbox>) -> io::Result<Services>,
         options: &Arc<ServeOptions>,
         listener: TcpListener,

@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 pub(crate) const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 
 /// Converts an engine error to etcd's.
-pub(crate) fn refusal(error: &Error) -> Status {
+pub(crate) fn rejection(error: &Error) -> Status {
     let (code, text) = match error {
         Error::KeyEmpty => (Code::InvalidArgument, "etcdserver: key is not provided"),
         Error::KeyNotFound => (Code::InvalidArgument, "etcdserver: key not found"),
@@ -118,7 +118,7 @@ pub(crate) fn unknown(what: &str, number: i32) -> Status {
 
 /// The CORRUPT alarm stops all writes of etcd. It reports members that differ, which one member
 /// cannot detect.
-pub(crate) fn corrupt_alarm_refused() -> Status {
+pub(crate) fn corrupt_alarm_rejected() -> Status {
     Status::unimplemented("etcdserver: the alarm CORRUPT cannot be raised on a store of one member")
 }
 
@@ -281,7 +281,7 @@ pub(crate) fn message_too_late(timeout: Duration) -> Status {
 
 /// Too many requests at a time; clients retry later.
 pub(crate) fn too_many_requests() -> Status {
-    refusal(&Error::TooManyRequests)
+    rejection(&Error::TooManyRequests)
 }
 
 /// An etcd method that this version does not serve.

@@ -9,7 +9,7 @@ use tonic::Status;
 use crate::auth::Users;
 use crate::convert;
 use crate::grpc::ReceiveLimits;
-use crate::inbox::{Inbox, Ringer, StreamBell};
+use crate::inbox::{Inbox, StreamNotifier, StreamWaker};
 use crate::members::Members;
 use crate::metrics::{Counters, RequestKind};
 use crate::options::ServeOptions;
@@ -80,11 +80,11 @@ impl Store {
         let begun = Instant::now();
         let submit =
             |ticket| self.engine.submit_for(self.user.clone(), command, &self.mailbox, ticket);
-        let answer = self.answer(submit).await;
+        let response = self.handle(submit).await;
         if let Some(kind) = kind {
-            self.counters.times.answered(RequestKind::Command(kind), begun, answer.is_ok());
+            self.counters.times.completed(RequestKind::Command(kind), begun, response.is_ok());
         }
-        answer
+        response
     }
 
     /// Submits a transaction of this server, without checks, and does not wait for its answer.
@@ -104,25 +104,25 @@ impl Store {
     ) -> Result<T, Status> {
         let begun = Instant::now();
         let result = read(&self.engine);
-        self.counters.times.answered(kind, begun, result.is_ok());
-        result.map_err(|error| status::refusal(&error))
+        self.counters.times.completed(kind, begun, result.is_ok());
+        result.map_err(|error| status::rejection(&error))
     }
 
     /// Waits until the versions that a compaction made unreachable are freed.
     pub(crate) async fn wait_until_freed(&self, through: Revision) -> Result<(), Status> {
         let request = |ticket| self.engine.notify_when_dropped(through, &self.mailbox, ticket);
-        self.answer(request).await.map(|_compact| ())
+        self.handle(request).await.map(|_compact| ())
     }
 
-    async fn answer(
+    async fn handle(
         &self,
         submit: impl FnOnce(u64) -> Result<(), decube_engine::Error>,
     ) -> Result<Outcome, Status> {
         let outcome = match self.inbox.submit(submit) {
-            Ok(answered) => answered.await,
+            Ok(completed) => completed.await,
             Err(error) => Err(error),
         };
-        outcome.map_err(|error| status::refusal(&error))
+        outcome.map_err(|error| status::rejection(&error))
     }
 
     /// Rejects a write above the request limit.
@@ -150,10 +150,13 @@ impl Store {
     /// Opens a watch stream, and the bell that rings when it has events.
     pub(crate) fn watch_stream(
         &self,
-    ) -> Result<(decube_engine::WatchStream, Arc<StreamBell>), Status> {
-        let bell = Arc::new(StreamBell::default());
-        let ringer = Ringer { bell: Arc::clone(&bell), inbox: Arc::clone(&self.inbox) };
-        let stream = self.engine.watch_stream(Arc::new(ringer));
-        Ok((stream.map_err(|error| status::refusal(&error))?, bell))
+    ) -> Result<(decube_engine::WatchStream, Arc<StreamWaker>), Status> {
+        let stream_waker = Arc::new(StreamWaker::default());
+        let notifier = StreamNotifier {
+            stream_waker: Arc::clone(&stream_waker),
+            inbox: Arc::clone(&self.inbox),
+        };
+        let stream = self.engine.watch_stream(Arc::new(notifier));
+        Ok((stream.map_err(|error| status::rejection(&error))?, stream_waker))
     }
 }

@@ -13,7 +13,7 @@ use crate::connection::Connections;
 use crate::inbox::Inbox;
 use crate::metrics::Counters;
 use crate::options::ServeOptions;
-use crate::router::{Answer, Shared};
+use crate::router::{Handler, Shared};
 
 /// An accepted connection, with its permit from the connection limit.
 pub(crate) struct Accepted {
@@ -37,7 +37,7 @@ pub(crate) struct Worker {
 impl Worker {
     /// Starts the thread. It ends when the sender is dropped and its connections are drained;
     /// `alive` is dropped last.
-    pub(crate) fn start<Router: Answer>(
+    pub(crate) fn start<Router: Handler>(
         self,
         index: usize,
         alive: std::sync::mpsc::Sender<()>,
@@ -59,7 +59,7 @@ impl Worker {
         self,
         mut accepted: mpsc::Receiver<Accepted>,
         inbox: Arc<Inbox>,
-        router: impl Answer,
+        router: impl Handler,
     ) {
         let connections = Arc::new(Connections::new(router, self.options, self.shared));
         let open = TaskTracker::new();

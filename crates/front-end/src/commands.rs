@@ -4,7 +4,7 @@ use std::hash::{BuildHasher, RandomState};
 
 use bytes::Bytes;
 use decube_engine::{
-    Alarm, AlarmKind, Command, Error as Refusal, LeaseId, LeaseStatus, Operation, Outcome,
+    Alarm, AlarmKind, Command, Error as CommandError, LeaseId, LeaseStatus, Operation, Outcome,
     Revision, TxnRequest,
 };
 
@@ -99,7 +99,7 @@ impl Draft {
             Request::Leases => return Ok(Reply::Leases(self.leases.ids())),
         };
         if self.head.no_space.is_some() && needs_space(command) {
-            return Err(Refusal::NoSpace.into());
+            return Err(CommandError::NoSpace.into());
         }
         Ok(Reply::Outcome(match command {
             Command::Put(put) => {
@@ -124,7 +124,7 @@ impl Draft {
                 Outcome::LeaseKeepAlive { id: *id, ttl_s, revision: self.head.revision }
             }
             Command::Alarm { alarm, raised } => self.set_alarm(*alarm, *raised),
-            Command::Auth(_) => return Err(Refusal::NotPrimary.into()),
+            Command::Auth(_) => return Err(CommandError::NotPrimary.into()),
         }))
     }
 
@@ -138,25 +138,25 @@ impl Draft {
         Outcome::Alarm { alarm, revision: self.head.revision }
     }
 
-    fn compact(&mut self, revision: Revision) -> Result<Outcome, Refusal> {
+    fn compact(&mut self, revision: Revision) -> Result<Outcome, CommandError> {
         let current = self.head.revision;
         if revision <= self.head.compact_revision {
-            return Err(Refusal::Compacted { compact_revision: self.head.compact_revision });
+            return Err(CommandError::Compacted { compact_revision: self.head.compact_revision });
         }
         if revision > current {
-            return Err(Refusal::FutureRevision { current });
+            return Err(CommandError::FutureRevision { current });
         }
         self.head.compact_revision = revision;
         Ok(Outcome::Compact { revision: current })
     }
 
-    fn grant(&mut self, id: LeaseId, ttl_s: i64) -> Result<Outcome, Refusal> {
+    fn grant(&mut self, id: LeaseId, ttl_s: i64) -> Result<Outcome, CommandError> {
         if ttl_s > TTL_S_MAX {
-            return Err(Refusal::LeaseTtlTooLarge);
+            return Err(CommandError::LeaseTtlTooLarge);
         }
         let id = if id == LeaseId::NONE { self.choose_lease_id() } else { id };
         if self.leases.ttl_s(id).is_some() {
-            return Err(Refusal::LeaseExists { id });
+            return Err(CommandError::LeaseExists { id });
         }
         let ttl_s = ttl_s.max(TTL_S_MIN);
         self.leases.ttls.insert(id, Some(ttl_s));
@@ -176,7 +176,7 @@ impl Draft {
     /// Ends a lease and deletes its keys in one revision.
     async fn revoke(&mut self, id: LeaseId) -> Result<Outcome, Error> {
         if self.leases.ttl_s(id).is_none() {
-            return Err(Refusal::LeaseNotFound.into());
+            return Err(CommandError::LeaseNotFound.into());
         }
         let keys = self.attached(id).await?;
         self.fetch_missing(&keys).await?;
@@ -199,7 +199,7 @@ impl Draft {
     }
 
     async fn lease_status(&self, id: LeaseId, with_keys: bool) -> Result<LeaseStatus, Error> {
-        let granted_ttl_s = self.leases.ttl_s(id).ok_or(Refusal::LeaseNotFound)?;
+        let granted_ttl_s = self.leases.ttl_s(id).ok_or(CommandError::LeaseNotFound)?;
         let keys = if with_keys { self.attached(id).await? } else { Vec::new() };
         let keys = keys.into_iter().map(Vec::from).collect();
         let remaining_ttl_s = self.leases.remaining_s(id, granted_ttl_s);

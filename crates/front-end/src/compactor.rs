@@ -42,10 +42,10 @@ pub(crate) async fn run(
     done: watch::Sender<Revision>,
 ) {
     loop {
-        let wanted = published.borrow_and_update().compact_revision;
-        if *done.borrow() < wanted {
-            match compact(&storage, wanted).await {
-                Ok(()) => drop(done.send_replace(wanted)),
+        let target = published.borrow_and_update().compact_revision;
+        if *done.borrow() < target {
+            match compact(&storage, target).await {
+                Ok(()) => drop(done.send_replace(target)),
                 Err(error) => {
                     tracing::warn!(%error, "a compaction is interrupted");
                     sleep(RETRY_DELAY).await;

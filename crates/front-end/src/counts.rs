@@ -36,21 +36,21 @@ struct Interval {
 
 /// A number of keys at a revision.
 #[derive(Clone, Copy)]
-struct Counted {
+struct RangeCount {
     revision: Revision,
     count: usize,
 }
 
 /// The counts of one server.
 pub(crate) struct Counts {
-    known: Mutex<Known>,
+    cached: Mutex<CountCache>,
     turns: [Turn<()>; TURNS],
     hasher: RandomState,
 }
 
 #[derive(Default)]
-struct Known {
-    counts: BTreeMap<Interval, Counted>,
+struct CountCache {
+    counts: BTreeMap<Interval, RangeCount>,
     /// All ranges, the oldest first.
     order: VecDeque<Interval>,
 }
@@ -58,15 +58,15 @@ struct Known {
 impl Default for Counts {
     fn default() -> Self {
         let turns = std::array::from_fn(|_| Turn::default());
-        Self { known: Mutex::default(), turns, hasher: RandomState::new() }
+        Self { cached: Mutex::default(), turns, hasher: RandomState::new() }
     }
 }
 
 impl Counts {
     /// The longest remembered range that is the last part of this one, or all of it.
-    fn last_part(&self, whole: &Interval) -> Option<(Interval, Counted)> {
-        let known = self.known.lock();
-        let (part, counted) = known.counts.range(whole..).next()?;
+    fn last_part(&self, whole: &Interval) -> Option<(Interval, RangeCount)> {
+        let cached = self.cached.lock();
+        let (part, counted) = cached.counts.range(whole..).next()?;
         let is_inside = part.end == whole.end && part.end.iter().all(|end| part.from <= *end);
         is_inside.then(|| (part.clone(), *counted))
     }
@@ -77,18 +77,18 @@ impl Counts {
         Some(self.turns.get(hash % TURNS)?.lock().await)
     }
 
-    fn remember(&self, interval: Interval, counted: Counted) {
+    fn remember(&self, interval: Interval, counted: RangeCount) {
         if interval.from.len() + interval.end.as_ref().map_or(0, Bytes::len) > KEY_BYTES_MAX {
             return;
         }
-        let mut known = self.known.lock();
-        if known.counts.insert(interval.clone(), counted).is_none() {
-            known.order.push_back(interval);
+        let mut cached = self.cached.lock();
+        if cached.counts.insert(interval.clone(), counted).is_none() {
+            cached.order.push_back(interval);
         }
-        if known.order.len() > RANGES_MAX
-            && let Some(oldest) = known.order.pop_front()
+        if cached.order.len() > RANGES_MAX
+            && let Some(oldest) = cached.order.pop_front()
         {
-            known.counts.remove(&oldest);
+            cached.counts.remove(&oldest);
         }
     }
 }
@@ -104,17 +104,17 @@ impl Snapshot {
         let counts = &self.storage.counts;
         let whole =
             Interval { end: end.map(Bytes::copy_from_slice), from: Bytes::copy_from_slice(from) };
-        let is_known = counts.last_part(&whole).is_some_and(|(part, _)| part == whole);
-        let _turn = if is_known { None } else { counts.turn(&whole).await };
-        let count = if let Some((part, known)) = counts.last_part(&whole)
+        let is_cached = counts.last_part(&whole).is_some_and(|(part, _)| part == whole);
+        let _turn = if is_cached { None } else { counts.turn(&whole).await };
+        let count = if let Some((part, cached)) = counts.last_part(&whole)
             && let Some(rest) =
-                self.correct(known, Span::Interval(&part.from, end), revision).await?
+                self.correct(cached, Span::Interval(&part.from, end), revision).await?
         {
             self.count_keys(from, Some(part.from.as_ref()), revision).await? + rest
         } else {
             self.count_keys(from, end, revision).await?
         };
-        counts.remember(whole, Counted { revision, count });
+        counts.remember(whole, RangeCount { revision, count });
         Ok(count)
     }
 
@@ -130,23 +130,23 @@ impl Snapshot {
         next.put_slice(last.key());
         next.put_u8(0);
         let interval = Interval { end: end.map(Bytes::copy_from_slice), from: next.freeze() };
-        self.storage.counts.remember(interval, Counted { revision, count });
+        self.storage.counts.remember(interval, RangeCount { revision, count });
     }
 
     /// Returns the count at another revision, if the changes between them are few and still stored.
     async fn correct(
         &self,
-        known: Counted,
+        cached: RangeCount,
         span: Span<'_>,
         revision: Revision,
     ) -> Result<Option<usize>, Error> {
-        let (first, last) = (known.revision.min(revision), known.revision.max(revision));
+        let (first, last) = (cached.revision.min(revision), cached.revision.max(revision));
         let changes = usize::try_from(last.0 - first.0).unwrap_or(usize::MAX);
         if changes == 0 {
-            return Ok(Some(known.count));
+            return Ok(Some(cached.count));
         }
         let is_stored = first >= self.head.compact_revision && last <= self.head.revision;
-        if !is_stored || changes > known.count + CHANGES_MAX {
+        if !is_stored || changes > cached.count + CHANGES_MAX {
             return Ok(None);
         }
         let (mut created, mut deleted) = (0, 0);
@@ -157,8 +157,8 @@ impl Snapshot {
             }
         }
         let (more, less) =
-            if revision > known.revision { (created, deleted) } else { (deleted, created) };
-        Ok((known.count + more).checked_sub(less))
+            if revision > cached.revision { (created, deleted) } else { (deleted, created) };
+        Ok((cached.count + more).checked_sub(less))
     }
 
     async fn count_keys(

@@ -96,16 +96,16 @@ impl Draft {
 
     /// Reads the keys that are not known yet.
     pub(crate) async fn fetch_missing(&mut self, keys: &[Bytes]) -> Result<(), Error> {
-        let is_known =
+        let is_cached =
             |key: &&Bytes| self.latest.contains_key(*key) || self.fetched.contains_key(*key);
-        let missing = keys.iter().filter(|key| !is_known(key)).cloned().collect();
+        let missing = keys.iter().filter(|key| !is_cached(key)).cloned().collect();
         self.fetch(missing).await
     }
 
     /// The latest version of a key.
     pub(crate) async fn get(&mut self, key: &Bytes) -> Result<Option<Record>, Error> {
-        if let Some(known) = self.latest.get(key).or_else(|| self.fetched.get(key)) {
-            return Ok(known.clone());
+        if let Some(cached) = self.latest.get(key).or_else(|| self.fetched.get(key)) {
+            return Ok(cached.clone());
         }
         self.fetch(vec![key.clone()]).await?;
         Ok(self.fetched.get(key).cloned().flatten())
@@ -183,7 +183,7 @@ impl Draft {
     /// Writes a key, and returns its previous version.
     pub(crate) async fn put(&mut self, put: Put<'_>) -> Result<Option<Record>, Error> {
         let current = self.get(put.key).await?;
-        let (revision, place) = self.next_order();
+        let (revision, sub_revision) = self.next_order();
         let (create_revision, version) = current
             .as_ref()
             .map_or((revision, 1), |now| (now.create_revision(), now.version() + 1));
@@ -192,7 +192,7 @@ impl Draft {
             value: put.value,
             create_revision,
             mod_revision: revision,
-            sub_revision: place,
+            sub_revision,
             version,
             lease: put.lease,
         });
@@ -202,8 +202,8 @@ impl Draft {
 
     /// Deletes a key that exists.
     pub(crate) fn delete(&mut self, current: Record) {
-        let (revision, place) = self.next_order();
-        let tombstone = Record::tombstone(current.key(), revision, place);
+        let (revision, sub_revision) = self.next_order();
+        let tombstone = Record::tombstone(current.key(), revision, sub_revision);
         self.apply(Bytes::copy_from_slice(current.key()), Some(current), tombstone);
     }
 

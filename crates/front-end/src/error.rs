@@ -7,7 +7,7 @@ use std::sync::Arc;
 pub enum Error {
     /// The request is invalid, in general or at the current revision. Nothing was changed.
     #[error(transparent)]
-    Refused(#[from] decube_engine::Error),
+    Rejected(#[from] decube_engine::Error),
     /// Another server writes. Nothing was changed.
     #[error("another server orders the writes")]
     NotLeader,

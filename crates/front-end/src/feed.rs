@@ -71,7 +71,7 @@ impl Feed {
         &self,
         next: Revision,
         through: Revision,
-        is_wanted: impl Fn(&Change) -> bool,
+        matches_filter: impl Fn(&Change) -> bool,
     ) -> Option<(Vec<Change>, Revision)> {
         let recent = self.recent.lock();
         if next < recent.first {
@@ -81,7 +81,7 @@ impl Feed {
         let later = recent.changes.range(start..);
         let published = later.take_while(|change| change.record.mod_revision() <= through);
         let (mut batch, mut size, mut last) = (Vec::new(), 0, next);
-        for change in published.filter(|change| is_wanted(change)) {
+        for change in published.filter(|change| matches_filter(change)) {
             if size >= BATCH_BYTES && change.record.mod_revision() > last {
                 return Some((batch, last));
             }

@@ -23,7 +23,7 @@ impl Snapshot {
     pub(crate) async fn changes_from(
         &self,
         next: Revision,
-        is_wanted: impl Fn(&Event) -> bool,
+        matches_filter: impl Fn(&Event) -> bool,
         with_previous: bool,
     ) -> Result<(Vec<Change>, Revision), Error> {
         self.check(next)?;
@@ -32,7 +32,7 @@ impl Snapshot {
             Some(((last, _), _)) if events.len() >= EVENTS as usize => *last,
             _ => self.head.revision,
         };
-        events.retain(|(_, event)| is_wanted(event));
+        events.retain(|(_, event)| matches_filter(event));
         let (mut batch, mut size, mut rest) = (Vec::new(), 0, &*events);
         while let Some(&((last, _), _)) = rest.get(SLICE_EVENTS).or(rest.last()) {
             let slice;
@@ -71,19 +71,20 @@ impl Snapshot {
         events: &[(Order, Event)],
         with_previous: bool,
     ) -> Result<HashMap<(Bytes, Order), Record>, Error> {
-        let mut wanted = Vec::new();
+        let mut requested = Vec::new();
         for (order, event) in events {
             let written = (!event.is_delete).then_some(*order);
             let previous = event.previous.filter(|_| with_previous);
-            wanted.extend(written.into_iter().chain(previous).map(|at| (event.key.clone(), at)));
+            requested.extend(written.into_iter().chain(previous).map(|at| (event.key.clone(), at)));
         }
-        wanted.sort_unstable();
-        wanted.dedup();
+        requested.sort_unstable();
+        requested.dedup();
         let keys = &self.storage.keys;
-        let stored = wanted.iter().map(|(key, order)| keys.version(key, *order, false)).collect();
+        let stored =
+            requested.iter().map(|(key, order)| keys.version(key, *order, false)).collect();
         let values = self.storage.engine.get(stored, self.at).await?;
         let mut versions = HashMap::new();
-        for (version, value) in wanted.into_iter().zip(values) {
+        for (version, value) in requested.into_iter().zip(values) {
             if let Some(value) = value {
                 versions.insert(version, values::to_record(&value)?);
             }

@@ -75,12 +75,12 @@ impl Keys {
     pub(crate) fn version(
         &self,
         key: &[u8],
-        (revision, place): Order,
+        (revision, sub_revision): Order,
         is_tombstone: bool,
     ) -> Bytes {
         let mut bytes = self.versions(key);
         bytes.put_u64(!revision.0.cast_unsigned());
-        bytes.put_u32(!place);
+        bytes.put_u32(!sub_revision);
         bytes.put_u8(is_tombstone.into());
         bytes.freeze()
     }
@@ -107,18 +107,18 @@ impl Keys {
         (self.version(key, (revision, u32::MAX), false), end.freeze())
     }
 
-    pub(crate) fn event(&self, (revision, place): Order) -> Bytes {
+    pub(crate) fn event(&self, (revision, sub_revision): Order) -> Bytes {
         let mut bytes = self.begin(b'e', 12);
         bytes.put_u64(revision.0.cast_unsigned());
-        bytes.put_u32(place);
+        bytes.put_u32(sub_revision);
         bytes.freeze()
     }
 
     /// The order in the key of an event.
     pub(crate) fn order_of_event(&self, key: &[u8]) -> Option<Order> {
-        let (revision, place) = key.get(self.0.len() + 1..)?.split_at_checked(8)?;
+        let (revision, sub_revision) = key.get(self.0.len() + 1..)?.split_at_checked(8)?;
         let revision = u64::from_be_bytes(revision.try_into().ok()?).cast_signed();
-        Some((Revision(revision), u32::from_be_bytes(place.try_into().ok()?)))
+        Some((Revision(revision), u32::from_be_bytes(sub_revision.try_into().ok()?)))
     }
 
     pub(crate) fn lease(&self, id: LeaseId) -> Bytes {
@@ -204,8 +204,8 @@ mod tests {
     #[test]
     fn versions_are_sorted_by_key_and_the_newest_is_first() {
         let keys = Keys::new("p/".into());
-        let version = |key: &[u8], revision, place| {
-            keys.version(key, (Revision(revision), place), place == 1)
+        let version = |key: &[u8], revision, sub_revision| {
+            keys.version(key, (Revision(revision), sub_revision), sub_revision == 1)
         };
         let sorted = [
             version(b"a", 9, 1),

@@ -392,8 +392,8 @@ impl FrontEnd {
 
     async fn submit(&self, request: Request) -> Result<Reply, Error> {
         let term = self.own()?;
-        let (answer, answered) = oneshot::channel();
-        let queued = Queued { request, answer: Some(answer) };
+        let (responder, receiver) = oneshot::channel();
+        let queued = Queued { request, responder: Some(responder) };
         match term.queue.try_send(queued) {
             Ok(()) => {}
             Err(mpsc::error::TrySendError::Full(_)) => {
@@ -403,6 +403,6 @@ impl FrontEnd {
         }
         drop(term);
         // The writer answers everything that it takes from the queue.
-        answered.await.unwrap_or(Err(Error::NotLeader))
+        receiver.await.unwrap_or(Err(Error::NotLeader))
     }
 }

@@ -22,15 +22,15 @@ const WAITING_MAX: usize = 10_000;
 /// Groups at the same time, so that a slow region does not delay all reads.
 const GROUPS_MAX: usize = 16;
 
-type Found = (Snapshot, Vec<Option<Bytes>>);
+type ReadResult = (Snapshot, Vec<Option<Bytes>>);
 
-struct Wanted {
+struct PendingRead {
     keys: Vec<Bytes>,
-    answer: oneshot::Sender<Result<Found, Error>>,
+    reply: oneshot::Sender<Result<ReadResult, Error>>,
 }
 
 /// The queue of the task that reads. The task ends with it.
-pub(crate) struct Reads(mpsc::Sender<Wanted>);
+pub(crate) struct Reads(mpsc::Sender<PendingRead>);
 
 impl Reads {
     pub(crate) fn start(storage: Storage) -> Self {
@@ -40,51 +40,51 @@ impl Reads {
     }
 
     /// See [`Storage::snapshot_with`].
-    pub(crate) async fn snapshot_with(&self, keys: Vec<Bytes>) -> Result<Found, Error> {
-        let (answer, answered) = oneshot::channel();
+    pub(crate) async fn snapshot_with(&self, keys: Vec<Bytes>) -> Result<ReadResult, Error> {
+        let (reply, receiver) = oneshot::channel();
         // Both fail only if the runtime ends.
         let stopped = || Error::Unavailable { reason: "the server stops".into() };
-        self.0.send(Wanted { keys, answer }).await.map_err(|_closed| stopped())?;
-        answered.await.unwrap_or_else(|_closed| Err(stopped()))
+        self.0.send(PendingRead { keys, reply }).await.map_err(|_closed| stopped())?;
+        receiver.await.unwrap_or_else(|_closed| Err(stopped()))
     }
 }
 
-async fn serve(storage: Storage, mut queue: mpsc::Receiver<Wanted>) {
+async fn serve(storage: Storage, mut queue: mpsc::Receiver<PendingRead>) {
     let groups = Arc::new(Semaphore::new(GROUPS_MAX));
     let mut waiting = Vec::new();
     while queue.recv_many(&mut waiting, GROUP_MAX).await > 0 {
         let Ok(permit) = Arc::clone(&groups).acquire_owned().await else { return };
         while waiting.len() < GROUP_MAX
-            && let Ok(wanted) = queue.try_recv()
+            && let Ok(read) = queue.try_recv()
         {
-            waiting.push(wanted);
+            waiting.push(read);
         }
         let (storage, group) = (storage.clone(), mem::take(&mut waiting));
         tokio::spawn(async move {
-            answer(&storage, group).await;
+            respond(&storage, group).await;
             drop(permit);
         });
     }
 }
 
-async fn answer(storage: &Storage, group: Vec<Wanted>) {
-    let mut places = HashMap::new();
+async fn respond(storage: &Storage, group: Vec<PendingRead>) {
+    let mut indexes = HashMap::new();
     let mut keys = Vec::new();
-    for key in group.iter().flat_map(|wanted| &wanted.keys) {
-        places.entry(key.clone()).or_insert_with(|| {
+    for key in group.iter().flat_map(|read| &read.keys) {
+        indexes.entry(key.clone()).or_insert_with(|| {
             keys.push(key.clone());
             keys.len() - 1
         });
     }
     let found = storage.snapshot_with(keys).await;
-    for Wanted { keys, answer } in group {
+    for PendingRead { keys, reply } in group {
         let value = |values: &[Option<Bytes>], key: &Bytes| {
-            places.get(key).and_then(|place| values.get(*place)).cloned().flatten()
+            indexes.get(key).and_then(|index| values.get(*index)).cloned().flatten()
         };
         let own = found.as_ref().map_err(Clone::clone).map(|(snapshot, values)| {
             (snapshot.clone(), keys.iter().map(|key| value(values, key)).collect())
         });
         // The client may have gone.
-        drop(answer.send(own));
+        drop(reply.send(own));
     }
 }

@@ -9,7 +9,7 @@ use std::pin::Pin;
 
 use decube_engine::{
     Compare, CompareOperator, CompareTarget, DeleteRangeRequest, DeleteRangeResult,
-    Error as Refusal, KeyRange, LeaseId, Operation, OperationResult, PutRequest, PutResult,
+    Error as CommandError, KeyRange, LeaseId, Operation, OperationResult, PutRequest, PutResult,
     RangeRequest, Record, Revision, TxnRequest, TxnResult,
 };
 
@@ -71,12 +71,12 @@ impl Draft {
                         let is_gone =
                             deleted.iter().any(|range| Span::of(range).contains(&put.key));
                         if (put.ignore_value || put.ignore_lease) && is_gone {
-                            return Err(Refusal::KeyNotFound.into());
+                            return Err(CommandError::KeyNotFound.into());
                         }
                     }
                     Operation::DeleteRange(delete) => deleted.push(delete.range.clone()),
                     Operation::Txn(inner) => nested.push(self.plan(inner, deleted).await?),
-                    Operation::Empty => return Err(Refusal::KeyNotFound.into()),
+                    Operation::Empty => return Err(CommandError::KeyNotFound.into()),
                 }
             }
             Ok(Plan { succeeded, nested })
@@ -86,24 +86,24 @@ impl Draft {
     /// A put's lease is checked before its key.
     pub(crate) async fn check_put(&mut self, put: &PutRequest) -> Result<(), Error> {
         if put.lease != LeaseId::NONE && self.leases.ttl_s(put.lease).is_none() {
-            return Err(Refusal::LeaseNotFound.into());
+            return Err(CommandError::LeaseNotFound.into());
         }
         if (put.ignore_value || put.ignore_lease) && self.get(&put.key).await?.is_none() {
-            return Err(Refusal::KeyNotFound.into());
+            return Err(CommandError::KeyNotFound.into());
         }
         Ok(())
     }
 
     /// As in etcd, a negative revision is compared with the last compaction, which is -1 at first.
     fn check_revision(&self, range: &RangeRequest) -> Result<(), Stop> {
-        let (wanted, head) = (range.revision, self.head);
-        if wanted.0 == 0 {
+        let (requested, head) = (range.revision, self.head);
+        if requested.0 == 0 {
             Ok(())
-        } else if wanted > head.revision {
-            Err(Refusal::FutureRevision { current: head.revision }.into())
-        } else if wanted < head.compact_revision {
-            Err(Refusal::Compacted { compact_revision: head.compact_revision }.into())
-        } else if wanted > self.snapshot.head.revision {
+        } else if requested > head.revision {
+            Err(CommandError::FutureRevision { current: head.revision }.into())
+        } else if requested < head.compact_revision {
+            Err(CommandError::Compacted { compact_revision: head.compact_revision }.into())
+        } else if requested > self.snapshot.head.revision {
             Err(Stop::Later)
         } else {
             Ok(())
@@ -180,12 +180,14 @@ fn branch(txn: &TxnRequest, succeeded: bool) -> &[Operation] {
 fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
     let number = |of: fn(&Record) -> i64| record.map_or(0, of);
     let order = match &compare.target {
-        CompareTarget::Version(wanted) => number(Record::version).cmp(wanted),
-        CompareTarget::CreateRevision(wanted) => number(|r| r.create_revision().0).cmp(wanted),
-        CompareTarget::ModRevision(wanted) => number(|r| r.mod_revision().0).cmp(wanted),
-        CompareTarget::Lease(wanted) => number(|r| r.lease().0).cmp(wanted),
-        CompareTarget::Value(wanted) => match record {
-            Some(record) => record.value().cmp(wanted),
+        CompareTarget::Version(requested) => number(Record::version).cmp(requested),
+        CompareTarget::CreateRevision(requested) => {
+            number(|r| r.create_revision().0).cmp(requested)
+        }
+        CompareTarget::ModRevision(requested) => number(|r| r.mod_revision().0).cmp(requested),
+        CompareTarget::Lease(requested) => number(|r| r.lease().0).cmp(requested),
+        CompareTarget::Value(requested) => match record {
+            Some(record) => record.value().cmp(requested),
             None => return false,
         },
     };

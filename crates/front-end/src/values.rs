@@ -110,9 +110,9 @@ pub(crate) fn of_record(record: &Record) -> Bytes {
 pub(crate) fn to_record(bytes: &Bytes) -> Result<Record, Error> {
     let mut rest = open(bytes)?;
     let revision = Revision(rest.try_get_i64().map_err(|_short| damaged())?);
-    let place = rest.try_get_u32().map_err(|_short| damaged())?;
-    let tombstone = place & TOMBSTONE != 0;
-    Record::decode(revision, place & !TOMBSTONE, tombstone, &rest).ok_or_else(damaged)
+    let sub_revision = rest.try_get_u32().map_err(|_short| damaged())?;
+    let tombstone = sub_revision & TOMBSTONE != 0;
+    Record::decode(revision, sub_revision & !TOMBSTONE, tombstone, &rest).ok_or_else(damaged)
 }
 
 /// A change without its data, which the versions have.
@@ -133,9 +133,9 @@ impl Event {
         bytes.put_u8(FORMAT);
         bytes.put_u8(self.is_delete.into());
         for version in [self.previous, self.replaced] {
-            let (revision, place) = version.unwrap_or_default();
+            let (revision, sub_revision) = version.unwrap_or_default();
             bytes.put_i64(revision.0);
-            bytes.put_u32(place);
+            bytes.put_u32(sub_revision);
         }
         bytes.put_slice(&self.key);
         bytes.freeze()
@@ -146,8 +146,8 @@ impl Event {
         let is_delete = rest.try_get_u8().map_err(|_short| damaged())? != 0;
         let mut version = || {
             let revision = Revision(rest.try_get_i64().map_err(|_short| damaged())?);
-            let place = rest.try_get_u32().map_err(|_short| damaged())?;
-            Ok::<_, Error>((revision.0 > 0).then_some((revision, place)))
+            let sub_revision = rest.try_get_u32().map_err(|_short| damaged())?;
+            Ok::<_, Error>((revision.0 > 0).then_some((revision, sub_revision)))
         };
         let (previous, replaced) = (version()?, version()?);
         Ok(Self { key: rest, is_delete, previous, replaced })

@@ -10,8 +10,8 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use decube_engine::{
-    Error as Refusal, Event as WatchEvent, KeyRange, Revision, WatchId, WatchItem, WatchRefused,
-    WatchRequest,
+    Error as CommandError, Event as WatchEvent, KeyRange, Revision, WatchId, WatchItem,
+    WatchRejection, WatchRequest,
 };
 use tokio::sync::watch;
 
@@ -32,7 +32,7 @@ pub struct Watchers {
     published: watch::Receiver<Published>,
     by_id: BTreeMap<WatchId, Watcher>,
     next_id: i64,
-    progress_wanted: Vec<Option<WatchId>>,
+    progress_requests: Vec<Option<WatchId>>,
     ready: Vec<WatchItem>,
 }
 
@@ -59,7 +59,7 @@ impl Watchers {
             published: feed.published(),
             by_id: BTreeMap::new(),
             next_id: 0,
-            progress_wanted: Vec::new(),
+            progress_requests: Vec::new(),
             ready: Vec::new(),
         }
     }
@@ -75,9 +75,9 @@ impl Watchers {
     pub fn create(
         &mut self,
         mut request: WatchRequest,
-    ) -> Result<(WatchId, Revision), WatchRefused> {
+    ) -> Result<(WatchId, Revision), WatchRejection> {
         if request.start_revision.0 < 0 {
-            return Err(WatchRefused::NegativeStart);
+            return Err(WatchRejection::NegativeStart);
         }
         if request.range.key.is_empty() {
             request.range.key = Bytes::from_static(b"\0");
@@ -87,13 +87,13 @@ impl Watchers {
             && **end != *b"\0"
             && key >= end
         {
-            return Err(WatchRefused::EmptyRange);
+            return Err(WatchRejection::EmptyRange);
         }
         if self.by_id.len() >= WATCHERS_MAX {
-            return Err(WatchRefused::TooManyWatchers);
+            return Err(WatchRejection::TooManyWatchers);
         }
         let id = match request.id {
-            Some(id) if self.by_id.contains_key(&id) => return Err(WatchRefused::DuplicateId),
+            Some(id) if self.by_id.contains_key(&id) => return Err(WatchRejection::DuplicateId),
             Some(id) => id,
             None => self.free_id(),
         };
@@ -129,8 +129,8 @@ impl Watchers {
 
     /// Requests progress of a watcher, or of all with `None`. It follows the events that it covers.
     pub fn request_progress(&mut self, id: Option<WatchId>) {
-        if !self.progress_wanted.contains(&id) {
-            self.progress_wanted.push(id);
+        if !self.progress_requests.contains(&id) {
+            self.progress_requests.push(id);
             self.published.mark_changed();
         }
     }
@@ -165,16 +165,16 @@ impl Watchers {
             };
             let revision = published.revision;
             let Some(feed) = self.feed.upgrade() else { return Err(Error::NotLeader) };
-            let wanted =
+            let predicate =
                 |change: &Change| watcher.wants(change.record.key(), change.record.is_tombstone());
-            let recent = feed.changes_from(next, revision, wanted);
+            let recent = feed.changes_from(next, revision, predicate);
             drop(feed);
             let read = match recent {
                 Some(batch) => Ok(batch),
                 None => read_history(&self.storage, watcher, next).await,
             };
             let (changes, through) = match read {
-                Err(Error::Refused(Refusal::Compacted { compact_revision })) => {
+                Err(Error::Rejected(CommandError::Compacted { compact_revision })) => {
                     self.ready.push(WatchItem::Compacted { id, compact_revision });
                     self.set_next(id, None);
                     continue;
@@ -199,7 +199,7 @@ impl Watchers {
         if is_behind {
             self.published.mark_changed();
         } else {
-            self.answer_progress(published.revision);
+            self.send_progress(published.revision);
         }
         Ok(())
     }
@@ -211,8 +211,8 @@ impl Watchers {
     }
 
     /// As in etcd, there is no answer without watchers, or while one starts in the future.
-    fn answer_progress(&mut self, revision: Revision) {
-        for id in mem::take(&mut self.progress_wanted) {
+    fn send_progress(&mut self, revision: Revision) {
+        for id in mem::take(&mut self.progress_requests) {
             let mut asked =
                 self.by_id.iter().filter(|(of, _)| id.is_none_or(|id| id == **of)).peekable();
             let exists = asked.peek().is_some();
@@ -229,6 +229,6 @@ async fn read_history(
     watcher: &Watcher,
     next: Revision,
 ) -> Result<(Vec<Change>, Revision), Error> {
-    let is_wanted = |event: &Event| watcher.wants(&event.key, event.is_delete);
-    storage.snapshot().await?.changes_from(next, is_wanted, watcher.request.prev_kv).await
+    let matches_filter = |event: &Event| watcher.wants(&event.key, event.is_delete);
+    storage.snapshot().await?.changes_from(next, matches_filter, watcher.request.prev_kv).await
 }

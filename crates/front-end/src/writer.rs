@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use decube_engine::{Error as Refusal, Revision};
+use decube_engine::{Error as CommandError, Revision};
 use decube_key_value::Error as EngineError;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
@@ -44,14 +44,14 @@ const QUESTION_DELAY: Duration = Duration::from_millis(500);
 /// A request that waits for its answer. Nobody waits for the writer's own requests.
 pub(crate) struct Queued {
     pub(crate) request: Request,
-    pub(crate) answer: Option<oneshot::Sender<Result<Reply, Error>>>,
+    pub(crate) responder: Option<oneshot::Sender<Result<Reply, Error>>>,
 }
 
 impl Queued {
-    fn answer(self, result: Result<Reply, Error>) {
-        if let Some(answer) = self.answer {
+    fn respond(self, result: Result<Reply, Error>) {
+        if let Some(responder) = self.responder {
             // The client may have gone.
-            drop(answer.send(result));
+            drop(responder.send(result));
         }
     }
 }
@@ -136,7 +136,7 @@ impl Writer {
                 () = stopped(&mut lost) => return,
                 _ = lease_timer.tick() => {
                     let expired = self.leases.expired().into_iter().map(Request::Expire);
-                    self.waiting.extend(expired.map(|request| Queued { request, answer: None }));
+                    self.waiting.extend(expired.map(|request| Queued { request, responder: None }));
                 }
                 Some(queued) = queue.recv() => self.waiting.push_back(queued),
             }
@@ -144,7 +144,7 @@ impl Writer {
             while !self.waiting.is_empty() {
                 let begun = Instant::now();
                 if let Err(Ended) = self.write_group().await {
-                    self.refuse_all(&Error::NotLeader);
+                    self.reject_all(&Error::NotLeader);
                     return;
                 }
                 self.leases.exclude_wait(begun);
@@ -161,7 +161,7 @@ impl Writer {
         let mut draft = match Draft::with(&self.storage, &self.leases, needed).await {
             Ok(draft) => draft,
             Err(error) => {
-                self.refuse_all(&error);
+                self.reject_all(&error);
                 return Ok(());
             }
         };
@@ -175,8 +175,8 @@ impl Writer {
         {
             match draft.evaluate(&queued.request).await {
                 Ok(reply) => evaluated.push((queued, Ok(reply))),
-                Err(Stop::Failed(Error::Refused(refusal))) => {
-                    evaluated.push((queued, Err(refusal)));
+                Err(Stop::Failed(Error::Rejected(rejection))) => {
+                    evaluated.push((queued, Err(rejection)));
                 }
                 Err(Stop::Later) => {
                     self.waiting.push_front(queued);
@@ -184,8 +184,8 @@ impl Writer {
                 }
                 // Nothing of the group is written.
                 Err(Stop::Failed(error)) => {
-                    queued.answer(Err(error.clone()));
-                    refuse(evaluated, &error);
+                    queued.respond(Err(error.clone()));
+                    reject(evaluated, &error);
                     return Ok(());
                 }
             }
@@ -196,7 +196,7 @@ impl Writer {
         match committed {
             Ok(()) => {
                 for (queued, result) in evaluated {
-                    queued.answer(result.map_err(Error::Refused));
+                    queued.respond(result.map_err(Error::Rejected));
                 }
             }
             // The next snapshot shows the other writer, or allows another attempt.
@@ -207,10 +207,10 @@ impl Writer {
             }
             // The feed and the leases may miss a batch. Another term begins without them.
             Err(error @ Error::Unknown { .. }) => {
-                refuse(evaluated, &error);
+                reject(evaluated, &error);
                 return Err(Ended);
             }
-            Err(error) => refuse(evaluated, &error),
+            Err(error) => reject(evaluated, &error),
         }
         Ok(())
     }
@@ -245,9 +245,9 @@ impl Writer {
         Err(unknown)
     }
 
-    fn refuse_all(&mut self, error: &Error) {
+    fn reject_all(&mut self, error: &Error) {
         for queued in self.waiting.drain(..) {
-            queued.answer(Err(error.clone()));
+            queued.respond(Err(error.clone()));
         }
     }
 }
@@ -258,8 +258,8 @@ pub(crate) async fn stopped(stop: &mut watch::Receiver<bool>) {
     drop(stop.wait_for(|stop| *stop).await);
 }
 
-fn refuse(group: Vec<(Queued, Result<Reply, Refusal>)>, error: &Error) {
+fn reject(group: Vec<(Queued, Result<Reply, CommandError>)>, error: &Error) {
     for (queued, _) in group {
-        queued.answer(Err(error.clone()));
+        queued.respond(Err(error.clone()));
     }
 }

@@ -12,7 +12,7 @@ use crate::fields::{Malformed, get_id, get_member, put_id, put_member};
 use crate::identity::MemberId;
 
 /// The largest card.
-pub const CARD_BYTES_MAX: usize = 64 << 10;
+pub const METADATA_BYTES_MAX: usize = 64 << 10;
 /// Members of one cluster.
 pub const MEMBERS_MAX: usize = 64;
 /// Messages of the protocol that one batch can carry.
@@ -20,7 +20,7 @@ pub(crate) const MESSAGES_MAX: usize = 8;
 
 /// Orders the cards of one member. The default is older than any card.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct CardVersion {
+pub(crate) struct MetadataVersion {
     /// The generation of the owner when it published the card.
     pub(crate) generation: u64,
     pub(crate) counter: u64,
@@ -28,8 +28,8 @@ pub(crate) struct CardVersion {
 
 /// The bytes that a member publishes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Card {
-    pub(crate) version: CardVersion,
+pub(crate) struct MemberMetadata {
+    pub(crate) version: MetadataVersion,
     pub(crate) content: Bytes,
 }
 
@@ -40,7 +40,7 @@ pub(crate) struct Entry {
     /// Time since the last sign of life that the sender knows of.
     pub(crate) silent: Duration,
     /// The version of the member's card that the sender has.
-    pub(crate) card: CardVersion,
+    pub(crate) metadata: MetadataVersion,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,7 +51,7 @@ pub(crate) struct Batch {
     /// Messages of the protocol that got no answer over UDP, or the answers to them.
     pub(crate) messages: Vec<Vec<u8>>,
     /// Cards with their owners' addresses.
-    pub(crate) cards: Vec<(Arc<str>, Card)>,
+    pub(crate) metadata_list: Vec<(Arc<str>, MemberMetadata)>,
 }
 
 impl Batch {
@@ -60,11 +60,11 @@ impl Batch {
         let count = |length: usize| u8::try_from(length).map_err(|_| Malformed);
         buffer.put_u8(count(self.others.len())?);
         buffer.put_u8(count(self.messages.len())?);
-        buffer.put_u8(count(self.cards.len())?);
+        buffer.put_u8(count(self.metadata_list.len())?);
         for entry in std::iter::once(&self.sender).chain(&self.others) {
             put_member(&mut buffer, &entry.member)?;
             buffer.put_u32(u32::try_from(entry.silent.as_millis()).unwrap_or(u32::MAX));
-            put_version(&mut buffer, entry.card);
+            put_version(&mut buffer, entry.metadata);
         }
         for message in &self.messages {
             buffer.put_u16(u16::try_from(message.len()).map_err(|_| Malformed)?);
@@ -77,8 +77,8 @@ impl Batch {
     pub(crate) fn decode_members(mut buffer: &[u8]) -> Result<(Self, usize), Malformed> {
         let others = usize::from(buffer.try_get_u8()?);
         let messages = usize::from(buffer.try_get_u8()?);
-        let cards = usize::from(buffer.try_get_u8()?);
-        if others > MEMBERS_MAX || messages > MESSAGES_MAX || cards > MEMBERS_MAX {
+        let metadata_list = usize::from(buffer.try_get_u8()?);
+        if others > MEMBERS_MAX || messages > MESSAGES_MAX || metadata_list > MEMBERS_MAX {
             return Err(Malformed);
         }
         let sender = get_entry(&mut buffer)?;
@@ -87,32 +87,35 @@ impl Batch {
         if buffer.has_remaining() {
             return Err(Malformed);
         }
-        Ok((Self { sender, others, messages, cards: Vec::new() }, cards))
+        Ok((Self { sender, others, messages, metadata_list: Vec::new() }, metadata_list))
     }
 }
 
-pub(crate) fn encode_card(owner: &Arc<str>, card: &Card) -> Result<Vec<u8>, Malformed> {
-    let mut buffer = Vec::with_capacity(card.content.len() + owner.len() + 32);
+pub(crate) fn encode_metadata(
+    owner: &Arc<str>,
+    metadata: &MemberMetadata,
+) -> Result<Vec<u8>, Malformed> {
+    let mut buffer = Vec::with_capacity(metadata.content.len() + owner.len() + 32);
     put_id(
         &mut buffer,
-        &MemberId { address: Arc::clone(owner), generation: card.version.generation },
+        &MemberId { address: Arc::clone(owner), generation: metadata.version.generation },
     )?;
-    buffer.put_u64(card.version.counter);
-    buffer.put_slice(&card.content);
+    buffer.put_u64(metadata.version.counter);
+    buffer.put_slice(&metadata.content);
     Ok(buffer)
 }
 
-pub(crate) fn decode_card(mut buffer: &[u8]) -> Result<(Arc<str>, Card), Malformed> {
+pub(crate) fn decode_metadata(mut buffer: &[u8]) -> Result<(Arc<str>, MemberMetadata), Malformed> {
     let MemberId { address, generation } = get_id(&mut buffer)?;
     let counter = buffer.try_get_u64()?;
-    if buffer.len() > CARD_BYTES_MAX {
+    if buffer.len() > METADATA_BYTES_MAX {
         return Err(Malformed);
     }
-    let version = CardVersion { generation, counter };
-    Ok((address, Card { version, content: Bytes::copy_from_slice(buffer) }))
+    let version = MetadataVersion { generation, counter };
+    Ok((address, MemberMetadata { version, content: Bytes::copy_from_slice(buffer) }))
 }
 
-fn put_version(buffer: &mut Vec<u8>, version: CardVersion) {
+fn put_version(buffer: &mut Vec<u8>, version: MetadataVersion) {
     buffer.put_u64(version.generation);
     buffer.put_u64(version.counter);
 }
@@ -120,8 +123,9 @@ fn put_version(buffer: &mut Vec<u8>, version: CardVersion) {
 fn get_entry(buffer: &mut &[u8]) -> Result<Entry, Malformed> {
     let member = get_member(buffer)?;
     let silent = Duration::from_millis(buffer.try_get_u32()?.into());
-    let card = CardVersion { generation: buffer.try_get_u64()?, counter: buffer.try_get_u64()? };
-    Ok(Entry { member, silent, card })
+    let metadata =
+        MetadataVersion { generation: buffer.try_get_u64()?, counter: buffer.try_get_u64()? };
+    Ok(Entry { member, silent, metadata })
 }
 
 fn get_message(buffer: &mut &[u8]) -> Result<Vec<u8>, Malformed> {

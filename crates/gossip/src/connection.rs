@@ -11,14 +11,14 @@ use thiserror::Error;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
-use crate::batch::{Batch, CARD_BYTES_MAX, decode_card, encode_card};
+use crate::batch::{Batch, METADATA_BYTES_MAX, decode_metadata, encode_metadata};
 use crate::fields::Malformed;
 use crate::frames::{Kind, Sealer};
-use crate::refusals::Refusal;
+use crate::rejections::Rejection;
 
 const RANDOM_BYTES: usize = 16;
 /// A card with its owner's address and the frame around it.
-const FRAME_BYTES_MAX: usize = CARD_BYTES_MAX + 1024;
+const FRAME_BYTES_MAX: usize = METADATA_BYTES_MAX + 1024;
 
 /// Why a connection ended early.
 #[derive(Debug, Error)]
@@ -28,12 +28,12 @@ pub(crate) enum Failure {
     #[error("it closed the connection; its log has the reason")]
     Closed,
     #[error("a frame was refused: {0}")]
-    Refused(Refusal),
+    Rejected(Rejection),
 }
 
 impl From<Malformed> for Failure {
     fn from(_: Malformed) -> Self {
-        Self::Refused(Refusal::Malformed)
+        Self::Rejected(Rejection::Malformed)
     }
 }
 
@@ -92,20 +92,20 @@ impl Connection {
     pub(crate) async fn send(&mut self, batch: &Batch) -> Result<u64, Failure> {
         let mut buffer = Vec::new();
         self.put_frame(&mut buffer, Kind::Members, &batch.encode_members()?);
-        for (owner, card) in &batch.cards {
-            self.put_frame(&mut buffer, Kind::Card, &encode_card(owner, card)?);
+        for (owner, metadata) in &batch.metadata_list {
+            self.put_frame(&mut buffer, Kind::MemberMetadata, &encode_metadata(owner, metadata)?);
         }
         self.stream.write_all(&buffer).await?;
-        Ok(1 + batch.cards.len() as u64)
+        Ok(1 + batch.metadata_list.len() as u64)
     }
 
     /// Returns nothing if the other side closed the connection.
     pub(crate) async fn receive(&mut self) -> Result<Option<Batch>, Failure> {
         let Some(members) = self.get_frame(Kind::Members).await? else { return Ok(None) };
-        let (mut batch, cards) = Batch::decode_members(&members)?;
-        for _ in 0..cards {
-            let card = self.get_frame(Kind::Card).await?.ok_or(Refusal::Malformed);
-            batch.cards.push(decode_card(&card.map_err(Failure::Refused)?)?);
+        let (mut batch, metadata_list) = Batch::decode_members(&members)?;
+        for _ in 0..metadata_list {
+            let metadata = self.get_frame(Kind::MemberMetadata).await?.ok_or(Rejection::Malformed);
+            batch.metadata_list.push(decode_metadata(&metadata.map_err(Failure::Rejected)?)?);
         }
         Ok(Some(batch))
     }
@@ -125,13 +125,13 @@ impl Connection {
             Err(error) => return Err(error.into()),
         };
         if length > FRAME_BYTES_MAX {
-            return Err(Failure::Refused(Refusal::Malformed));
+            return Err(Failure::Rejected(Rejection::Malformed));
         }
         // The buffer grows with the bytes that arrive, not with the length that was sent.
         let mut frame = Vec::new();
         (&mut self.stream).take(length as u64).read_to_end(&mut frame).await?;
         let context = context(&self.random, &mut self.received);
-        self.sealer.open(kind, &context, &frame).map(Some).map_err(Failure::Refused)
+        self.sealer.open(kind, &context, &frame).map(Some).map_err(Failure::Rejected)
     }
 }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::batch::CardVersion;
+use crate::batch::MetadataVersion;
 
 /// The longest pause is this many times the first.
 const PAUSES_MAX: u32 = 5;
@@ -19,7 +19,7 @@ struct Contact {
     is_running: bool,
     batches: u32,
     /// The version of this member's card that the last batch could bring.
-    offered: CardVersion,
+    offered: MetadataVersion,
     failures: u32,
     not_before: Duration,
 }
@@ -42,7 +42,7 @@ impl Contacts {
     }
 
     /// Counts a batch before it is sent, and notes the version of this member's card.
-    pub(crate) fn offer(&mut self, address: &str, version: CardVersion) {
+    pub(crate) fn offer(&mut self, address: &str, version: MetadataVersion) {
         if let Some(contact) = self.by_address.get_mut(address) {
             contact.batches += 1;
             contact.offered = version;
@@ -53,7 +53,7 @@ impl Contacts {
         self.by_address.get(address).is_some_and(|contact| contact.batches < BATCHES_MAX)
     }
 
-    pub(crate) fn offered(&self, address: &str) -> CardVersion {
+    pub(crate) fn offered(&self, address: &str) -> MetadataVersion {
         self.by_address.get(address).map(|contact| contact.offered).unwrap_or_default()
     }
 

@@ -7,14 +7,14 @@ use std::time::Duration;
 use bytes::Buf;
 use foca::{Codec, Incarnation, Member, State};
 
-use crate::batch::{Batch, Card, CardVersion, Entry, MEMBERS_MAX};
+use crate::batch::{Batch, Entry, MEMBERS_MAX, MemberMetadata, MetadataVersion};
 use crate::codec::SwimCodec;
 use crate::effects::{Capture, Ping};
 use crate::fields::get_member;
 use crate::identity::MemberId;
 use crate::peers::{LEFT, Peer, RETENTION};
 use crate::protocol::Protocol;
-use crate::refusals::Refusal;
+use crate::rejections::Rejection;
 
 impl Protocol {
     /// The first batch of a connection that this member made.
@@ -24,9 +24,11 @@ impl Protocol {
         if self.has_left {
             return batch;
         }
-        self.contacts.offer(to, self.card.version);
-        if self.peers.get(to).is_none_or(|peer| peer.has < self.card.version) {
-            batch.cards.push((Arc::clone(&self.foca.identity().address), self.card.clone()));
+        self.contacts.offer(to, self.metadata.version);
+        if self.peers.get(to).is_none_or(|peer| peer.has < self.metadata.version) {
+            batch
+                .metadata_list
+                .push((Arc::clone(&self.foca.identity().address), self.metadata.clone()));
         }
         let is_for_this = |ping: &mut Ping| ping.is_late && *ping.message.to.address == *to;
         if let Some(ping) = self.effects.ping.take_if(is_for_this) {
@@ -36,18 +38,18 @@ impl Protocol {
     }
 
     /// Answers a batch on a connection that another member made.
-    pub(crate) fn answer(&mut self, now: Duration, batch: Batch) -> Batch {
+    pub(crate) fn respond(&mut self, now: Duration, batch: Batch) -> Batch {
         self.set_time(now);
-        let known = versions(&batch);
+        let peer_versions = versions(&batch);
         let sender = batch.sender.member.id().clone();
         self.learn(batch);
-        let mut answer = self.batch();
+        let mut response = self.batch();
         if !self.has_left {
-            answer.cards = self.newer_cards(&known);
+            response.metadata_list = self.newer_metadata(&peer_versions);
             // The answers to its messages use the connection, because UDP may not reach the sender.
-            answer.messages = self.effects.take_messages_to(&sender);
+            response.messages = self.effects.take_messages_to(&sender);
         }
-        answer
+        response
     }
 
     /// Reads the answer on a connection that this member made to `address`. Returns the cards that
@@ -61,19 +63,19 @@ impl Protocol {
         if let Some(seed) = self.seeds.iter_mut().find(|seed| *seed.address == *address) {
             seed.member = Some(Arc::clone(&sender.address));
         }
-        let mut cards = Vec::new();
+        let mut metadata_list = Vec::new();
         if sender != *self.foca.identity() {
             self.check_datagrams(&sender, &batch);
-            let known = versions(&batch);
+            let peer_versions = versions(&batch);
             self.learn(batch);
-            cards = self.newer_cards(&known);
+            metadata_list = self.newer_metadata(&peer_versions);
         }
-        if cards.is_empty() || !self.contacts.may_send_more(address) {
+        if metadata_list.is_empty() || !self.contacts.may_send_more(address) {
             self.end_contact(address, true);
             return None;
         }
-        self.contacts.offer(address, self.card.version);
-        Some(Batch { cards, ..self.batch() })
+        self.contacts.offer(address, self.metadata.version);
+        Some(Batch { metadata_list, ..self.batch() })
     }
 
     /// A connection to `address` failed.
@@ -115,13 +117,13 @@ impl Protocol {
         &self,
         sender: &MemberId,
         message: &'a [u8],
-    ) -> Result<Cow<'a, [u8]>, Refusal> {
+    ) -> Result<Cow<'a, [u8]>, Rejection> {
         let mut rest = message;
-        let _ = SwimCodec.decode_header(&mut rest).map_err(|_| Refusal::Malformed)?;
+        let _ = SwimCodec.decode_header(&mut rest).map_err(|_| Rejection::Malformed)?;
         let header_length = message.len() - rest.len();
         let mut room = MEMBERS_MAX.saturating_sub(self.peers.by_address.len());
         if self.peers.get(&sender.address).is_none() {
-            room = room.checked_sub(1).ok_or(Refusal::TooManyMembers)?;
+            room = room.checked_sub(1).ok_or(Rejection::TooManyMembers)?;
         }
         let Ok(count) = rest.try_get_u16() else { return Ok(Cow::Borrowed(message)) };
         if usize::from(count) <= room {
@@ -130,7 +132,7 @@ impl Protocol {
         let (mut kept, mut kept_count) = (Vec::new(), 0u16);
         for _ in 0..count {
             let before = rest;
-            let member = get_member(&mut rest).map_err(|_| Refusal::Malformed)?;
+            let member = get_member(&mut rest).map_err(|_| Rejection::Malformed)?;
             let is_known = self.peers.get(&member.id().address).is_some();
             if is_known || room > 0 {
                 room -= usize::from(!is_known);
@@ -145,15 +147,15 @@ impl Protocol {
     /// A batch with all members and no cards.
     fn batch(&mut self) -> Batch {
         let id = self.foca.identity().clone();
-        let card = self.card.version;
+        let metadata = self.metadata.version;
         let own = if self.has_left {
             Member::new(id, LEFT, State::Down)
         } else {
             Member::new(id, self.incarnation(), State::Alive)
         };
-        let sender = Entry { member: own, silent: Duration::ZERO, card };
+        let sender = Entry { member: own, silent: Duration::ZERO, metadata };
         let others = if self.has_left { Vec::new() } else { self.entries() };
-        Batch { sender, others, messages: Vec::new(), cards: Vec::new() }
+        Batch { sender, others, messages: Vec::new(), metadata_list: Vec::new() }
     }
 
     fn entries(&self) -> Vec<Entry> {
@@ -161,7 +163,7 @@ impl Protocol {
         let entries = members.filter_map(|member| {
             let peer = self.peers.get(&member.id().address)?;
             let silent = self.effects.now.saturating_sub(peer.heard_at);
-            Some(Entry { member: member.clone(), silent, card: peer.card.version })
+            Some(Entry { member: member.clone(), silent, metadata: peer.metadata.version })
         });
         entries.take(MEMBERS_MAX).collect()
     }
@@ -175,15 +177,21 @@ impl Protocol {
     }
 
     /// Cards that are newer than these versions.
-    fn newer_cards(&self, known: &[(Arc<str>, CardVersion)]) -> Vec<(Arc<str>, Card)> {
+    fn newer_metadata(
+        &self,
+        peer_versions: &[(Arc<str>, MetadataVersion)],
+    ) -> Vec<(Arc<str>, MemberMetadata)> {
         let peers = self.peers.by_address.values();
-        let cards = peers.map(|peer| (&peer.id.address, &peer.card));
-        let own = (&self.foca.identity().address, &self.card);
-        let newer = cards.chain([own]).filter(|(owner, card)| {
-            let version = known.iter().find(|(address, _)| address == *owner);
-            card.version > version.map(|(_, version)| *version).unwrap_or_default()
+        let metadata_list = peers.map(|peer| (&peer.id.address, &peer.metadata));
+        let own = (&self.foca.identity().address, &self.metadata);
+        let newer = metadata_list.chain([own]).filter(|(owner, metadata)| {
+            let version = peer_versions.iter().find(|(address, _)| address == *owner);
+            metadata.version > version.map(|(_, version)| *version).unwrap_or_default()
         });
-        newer.map(|(owner, card)| (Arc::clone(owner), card.clone())).take(MEMBERS_MAX).collect()
+        newer
+            .map(|(owner, metadata)| (Arc::clone(owner), metadata.clone()))
+            .take(MEMBERS_MAX)
+            .collect()
     }
 
     /// Takes over what another member knows.
@@ -191,7 +199,7 @@ impl Protocol {
         if self.has_left {
             return;
         }
-        let Batch { sender, others, messages, cards } = batch;
+        let Batch { sender, others, messages, metadata_list } = batch;
         let own = self.foca.identity().clone();
         let sender_id = sender.member.id().clone();
         if sender_id.address == own.address {
@@ -210,7 +218,7 @@ impl Protocol {
             self.rejoin(claim.generation);
         }
         let has = others.iter().find(|entry| entry.member.id().address == own.address);
-        let has = has.map(|entry| entry.card).unwrap_or_default();
+        let has = has.map(|entry| entry.metadata).unwrap_or_default();
         let entries: Vec<Entry> = [sender].into_iter().chain(others).collect();
         let is_new = |entry: &&Entry| self.peers.find(entry.member.id()).is_none();
         let new: Vec<MemberId> =
@@ -229,8 +237,8 @@ impl Protocol {
                 peer.heard_at = if is_new { heard_at } else { peer.heard_at.max(heard_at) };
             }
         }
-        for (owner, card) in cards {
-            self.peers.store_card(&owner, card);
+        for (owner, metadata) in metadata_list {
+            self.peers.store_metadata(&owner, metadata);
         }
         if let Some(peer) = self.peers.get_mut(&sender_id) {
             peer.has = has;
@@ -264,7 +272,7 @@ impl Protocol {
     }
 }
 
-fn versions(batch: &Batch) -> Vec<(Arc<str>, CardVersion)> {
+fn versions(batch: &Batch) -> Vec<(Arc<str>, MetadataVersion)> {
     let entries = [&batch.sender].into_iter().chain(&batch.others);
-    entries.map(|entry| (Arc::clone(&entry.member.id().address), entry.card)).collect()
+    entries.map(|entry| (Arc::clone(&entry.member.id().address), entry.metadata)).collect()
 }

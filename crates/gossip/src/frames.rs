@@ -12,7 +12,7 @@ use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::digest::{SHA256, digest};
 use ring::rand::{SecureRandom, SystemRandom};
 
-use crate::refusals::Refusal;
+use crate::rejections::Rejection;
 
 /// Bytes of a key.
 pub const KEY_BYTES: usize = 32;
@@ -31,7 +31,7 @@ pub(crate) enum Kind {
     /// The members of a batch.
     Members = 2,
     /// One card.
-    Card = 3,
+    MemberMetadata = 3,
 }
 
 /// Seals and opens the frames of one cluster. The first key seals, all keys open.
@@ -89,26 +89,27 @@ impl Sealer {
         kind: Kind,
         context: &[u8],
         frame: &[u8],
-    ) -> Result<Vec<u8>, Refusal> {
-        let (header, body) = frame.split_first_chunk::<HEADER_BYTES>().ok_or(Refusal::Malformed)?;
+    ) -> Result<Vec<u8>, Rejection> {
+        let (header, body) =
+            frame.split_first_chunk::<HEADER_BYTES>().ok_or(Rejection::Malformed)?;
         let is_sealed = *header == self.header(kind, true);
         if !is_sealed && *header != self.header(kind, false) {
             let [magic, version, ..] = *header;
             let is_ours = (magic, version) == (MAGIC, VERSION);
             let has_label = header.ends_with(&self.label_digest);
             return Err(if is_ours && !has_label {
-                Refusal::OtherCluster
+                Rejection::OtherCluster
             } else {
-                Refusal::Malformed
+                Rejection::Malformed
             });
         }
         match (is_sealed, self.has_keys()) {
             (false, false) => return Ok(body.to_vec()),
-            (false, true) => return Err(Refusal::NotEncrypted),
-            (true, false) => return Err(Refusal::NoKeys),
+            (false, true) => return Err(Rejection::NotEncrypted),
+            (true, false) => return Err(Rejection::NoKeys),
             (true, true) => {}
         }
-        let (nonce, sealed) = body.split_first_chunk::<NONCE_LEN>().ok_or(Refusal::Malformed)?;
+        let (nonce, sealed) = body.split_first_chunk::<NONCE_LEN>().ok_or(Rejection::Malformed)?;
         let authenticated = self.authenticated(header, context);
         for key in &self.keys {
             let mut message = sealed.to_vec();
@@ -120,7 +121,7 @@ impl Sealer {
                 return Ok(message);
             }
         }
-        Err(Refusal::UnknownKey)
+        Err(Rejection::UnknownKey)
     }
 
     fn header(&self, kind: Kind, is_sealed: bool) -> [u8; HEADER_BYTES] {

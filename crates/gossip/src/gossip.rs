@@ -14,7 +14,7 @@ use thiserror::Error;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use crate::batch::CARD_BYTES_MAX;
+use crate::batch::METADATA_BYTES_MAX;
 use crate::frames::{KEY_BYTES, KEYS_MAX, Sealer};
 use crate::identity::{ADDRESS_BYTES_MAX, MemberId};
 use crate::names::Names;
@@ -22,7 +22,7 @@ use crate::node::Node;
 use crate::options::{Options, Timing};
 use crate::peers::PeerState;
 use crate::protocol::Protocol;
-use crate::refusals::{Refusal, Refusals};
+use crate::rejections::{Rejection, Rejections};
 
 /// The longest time in the options.
 const TIME_MAX: Duration = Duration::from_secs(3600);
@@ -46,8 +46,8 @@ pub enum GossipError {
         "the probe timeout must be positive and less than the probe interval, and no time more than an hour"
     )]
     Timing,
-    #[error("a card has at most {CARD_BYTES_MAX} bytes")]
-    CardTooLarge,
+    #[error("a card has at most {METADATA_BYTES_MAX} bytes")]
+    MetadataTooLarge,
     #[error("a key has {KEY_BYTES} bytes, and there are at most {KEYS_MAX}")]
     Keys,
 }
@@ -58,7 +58,7 @@ pub struct PeerView {
     pub address: String,
     pub state: PeerState,
     /// Empty until it arrived.
-    pub card: Bytes,
+    pub metadata: Bytes,
     /// Time since the last sign of life that any member reported.
     pub silent: Duration,
 }
@@ -68,7 +68,7 @@ pub struct PeerView {
 pub struct Statistics {
     pub frames_sent: u64,
     pub frames_received: u64,
-    pub frames_refused: Vec<(Refusal, u64)>,
+    pub frames_rejected: Vec<(Rejection, u64)>,
 }
 
 /// A member that takes part until it is closed or dropped.
@@ -84,11 +84,11 @@ impl Gossip {
     pub fn start(
         options: &Options,
         keys: &[Vec<u8>],
-        card: Vec<u8>,
+        metadata: Vec<u8>,
         on_change: impl Fn() + Send + Sync + 'static,
     ) -> Result<Self, GossipError> {
         let sealer = Sealer::new(&options.label, &keys_of(keys)?);
-        let card = card_of(card)?;
+        let metadata = metadata_of(metadata)?;
         let Timing { probe_interval, probe_timeout, suspicion } = options.timing;
         let longest = probe_interval.max(suspicion);
         if probe_timeout.is_zero() || probe_timeout >= probe_interval || longest > TIME_MAX {
@@ -106,9 +106,9 @@ impl Gossip {
             .build()
             .map_err(start)?;
         let node = Arc::new(Node {
-            protocol: Mutex::new(Protocol::new(id, options.timing, card, random())),
+            protocol: Mutex::new(Protocol::new(id, options.timing, metadata, random())),
             sealer: Mutex::new(Arc::new(sealer)),
-            refusals: Mutex::new(Refusals::default()),
+            rejections: Mutex::new(Rejections::default()),
             frames_sent: AtomicU64::new(0),
             frames_received: AtomicU64::new(0),
             wake: Notify::new(),
@@ -141,9 +141,9 @@ impl Gossip {
     }
 
     /// Replaces this member's card. The others have it after a moment.
-    pub fn publish(&self, card: Vec<u8>) -> Result<(), GossipError> {
-        let card = card_of(card)?;
-        self.node.protocol.lock().publish(card);
+    pub fn publish(&self, metadata: Vec<u8>) -> Result<(), GossipError> {
+        let metadata = metadata_of(metadata)?;
+        self.node.protocol.lock().publish(metadata);
         self.node.wake.notify_one();
         Ok(())
     }
@@ -166,7 +166,7 @@ impl Gossip {
         let view = peers.map(|peer| PeerView {
             address: peer.id.address.to_string(),
             state: peer.state,
-            card: peer.current_card(),
+            metadata: peer.current_metadata(),
             silent: now.saturating_sub(peer.heard_at),
         });
         Ok(view.collect())
@@ -186,7 +186,7 @@ impl Gossip {
         Statistics {
             frames_sent: self.node.frames_sent.load(Ordering::Relaxed),
             frames_received: self.node.frames_received.load(Ordering::Relaxed),
-            frames_refused: self.node.refusals.lock().counts().collect(),
+            frames_rejected: self.node.rejections.lock().counts().collect(),
         }
     }
 
@@ -214,8 +214,12 @@ fn random() -> u64 {
     u64::from_ne_bytes(bytes)
 }
 
-fn card_of(card: Vec<u8>) -> Result<Bytes, GossipError> {
-    if card.len() > CARD_BYTES_MAX { Err(GossipError::CardTooLarge) } else { Ok(card.into()) }
+fn metadata_of(metadata: Vec<u8>) -> Result<Bytes, GossipError> {
+    if metadata.len() > METADATA_BYTES_MAX {
+        Err(GossipError::MetadataTooLarge)
+    } else {
+        Ok(metadata.into())
+    }
 }
 
 fn keys_of(keys: &[Vec<u8>]) -> Result<Vec<[u8; KEY_BYTES]>, GossipError> {

@@ -8,7 +8,7 @@ use foca::{Codec, Header, Member, Message, State};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::batch::{Batch, Card, CardVersion, Entry, MEMBERS_MAX, decode_card};
+use crate::batch::{Batch, Entry, MEMBERS_MAX, MemberMetadata, MetadataVersion, decode_metadata};
 use crate::codec::SwimCodec;
 use crate::frames::{Kind, Sealer};
 use crate::identity::MemberId;
@@ -68,15 +68,21 @@ fn message() -> impl Strategy<Value = Vec<u8>> {
 
 fn batch() -> impl Strategy<Value = Batch> {
     let version = (any::<u64>(), any::<u64>())
-        .prop_map(|(generation, counter)| CardVersion { generation, counter });
-    let entry = (member(), any::<u32>(), version.clone()).prop_map(|(member, silent, card)| {
-        Entry { member, silent: Duration::from_millis(silent.into()), card }
+        .prop_map(|(generation, counter)| MetadataVersion { generation, counter });
+    let entry = (member(), any::<u32>(), version.clone()).prop_map(|(member, silent, metadata)| {
+        Entry { member, silent: Duration::from_millis(silent.into()), metadata }
     });
-    let card = (0..70u64, version).prop_map(|(owner, version)| {
-        (address(owner), Card { version, content: Bytes::from_static(b"card") })
+    let metadata = (0..70u64, version).prop_map(|(owner, version)| {
+        (address(owner), MemberMetadata { version, content: Bytes::from_static(b"card") })
     });
-    (entry.clone(), vec(entry, 0..64), vec(message(), 0..3), vec(card, 0..5))
-        .prop_map(|(sender, others, messages, cards)| Batch { sender, others, messages, cards })
+    (entry.clone(), vec(entry, 0..64), vec(message(), 0..3), vec(metadata, 0..5)).prop_map(
+        |(sender, others, messages, metadata_list)| Batch {
+            sender,
+            others,
+            messages,
+            metadata_list,
+        },
+    )
 }
 
 #[derive(Clone, Debug)]
@@ -84,7 +90,7 @@ enum Input {
     Datagram(u64, Vec<u8>),
     Broken(Vec<u8>, usize, u8),
     Request(Batch),
-    Answer(Batch),
+    Response(Batch),
     Wait(u64),
 }
 
@@ -94,7 +100,7 @@ fn input() -> impl Strategy<Value = Input> {
         (message(), any::<usize>(), any::<u8>())
             .prop_map(|(message, at, byte)| Input::Broken(message, at, byte)),
         batch().prop_map(Input::Request),
-        batch().prop_map(Input::Answer),
+        batch().prop_map(Input::Response),
         (0..10_000u64).prop_map(Input::Wait),
     ]
 }
@@ -118,10 +124,10 @@ proptest! {
                     let _ = protocol.receive(now, &message, authentic);
                 }
                 Input::Request(batch) => {
-                    let answer = protocol.answer(now, batch);
-                    prop_assert!(answer.encode_members().is_ok());
+                    let response = protocol.respond(now, batch);
+                    prop_assert!(response.encode_members().is_ok());
                 }
-                Input::Answer(batch) => {
+                Input::Response(batch) => {
                     protocol.greet(now, "m1:1");
                     protocol.conclude(now, "m1:1", batch);
                     protocol.fail_contact(now, "m1:1");
@@ -142,9 +148,9 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_are_refused_without_a_panic(bytes in vec(any::<u8>(), 0..300)) {
+    fn any_bytes_are_rejected_without_a_panic(bytes in vec(any::<u8>(), 0..300)) {
         let _ = Batch::decode_members(&bytes);
-        let _ = decode_card(&bytes);
+        let _ = decode_metadata(&bytes);
         for keys in [&[][..], &[[1; 32]]] {
             let sealer = Sealer::new("label", keys);
             prop_assert!(sealer.open(Kind::Message, &[], &bytes).is_err());
@@ -152,14 +158,14 @@ proptest! {
     }
 
     #[test]
-    fn a_changed_frame_is_refused(message in vec(any::<u8>(), 0..50), at: usize, bit in 0..8u32) {
+    fn a_changed_frame_is_rejected(message in vec(any::<u8>(), 0..50), at: usize, bit in 0..8u32) {
         let sealer = Sealer::new("label", &[[1; 32], [2; 32]]);
-        let mut frame = sealer.seal(Kind::Card, b"context", &message);
-        prop_assert_eq!(sealer.open(Kind::Card, b"context", &frame), Ok(message));
+        let mut frame = sealer.seal(Kind::MemberMetadata, b"context", &message);
+        prop_assert_eq!(sealer.open(Kind::MemberMetadata, b"context", &frame), Ok(message));
         prop_assert!(sealer.open(Kind::Members, b"context", &frame).is_err());
-        prop_assert!(sealer.open(Kind::Card, b"another", &frame).is_err());
+        prop_assert!(sealer.open(Kind::MemberMetadata, b"another", &frame).is_err());
         let at = at % frame.len();
         frame[at] ^= 1u8 << bit;
-        prop_assert!(sealer.open(Kind::Card, b"context", &frame).is_err());
+        prop_assert!(sealer.open(Kind::MemberMetadata, b"context", &frame).is_err());
     }
 }

@@ -25,15 +25,15 @@ mod node;
 mod options;
 mod peers;
 mod protocol;
-mod refusals;
+mod rejections;
 mod rejoin;
 #[cfg(test)]
 mod simulation;
 mod window;
 
-pub use batch::{CARD_BYTES_MAX, MEMBERS_MAX};
+pub use batch::{MEMBERS_MAX, METADATA_BYTES_MAX};
 pub use frames::{KEY_BYTES, KEYS_MAX};
 pub use gossip::{Gossip, GossipError, PeerView, Statistics};
 pub use options::{Options, Timing};
 pub use peers::PeerState;
-pub use refusals::Refusal;
+pub use rejections::Rejection;

@@ -16,7 +16,7 @@ use crate::connection::{Connection, Failure, Side};
 use crate::frames::{Kind, Sealer};
 use crate::names::Names;
 use crate::protocol::{Action, Protocol};
-use crate::refusals::{Refusal, Refusals};
+use crate::rejections::{Rejection, Rejections};
 
 /// Longer datagrams are cut, and then refused.
 const DATAGRAM_BYTES_MAX: usize = 2048;
@@ -36,7 +36,7 @@ const SILENT_MAX: usize = 256;
 pub(crate) struct Node {
     pub(crate) protocol: Mutex<Protocol>,
     pub(crate) sealer: Mutex<Arc<Sealer>>,
-    pub(crate) refusals: Mutex<Refusals>,
+    pub(crate) rejections: Mutex<Rejections>,
     pub(crate) frames_sent: AtomicU64,
     pub(crate) frames_received: AtomicU64,
     /// Ends a wait of the thread after a call changed the protocol.
@@ -130,7 +130,7 @@ impl Node {
             });
             self.count_received(1);
             if let Err(reason) = received {
-                self.refuse(from.ip(), reason);
+                self.reject(from.ip(), reason);
             }
         }
     }
@@ -170,10 +170,10 @@ impl Node {
         let mut next = Some(self.protocol.lock().greet(self.now(), to));
         while let Some(batch) = next {
             self.frames_sent.fetch_add(connection.send(&batch).await?, Ordering::Relaxed);
-            let Some(answer) = self.receive_batch(&mut connection, from).await? else {
+            let Some(response) = self.receive_batch(&mut connection, from).await? else {
                 return Err(Failure::Closed);
             };
-            next = self.protocol.lock().conclude(self.now(), to, answer);
+            next = self.protocol.lock().conclude(self.now(), to, response);
             self.wake.notify_one();
         }
         Ok(())
@@ -200,9 +200,9 @@ impl Node {
         let sealer = Arc::clone(&self.sealer.lock());
         let mut connection = Connection::open(stream, Side::Server, sealer).await?;
         while let Some(batch) = self.receive_batch(&mut connection, from.ip()).await? {
-            let answer = self.protocol.lock().answer(self.now(), batch);
+            let response = self.protocol.lock().respond(self.now(), batch);
             self.wake.notify_one();
-            self.frames_sent.fetch_add(connection.send(&answer).await?, Ordering::Relaxed);
+            self.frames_sent.fetch_add(connection.send(&response).await?, Ordering::Relaxed);
         }
         Ok(())
     }
@@ -214,11 +214,11 @@ impl Node {
     ) -> Result<Option<crate::batch::Batch>, Failure> {
         let received = connection.receive().await;
         match &received {
-            Ok(Some(batch)) => self.count_received(1 + batch.cards.len() as u64),
+            Ok(Some(batch)) => self.count_received(1 + batch.metadata_list.len() as u64),
             Ok(None) | Err(Failure::Io(_) | Failure::Closed) => {}
-            Err(Failure::Refused(reason)) => {
+            Err(Failure::Rejected(reason)) => {
                 self.count_received(1);
-                self.refuse(from, *reason);
+                self.reject(from, *reason);
             }
         }
         received
@@ -228,8 +228,8 @@ impl Node {
         self.frames_received.fetch_add(frames, Ordering::Relaxed);
     }
 
-    fn refuse(&self, from: IpAddr, reason: Refusal) {
-        if self.refusals.lock().count(from, reason, self.now()) {
+    fn reject(&self, from: IpAddr, reason: Rejection) {
+        if self.rejections.lock().count(from, reason, self.now()) {
             tracing::warn!(%from, %reason, "a gossip frame was refused; more are only counted");
         }
     }

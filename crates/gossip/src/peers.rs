@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use foca::{Incarnation, Member, State};
 
-use crate::batch::{Card, CardVersion, MEMBERS_MAX};
+use crate::batch::{MEMBERS_MAX, MemberMetadata, MetadataVersion};
 use crate::identity::MemberId;
 use crate::window::Window;
 
@@ -54,9 +54,9 @@ pub(crate) struct Peer {
     pub(crate) state: PeerState,
     /// The last sign of life that any member reported.
     pub(crate) heard_at: Duration,
-    pub(crate) card: Card,
+    pub(crate) metadata: MemberMetadata,
     /// The version of this member's card that the peer has.
-    pub(crate) has: CardVersion,
+    pub(crate) has: MetadataVersion,
     pub(crate) window: Window,
     /// Probes in a row that only TCP delivered.
     pub(crate) datagrams_lost: u32,
@@ -73,9 +73,9 @@ impl Peer {
     }
 
     /// The card of the member's current life; empty until it arrives.
-    pub(crate) fn current_card(&self) -> Bytes {
-        let is_current = self.card.version.generation >= self.id.generation;
-        if is_current { self.card.content.clone() } else { Bytes::new() }
+    pub(crate) fn current_metadata(&self) -> Bytes {
+        let is_current = self.metadata.version.generation >= self.id.generation;
+        if is_current { self.metadata.content.clone() } else { Bytes::new() }
     }
 }
 
@@ -113,7 +113,7 @@ impl Peers {
             let is_new = peer.id != *id;
             if is_new {
                 peer.id = id.clone();
-                peer.has = CardVersion::default();
+                peer.has = MetadataVersion::default();
                 peer.window = Window::default();
                 if state.is_active() {
                     peer.heard_at = now;
@@ -129,8 +129,8 @@ impl Peers {
             id: id.clone(),
             state,
             heard_at: now,
-            card: Card::default(),
-            has: CardVersion::default(),
+            metadata: MemberMetadata::default(),
+            has: MetadataVersion::default(),
             window: Window::default(),
             datagrams_lost: 0,
         };
@@ -140,11 +140,11 @@ impl Peers {
     }
 
     /// Stores a card if it is newer and its owner is known.
-    pub(crate) fn store_card(&mut self, owner: &str, card: Card) {
+    pub(crate) fn store_metadata(&mut self, owner: &str, metadata: MemberMetadata) {
         if let Some(peer) = self.by_address.get_mut(owner)
-            && card.version > peer.card.version
+            && metadata.version > peer.metadata.version
         {
-            peer.card = card;
+            peer.metadata = metadata;
             self.changes += 1;
         }
     }

@@ -17,14 +17,14 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use crate::batch::{Card, CardVersion, MEMBERS_MAX};
+use crate::batch::{MEMBERS_MAX, MemberMetadata, MetadataVersion};
 use crate::codec::SwimCodec;
 use crate::contacts::Contacts;
 use crate::effects::Effects;
 use crate::identity::MemberId;
 use crate::options::Timing;
 use crate::peers::{Peer, PeerState, Peers};
-use crate::refusals::Refusal;
+use crate::rejections::Rejection;
 use crate::rejoin::Rejoins;
 
 /// The largest message of the protocol. With the frame around it, it fits into one packet.
@@ -64,7 +64,7 @@ pub(crate) struct Protocol {
     pub(crate) peers: Peers,
     pub(crate) contacts: Contacts,
     pub(crate) seeds: Vec<Seed>,
-    pub(crate) card: Card,
+    pub(crate) metadata: MemberMetadata,
     pub(crate) has_left: bool,
     pub(crate) timing: Timing,
     pub(crate) rejoins: Rejoins,
@@ -77,16 +77,16 @@ pub(crate) struct Protocol {
 }
 
 impl Protocol {
-    pub(crate) fn new(id: MemberId, timing: Timing, card: Bytes, seed: u64) -> Self {
+    pub(crate) fn new(id: MemberId, timing: Timing, metadata: Bytes, seed: u64) -> Self {
         let mut rng = SmallRng::seed_from_u64(seed);
-        let version = CardVersion { generation: id.generation, counter: 1 };
+        let version = MetadataVersion { generation: id.generation, counter: 1 };
         Self {
             foca: Foca::new(id, config(&timing), SmallRng::from_rng(&mut rng), SwimCodec),
             effects: Effects::new(START),
             peers: Peers::default(),
             contacts: Contacts::default(),
             seeds: Vec::new(),
-            card: Card { version, content: card },
+            metadata: MemberMetadata { version, content: metadata },
             has_left: false,
             timing,
             rejoins: Rejoins::default(),
@@ -160,16 +160,16 @@ impl Protocol {
         now: Duration,
         message: &[u8],
         is_authentic: bool,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), Rejection> {
         self.set_time(now);
-        let (number, content) = message.split_first_chunk().ok_or(Refusal::Malformed)?;
+        let (number, content) = message.split_first_chunk().ok_or(Rejection::Malformed)?;
         let number = u64::from_be_bytes(*number);
-        let sender = SwimCodec.decode_header(content).map_err(|_| Refusal::Malformed)?.src;
+        let sender = SwimCodec.decode_header(content).map_err(|_| Rejection::Malformed)?.src;
         let is_repeated = |peer: &mut Peer| !peer.window.accept(number);
         let known = self.peers.get_mut(&sender);
         let is_known = known.is_some();
         if is_authentic && known.is_some_and(is_repeated) {
-            return Err(Refusal::Repeated);
+            return Err(Rejection::Repeated);
         }
         self.handle(content)?;
         if let Some(peer) = self.peers.get_mut(&sender) {
@@ -182,11 +182,11 @@ impl Protocol {
     }
 
     /// Passes a message to foca. It is a sign of life of its sender.
-    pub(crate) fn handle(&mut self, message: &[u8]) -> Result<(), Refusal> {
+    pub(crate) fn handle(&mut self, message: &[u8]) -> Result<(), Rejection> {
         if self.has_left {
             return Ok(());
         }
-        let header = SwimCodec.decode_header(message).map_err(|_| Refusal::Malformed)?;
+        let header = SwimCodec.decode_header(message).map_err(|_| Rejection::Malformed)?;
         if header.src.address == self.foca.identity().address {
             self.count_claim();
             return Ok(());
@@ -201,7 +201,7 @@ impl Protocol {
         self.observe();
         handled.map_err(|error| {
             tracing::debug!(%error, from = %header.src.address, "a gossip message was refused");
-            Refusal::Malformed
+            Rejection::Malformed
         })?;
         if matches!(header.message, Message::Ack(_)) {
             self.effects.ping.take_if(|ping| ping.message.to == header.src);
@@ -216,8 +216,9 @@ impl Protocol {
     /// Publishes a new card.
     pub(crate) fn publish(&mut self, content: Bytes) {
         let generation = self.foca.identity().generation;
-        let counter = self.card.version.counter + 1;
-        self.card = Card { version: CardVersion { generation, counter }, content };
+        let counter = self.metadata.version.counter + 1;
+        self.metadata =
+            MemberMetadata { version: MetadataVersion { generation, counter }, content };
     }
 
     /// Replaces the addresses to join.
@@ -240,8 +241,8 @@ impl Protocol {
             }
         }
         // Other members compare the card with that of an earlier life.
-        if self.card.version.generation != own.generation {
-            self.card.version.generation = own.generation;
+        if self.metadata.version.generation != own.generation {
+            self.metadata.version.generation = own.generation;
         }
     }
 
@@ -286,15 +287,15 @@ impl Protocol {
     fn make_contacts(&mut self) {
         let late = self.effects.ping.as_ref().filter(|ping| ping.is_late);
         let late = late.map(|ping| &ping.message.to);
-        let wanted = self.peers.by_address.values().filter(|peer| {
+        let selected = self.peers.by_address.values().filter(|peer| {
             peer.state == PeerState::Suspect
                 || peer.state == PeerState::Alive
-                    && (peer.has < self.card.version || late == Some(&peer.id))
+                    && (peer.has < self.metadata.version || late == Some(&peer.id))
         });
-        let wanted = wanted.map(|peer| &peer.id.address);
+        let selected = selected.map(|peer| &peer.id.address);
         let unknown = self.seeds.iter().filter(|seed| !self.is_joined(seed));
         let unknown = unknown.map(|seed| &seed.address);
-        let addresses: Vec<Arc<str>> = wanted.chain(unknown).cloned().collect();
+        let addresses: Vec<Arc<str>> = selected.chain(unknown).cloned().collect();
         for address in addresses {
             self.contact(&address);
         }

@@ -79,8 +79,8 @@ mod tests {
         protocol.join(vec!["alias:1".into()]);
         assert_eq!(protocol.advance(Duration::ZERO).len(), 1);
         let greeting = protocol.greet(Duration::ZERO, "alias:1");
-        let answer = protocol.answer(Duration::ZERO, greeting);
-        assert_eq!(protocol.conclude(Duration::ZERO, "alias:1", answer), None);
+        let response = protocol.respond(Duration::ZERO, greeting);
+        assert_eq!(protocol.conclude(Duration::ZERO, "alias:1", response), None);
         assert_eq!(protocol.rejoins.claims, 0);
         assert!(protocol.advance(Duration::from_millis(400)).is_empty(), "it is joined");
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use decube_gossip::{Gossip, GossipError, Options, PeerState, PeerView, Refusal, Timing};
+use decube_gossip::{Gossip, GossipError, Options, PeerState, PeerView, Rejection, Timing};
 use parking_lot::{Condvar, Mutex};
 
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -11,14 +11,14 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Counts changes, for waiting.
 #[derive(Default)]
-struct Changes {
+struct ChangeCounter {
     count: Mutex<u64>,
     changed: Condvar,
 }
 
 struct Member {
     gossip: Gossip,
-    changes: Arc<Changes>,
+    changes: Arc<ChangeCounter>,
 }
 
 fn options(advertise: &str, generation: u64) -> Options {
@@ -35,8 +35,8 @@ fn options(advertise: &str, generation: u64) -> Options {
     }
 }
 
-fn start_with(options: &Options, keys: &[Vec<u8>], card: &str) -> Member {
-    let changes = Arc::new(Changes::default());
+fn start_with(options: &Options, keys: &[Vec<u8>], metadata: &str) -> Member {
+    let changes = Arc::new(ChangeCounter::default());
     let on_change = {
         let changes = Arc::clone(&changes);
         move || {
@@ -44,12 +44,12 @@ fn start_with(options: &Options, keys: &[Vec<u8>], card: &str) -> Member {
             changes.changed.notify_all();
         }
     };
-    let gossip = Gossip::start(options, keys, card.into(), on_change).expect("it starts");
+    let gossip = Gossip::start(options, keys, metadata.into(), on_change).expect("it starts");
     Member { gossip, changes }
 }
 
-fn start(keys: &[Vec<u8>], card: &str) -> Member {
-    start_with(&options("127.0.0.1:0", 1), keys, card)
+fn start(keys: &[Vec<u8>], metadata: &str) -> Member {
+    start_with(&options("127.0.0.1:0", 1), keys, metadata)
 }
 
 impl Member {
@@ -62,10 +62,10 @@ impl Member {
     }
 
     /// Waits until frames were refused for this reason.
-    fn wait_for_refusal(&self, reason: Refusal) {
+    fn wait_for_rejection(&self, reason: Rejection) {
         let mut count = self.changes.count.lock();
         let mut tries = 0;
-        while self.refused(reason) == 0 {
+        while self.rejected(reason) == 0 {
             // Nothing announces a refusal.
             self.changes.changed.wait_for(&mut count, LOOK_INTERVAL);
             tries += 1;
@@ -74,29 +74,30 @@ impl Member {
     }
 
     /// Waits until the peers are as wanted.
-    fn wait(&self, what: &str, is_wanted: impl Fn(&[PeerView]) -> bool) {
+    fn wait(&self, what: &str, matches_filter: impl Fn(&[PeerView]) -> bool) {
         let mut count = self.changes.count.lock();
-        while !is_wanted(&self.peers()) {
+        while !matches_filter(&self.peers()) {
             let waited = self.changes.changed.wait_for(&mut count, PATIENCE);
             assert!(!waited.timed_out(), "{what}: {:?}", self.peers());
         }
     }
 
-    fn wait_for_card(&self, card: &str) {
-        let is_wanted = |peers: &[PeerView]| peers.iter().any(|peer| peer.card == card.as_bytes());
-        self.wait(card, is_wanted);
+    fn wait_for_metadata(&self, metadata: &str) {
+        let matches_filter =
+            |peers: &[PeerView]| peers.iter().any(|peer| peer.metadata == metadata.as_bytes());
+        self.wait(metadata, matches_filter);
     }
 
-    fn refused(&self, reason: Refusal) -> u64 {
-        let refused = self.gossip.statistics().frames_refused;
-        refused.into_iter().filter(|(known, _)| *known == reason).map(|(_, count)| count).sum()
+    fn rejected(&self, reason: Rejection) -> u64 {
+        let rejected = self.gossip.statistics().frames_rejected;
+        rejected.into_iter().filter(|(known, _)| *known == reason).map(|(_, count)| count).sum()
     }
 }
 
 #[test]
-fn members_exchange_cards_and_see_who_left() {
+fn members_exchange_metadata_and_see_who_left() {
     let key = vec![7; 32];
-    let members = ["a", "b", "c"].map(|card| start(std::slice::from_ref(&key), card));
+    let members = ["a", "b", "c"].map(|metadata| start(std::slice::from_ref(&key), metadata));
     let [a, b, c] = &members;
     b.gossip.join(vec![a.address()]);
     c.gossip.join(vec![a.address(), c.address()]);
@@ -105,10 +106,10 @@ fn members_exchange_cards_and_see_who_left() {
             peers.len() == 2 && peers.iter().all(|peer| peer.state == PeerState::Alive)
         });
     }
-    b.wait_for_card("c");
+    b.wait_for_metadata("c");
     c.gossip.publish("new".into()).unwrap();
-    a.wait_for_card("new");
-    b.wait_for_card("new");
+    a.wait_for_metadata("new");
+    b.wait_for_metadata("new");
     let left = c.address();
     c.gossip.close();
     for member in [a, b] {
@@ -120,11 +121,11 @@ fn members_exchange_cards_and_see_who_left() {
 
 #[test]
 fn members_are_found_by_host_name() {
-    let [a, b] = ["a", "b"].map(|card| start_with(&options("localhost:0", 1), &[], card));
+    let [a, b] = ["a", "b"].map(|metadata| start_with(&options("localhost:0", 1), &[], metadata));
     let name = format!("localhost:{}", a.gossip.local_address().port());
     b.gossip.join(vec![name.clone(), "no port".into()]);
-    a.wait_for_card("b");
-    b.wait("named", |peers| peers.iter().any(|peer| peer.address == name && peer.card == "a"));
+    a.wait_for_metadata("b");
+    b.wait("named", |peers| peers.iter().any(|peer| peer.address == name && peer.metadata == "a"));
 }
 
 #[test]
@@ -138,7 +139,7 @@ fn a_port_in_use_is_named() {
 }
 
 #[test]
-fn frames_of_strangers_are_refused_with_the_reason() {
+fn frames_of_strangers_are_rejected_with_the_reason() {
     let (key, other) = (vec![1; 32], vec![2; 32]);
     let member = start(std::slice::from_ref(&key), "member");
     let plain = start(&[], "plain");
@@ -146,15 +147,15 @@ fn frames_of_strangers_are_refused_with_the_reason() {
     let elsewhere = Options { label: "elsewhere".into(), ..options("127.0.0.1:0", 1) };
     let elsewhere = start_with(&elsewhere, &[key], "elsewhere");
     for (stranger, reason) in [
-        (&plain, Refusal::NotEncrypted),
-        (&foreign, Refusal::UnknownKey),
-        (&elsewhere, Refusal::OtherCluster),
+        (&plain, Rejection::NotEncrypted),
+        (&foreign, Rejection::UnknownKey),
+        (&elsewhere, Rejection::OtherCluster),
     ] {
         stranger.gossip.join(vec![member.address()]);
-        member.wait_for_refusal(reason);
+        member.wait_for_rejection(reason);
         assert!(stranger.peers().is_empty());
     }
     member.gossip.join(vec![plain.address()]);
-    plain.wait_for_refusal(Refusal::NoKeys);
+    plain.wait_for_rejection(Rejection::NoKeys);
     assert!(member.peers().is_empty());
 }

@@ -41,7 +41,7 @@ macro_rules! on_every_engine {
 on_every_engine! {
     timestamps_grow,
     a_snapshot_never_changes,
-    a_batch_is_refused_if_a_key_was_written_after_its_timestamp,
+    a_batch_is_rejected_if_a_key_was_written_after_its_timestamp,
     scans_return_pages_in_order,
     deleted_keys_are_absent,
     concurrent_changes_are_not_lost,
@@ -108,7 +108,7 @@ async fn a_snapshot_never_changes(engine: Engine) {
     }
 }
 
-async fn a_batch_is_refused_if_a_key_was_written_after_its_timestamp(engine: Engine) {
+async fn a_batch_is_rejected_if_a_key_was_written_after_its_timestamp(engine: Engine) {
     write(&engine, vec![put("a", "1")]).await;
     let prepared = engine.timestamp().await.unwrap();
     write(&engine, vec![put("a", "2")]).await;

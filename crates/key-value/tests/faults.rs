@@ -47,8 +47,8 @@ async fn keys_are_found_after_regions_split_and_change_their_leaders() {
         let found = engine.scan(all, at).await.unwrap();
         assert!(found.iter().map(|(key, _)| key).eq(&keys), "{} keys", found.len());
         assert!(found.iter().all(|(_, found)| *found == value));
-        let wanted = keys.iter().map(|key| key.clone().into()).collect();
-        let found = engine.get(wanted, at).await.unwrap();
+        let requested = keys.iter().map(|key| key.clone().into()).collect();
+        let found = engine.get(requested, at).await.unwrap();
         assert!(found.iter().all(|found| found.as_ref().is_some_and(|found| *found == value)));
     }
     assert_eq!(cluster.control("regions"), "11");
@@ -56,7 +56,7 @@ async fn keys_are_found_after_regions_split_and_change_their_leaders() {
 
 #[tokio::test]
 #[ignore = "needs the stand-in for TiKV"]
-async fn lost_answers_and_refused_calls_are_repeated() {
+async fn lost_responses_and_rejected_calls_are_repeated() {
     let cluster = StandIn::start();
     let engine = cluster.client(TIMEOUT);
     write(&engine, "a", "0").await.unwrap();
@@ -74,7 +74,7 @@ async fn lost_answers_and_refused_calls_are_repeated() {
 
 #[tokio::test]
 #[ignore = "needs the stand-in for TiKV"]
-async fn a_commit_without_any_answer_is_unknown_and_a_later_read_decides() {
+async fn a_commit_without_any_response_is_unknown_and_a_later_read_decides() {
     let cluster = StandIn::start();
     write(&cluster.client(TIMEOUT), "a", "0").await.unwrap();
     for (fault, expected) in [("lose", "lose"), ("refuse", "lose")] {
@@ -116,7 +116,7 @@ async fn a_writer_that_was_overtaken_cannot_commit() {
 
 #[tokio::test]
 #[ignore = "needs the stand-in for TiKV"]
-async fn a_cluster_that_does_not_answer_is_reported_in_time() {
+async fn a_cluster_that_does_not_respond_is_reported_in_time() {
     let cluster = StandIn::start();
     let engine = cluster.client(Duration::from_secs(1));
     write(&engine, "a", "0").await.unwrap();

@@ -48,7 +48,7 @@ impl PyDump {
             Some(open) => open.dump.take(bytes_max),
             None => Err(closed()),
         });
-        let bytes = taken.map_err(|error| errors::refused(&error, 0))?;
+        let bytes = taken.map_err(|error| errors::rejected(&error, 0))?;
         Ok(PyBytes::new(py, &bytes))
     }
 
@@ -61,7 +61,7 @@ impl PyDump {
         let dump = self.dump.get()?;
         let part = py.detach(|| {
             let mut open = dump.lock();
-            let Open { dump, parts } = open.as_mut().ok_or_else(|| Stopped::Refused(closed()))?;
+            let Open { dump, parts } = open.as_mut().ok_or_else(|| Stopped::Rejected(closed()))?;
             let file = OpenOptions::new().write(true).open(path).map_err(Stopped::Io)?;
             let parts = match parts {
                 Some(parts) => parts,
@@ -75,14 +75,14 @@ impl PyDump {
             })
         });
         let Part { bytes, sha256, last } =
-            part.map_err(|stopped| errors::stopped(stopped, |error| errors::refused(error, 0)))?;
+            part.map_err(|stopped| errors::stopped(stopped, |error| errors::rejected(error, 0)))?;
         Ok((bytes, hexadecimal(sha256), last))
     }
 
     fn sha256(&self, py: Python<'_>) -> PyResult<String> {
         let dump = self.dump.get()?;
         let sha256 = py.detach(|| dump.lock().as_ref()?.parts.as_ref().map(PartsWriter::sha256));
-        sha256.map(hexadecimal).ok_or_else(|| errors::refused(&closed(), 0))
+        sha256.map(hexadecimal).ok_or_else(|| errors::rejected(&closed(), 0))
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<()> {

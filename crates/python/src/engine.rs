@@ -12,18 +12,18 @@ use decube_engine::{
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList};
 
-use crate::bell::Bell;
 use crate::convert::{self, TxnArguments};
 use crate::dump::PyDump;
 use crate::errors;
 use crate::inbox::{Inbox, WatchNotice};
 use crate::installer::PyDumpInstaller;
 use crate::listener::PyEtcdListener;
+use crate::notifier::Notifier;
 use crate::options::{EngineOptions, ListenerOptions};
 use crate::owned::Owned;
 use crate::pages;
 use crate::purge::Purger;
-use crate::range::PyRangeAnswer;
+use crate::range::PyRangeResponse;
 use crate::replication::{MemberOptions, PyReplication, Started};
 use crate::watch::PyWatch;
 
@@ -50,7 +50,7 @@ impl PyEngine {
     fn running(&self) -> PyResult<&Running> {
         let running = self.running.get()?;
         if running.closed.load(Ordering::Relaxed) {
-            return Err(self.refused(&Error::Closed));
+            return Err(self.rejected(&Error::Closed));
         }
         Ok(running)
     }
@@ -58,11 +58,11 @@ impl PyEngine {
     fn submit(&self, py: Python<'_>, ticket: u64, command: Command) -> PyResult<()> {
         let running = self.running()?;
         py.detach(|| running.engine.submit(command, &running.mailbox, ticket))
-            .map_err(|error| self.refused(&error))
+            .map_err(|error| self.rejected(&error))
     }
 
-    fn refused(&self, error: &Error) -> PyErr {
-        errors::refused(error, self.request_bytes_max)
+    fn rejected(&self, error: &Error) -> PyErr {
+        errors::rejected(error, self.request_bytes_max)
     }
 }
 
@@ -73,11 +73,11 @@ impl PyEngine {
         let request_bytes_max = options.request_bytes_max;
         let options = options.into_core()?;
         pages::take_small_ones();
-        let bell = Bell::new()
+        let notifier = Notifier::new()
             .map_err(|error| errors::io_failed_at("cannot make a socket pair", &error))?;
         let purger = Purger::start()
             .map_err(|error| errors::io_failed_at("cannot start a thread", &error))?;
-        let inbox = Arc::new(Inbox::new(bell));
+        let inbox = Arc::new(Inbox::new(notifier));
         let mailbox: Arc<dyn Mailbox> = Arc::clone(&inbox) as Arc<dyn Mailbox>;
         let engine =
             py.detach(|| Engine::open(options)).map_err(|error| errors::not_opened(&error))?;
@@ -88,14 +88,14 @@ impl PyEngine {
     }
 
     fn fileno(&self) -> PyResult<RawFd> {
-        Ok(self.running.get()?.inbox.bell().descriptor())
+        Ok(self.running.get()?.inbox.notifier().descriptor())
     }
 
     fn take<'py>(&self, py: Python<'py>) -> PyResult<(Bound<'py, PyList>, Vec<u64>)> {
         let inbox = &self.running.get()?.inbox;
         let waiting = py.detach(|| inbox.take());
-        let answers = convert::answers(py, waiting.answers, self.request_bytes_max)?;
-        Ok((answers, waiting.watches))
+        let responses = convert::responses(py, waiting.responses, self.request_bytes_max)?;
+        Ok((responses, waiting.watches))
     }
 
     #[expect(clippy::too_many_arguments, reason = "plain arguments cross cheapest on a hot path")]
@@ -108,7 +108,7 @@ impl PyEngine {
         revision: i64,
         keys_only: bool,
         count_only: bool,
-    ) -> PyResult<PyRangeAnswer> {
+    ) -> PyResult<PyRangeResponse> {
         let running = self.running()?;
         let request = RangeRequest {
             range: key_range(key, end),
@@ -120,8 +120,8 @@ impl PyEngine {
         };
         let result = py.detach(|| running.engine.range(&request));
         result
-            .map(|result| PyRangeAnswer::new(result, keys_only))
-            .map_err(|error| self.refused(&error))
+            .map(|result| PyRangeResponse::new(result, keys_only))
+            .map_err(|error| self.rejected(&error))
     }
 
     #[pyo3(signature = (ticket, compares, success, failure, beyond_quota = false))]
@@ -170,7 +170,7 @@ impl PyEngine {
         let running = self.running()?;
         let status = py
             .detach(|| running.engine.lease_status(LeaseId(lease_id), with_keys))
-            .map_err(|error| self.refused(&error))?;
+            .map_err(|error| self.rejected(&error))?;
         let keys = status.keys.iter().map(|key| PyBytes::new(py, key)).collect();
         Ok((status.remaining_ttl_s, status.granted_ttl_s, keys))
     }
@@ -216,7 +216,7 @@ impl PyEngine {
         let running = self.running()?;
         let hash = py
             .detach(|| running.engine.hash_kv(Revision(revision)))
-            .map_err(|error| self.refused(&error))?;
+            .map_err(|error| self.rejected(&error))?;
         Ok((hash.hash, hash.hash_revision.0, hash.compact_revision.0, hash.revision.0))
     }
 
@@ -243,15 +243,15 @@ impl PyEngine {
                 let created = stream.create(request);
                 Ok((stream, created))
             })
-            .map_err(|error| self.refused(&error))?;
+            .map_err(|error| self.rejected(&error))?;
         match created {
             Ok((_, revision)) => Ok(PyWatch::new(id, revision.0, stream)),
-            Err(refusal) => {
+            Err(rejection) => {
                 let status = py.detach(|| {
                     drop(stream);
                     running.engine.status()
                 });
-                Err(errors::watch_refused(refusal, status.compact_revision.0))
+                Err(errors::watch_rejected(rejection, status.compact_revision.0))
             }
         }
     }
@@ -264,7 +264,7 @@ impl PyEngine {
     fn open_dump(&self, py: Python<'_>, history: bool) -> PyResult<PyDump> {
         let running = self.running()?;
         let dump = py.detach(|| running.engine.dump(history));
-        dump.map(PyDump::new).map_err(|error| self.refused(&error))
+        dump.map(PyDump::new).map_err(|error| self.rejected(&error))
     }
 
     fn open_installer(&self, py: Python<'_>, mode: &str) -> PyResult<PyDumpInstaller> {

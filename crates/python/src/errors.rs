@@ -2,9 +2,11 @@
 
 use std::io;
 
-use decube_engine::{DumpError, Error, InstallError, OfflineError, OpenError, Point, WatchRefused};
+use decube_engine::{
+    DumpError, Error, InstallError, OfflineError, OpenError, Point, WatchRejection,
+};
 use decube_etcd_api::{FrontEndError, ServeError};
-use decube_gossip::{CARD_BYTES_MAX, GossipError};
+use decube_gossip::{GossipError, METADATA_BYTES_MAX};
 use decube_replication::{CopyError, StartError};
 use decube_snapshot::Stopped;
 use pyo3::PyErrArguments;
@@ -62,11 +64,11 @@ pub(crate) fn of_system(error: &io::Error) -> PyErr {
     PyOSError::new_err((number, reason.to_owned()))
 }
 
-/// Files that were not read or written completely; `refused` converts the error of the dump.
-pub(crate) fn stopped<E>(stopped: Stopped<E>, refused: impl FnOnce(&E) -> PyErr) -> PyErr {
+/// Files that were not read or written completely; `rejected` converts the error of the dump.
+pub(crate) fn stopped<E>(stopped: Stopped<E>, rejected: impl FnOnce(&E) -> PyErr) -> PyErr {
     match stopped {
         Stopped::Io(error) => of_system(&error),
-        Stopped::Refused(error) => refused(&error),
+        Stopped::Rejected(error) => rejected(&error),
     }
 }
 
@@ -96,7 +98,7 @@ pub(crate) fn unexpected(what: &str) -> PyErr {
 }
 
 /// An error of the engine. `request_bytes_max` is a limit that the engine does not know.
-pub(crate) fn refused(error: &Error, request_bytes_max: usize) -> PyErr {
+pub(crate) fn rejected(error: &Error, request_bytes_max: usize) -> PyErr {
     let (kind, attributes) = match error {
         Error::KeyEmpty => ("key_empty", Vec::new()),
         Error::KeyNotFound => ("key_not_found", Vec::new()),
@@ -121,11 +123,11 @@ pub(crate) fn refused(error: &Error, request_bytes_max: usize) -> PyErr {
         }
         Error::NotPrimary => ("not_primary", Vec::new()),
         Error::NotStandby => ("not_standby", Vec::new()),
-        Error::FrameGap { wanted } => {
-            ("frame_gap", vec![("wanted", Attribute::Number(wanted.cast_signed()))])
+        Error::FrameGap { expected } => {
+            ("frame_gap", vec![("wanted", Attribute::Number(expected.cast_signed()))])
         }
-        Error::RevisionGap { wanted } => {
-            ("revision_gap", vec![("wanted", Attribute::Number(wanted.0))])
+        Error::RevisionGap { expected } => {
+            ("revision_gap", vec![("wanted", Attribute::Number(expected.0))])
         }
         Error::FrameUnfit { sequence, .. } => {
             ("frame_unfit", vec![("sequence", Attribute::Number(sequence.cast_signed()))])
@@ -201,7 +203,7 @@ pub(crate) fn not_installed(error: &InstallError) -> PyErr {
             let path = Attribute::Text(failure.path.display().to_string());
             io_failed(&failure.to_string(), &failure.source, vec![("path", path)])
         }
-        InstallError::Refused(error) => refused(error, 0),
+        InstallError::Rejected(error) => rejected(error, 0),
         InstallError::Moved | InstallError::Overtaken => {
             raise("moved", error.to_string(), Vec::new())
         }
@@ -243,17 +245,17 @@ pub(crate) fn not_opened(error: &OpenError) -> PyErr {
 }
 
 /// A watch that could not be created.
-pub(crate) fn watch_refused(refusal: WatchRefused, compact_revision: i64) -> PyErr {
-    let (kind, attributes) = match refusal {
-        WatchRefused::EmptyRange => ("watch_range_empty", Vec::new()),
-        WatchRefused::NegativeStart => {
+pub(crate) fn watch_rejected(rejection: WatchRejection, compact_revision: i64) -> PyErr {
+    let (kind, attributes) = match rejection {
+        WatchRejection::EmptyRange => ("watch_range_empty", Vec::new()),
+        WatchRejection::NegativeStart => {
             ("compacted", vec![("compact_revision", Attribute::Number(compact_revision.max(0)))])
         }
-        WatchRefused::TooManyWatchers => ("too_many_watchers", Vec::new()),
-        WatchRefused::Closed => ("closed", Vec::new()),
-        WatchRefused::DuplicateId => return unexpected("a watch of ours that it has already"),
+        WatchRejection::TooManyWatchers => ("too_many_watchers", Vec::new()),
+        WatchRejection::Closed => ("closed", Vec::new()),
+        WatchRejection::DuplicateId => return unexpected("a watch of ours that it has already"),
     };
-    raise(kind, refusal.to_string(), attributes)
+    raise(kind, rejection.to_string(), attributes)
 }
 
 /// A port that could not be opened.
@@ -318,8 +320,8 @@ pub(crate) fn not_gossiping(error: &GossipError) -> PyErr {
         GossipError::Advertise { .. } => bad_argument("advertise", text),
         GossipError::Timing => bad_argument("probe_timeout_s", text),
         GossipError::Keys => bad_argument("keys", text),
-        GossipError::CardTooLarge => {
-            raise("request_too_large", text, vec![("limit_bytes", number(CARD_BYTES_MAX))])
+        GossipError::MetadataTooLarge => {
+            raise("request_too_large", text, vec![("limit_bytes", number(METADATA_BYTES_MAX))])
         }
     }
 }

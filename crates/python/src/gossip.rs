@@ -9,8 +9,8 @@ use decube_gossip::{Gossip, Options, PeerState, Timing};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyList};
 
-use crate::bell::Bell;
 use crate::errors;
+use crate::notifier::Notifier;
 use crate::options::{resolve, seconds};
 use crate::owned::Owned;
 
@@ -28,8 +28,8 @@ struct Running {
 
 /// Reports changes to an event loop, once until it looks.
 struct Notice {
-    bell: Bell,
-    is_rung: AtomicBool,
+    notifier: Notifier,
+    is_notified: AtomicBool,
 }
 
 /// The attributes of `decube.parts.etcd_clusters.peers.gossip.GossipOptions`.
@@ -67,13 +67,13 @@ impl GossipOptions {
 impl PyGossip {
     #[staticmethod]
     fn open(py: Python<'_>, options: GossipOptions, card: Vec<u8>) -> PyResult<Self> {
-        let bell = Bell::new()
+        let notifier = Notifier::new()
             .map_err(|error| errors::io_failed_at("cannot make a socket pair", &error))?;
-        let notice = Arc::new(Notice { bell, is_rung: AtomicBool::new(false) });
-        let ringing = Arc::clone(&notice);
+        let notice = Arc::new(Notice { notifier, is_notified: AtomicBool::new(false) });
+        let shared = Arc::clone(&notice);
         let on_change = move || {
-            if !ringing.is_rung.swap(true, Ordering::SeqCst) {
-                ringing.bell.ring();
+            if !shared.is_notified.swap(true, Ordering::SeqCst) {
+                shared.notifier.notify();
             }
         };
         let gossip = py.detach(|| {
@@ -86,13 +86,13 @@ impl PyGossip {
     }
 
     fn fileno(&self) -> PyResult<RawFd> {
-        Ok(self.running.get()?.notice.bell.descriptor())
+        Ok(self.running.get()?.notice.notifier.descriptor())
     }
 
     fn hush(&self) -> PyResult<()> {
         let notice = &self.running.get()?.notice;
-        notice.bell.hush();
-        notice.is_rung.store(false, Ordering::SeqCst);
+        notice.notifier.clear();
+        notice.is_notified.store(false, Ordering::SeqCst);
         Ok(())
     }
 
@@ -118,7 +118,7 @@ impl PyGossip {
                 PeerState::Dead => "dead",
                 PeerState::Left => "left",
             };
-            let card = PyBytes::new(py, &peer.card);
+            let card = PyBytes::new(py, &peer.metadata);
             list.append((peer.address, state, card, peer.silent.as_secs_f64()))?;
         }
         Ok(list)
@@ -133,11 +133,11 @@ impl PyGossip {
     fn statistics<'py>(&self, py: Python<'py>) -> PyResult<(u64, u64, Bound<'py, PyDict>)> {
         let gossip = &self.running.get()?.gossip;
         let statistics = py.detach(|| gossip.statistics());
-        let refused = PyDict::new(py);
-        for (reason, count) in statistics.frames_refused {
-            refused.set_item(reason.name(), count)?;
+        let rejected = PyDict::new(py);
+        for (reason, count) in statistics.frames_rejected {
+            rejected.set_item(reason.name(), count)?;
         }
-        Ok((statistics.frames_sent, statistics.frames_received, refused))
+        Ok((statistics.frames_sent, statistics.frames_received, rejected))
     }
 
     fn close(&self, py: Python<'_>) -> PyResult<()> {

@@ -7,56 +7,56 @@
 use std::mem;
 use std::sync::Arc;
 
-use decube_engine::{Answer, Mailbox, Notify};
+use decube_engine::{CommandResponse, Mailbox, Notify};
 use parking_lot::Mutex;
 
-use crate::bell::Bell;
+use crate::notifier::Notifier;
 
 pub(crate) struct Inbox {
     waiting: Mutex<Waiting>,
-    bell: Bell,
+    notifier: Notifier,
 }
 
 #[derive(Default)]
 pub(crate) struct Waiting {
-    pub(crate) answers: Vec<Answer>,
+    pub(crate) responses: Vec<CommandResponse>,
     pub(crate) watches: Vec<u64>,
-    rung: bool,
+    is_notified: bool,
 }
 
 impl Inbox {
-    pub(crate) fn new(bell: Bell) -> Self {
-        Self { waiting: Mutex::default(), bell }
+    pub(crate) fn new(notifier: Notifier) -> Self {
+        Self { waiting: Mutex::default(), notifier }
     }
 
-    pub(crate) fn bell(&self) -> &Bell {
-        &self.bell
+    pub(crate) fn notifier(&self) -> &Notifier {
+        &self.notifier
     }
 
     /// Takes everything. Later entries wake the loop again.
     pub(crate) fn take(&self) -> Waiting {
-        self.bell.hush();
+        self.notifier.clear();
         mem::take(&mut *self.waiting.lock())
     }
 
     fn leave(&self, put: impl FnOnce(&mut Waiting)) {
         let mut waiting = self.waiting.lock();
         put(&mut waiting);
-        let ring = !mem::replace(&mut waiting.rung, true);
+        let is_first = !mem::replace(&mut waiting.is_notified, true);
         drop(waiting);
-        if ring {
-            self.bell.ring();
+        if is_first {
+            self.notifier.notify();
         }
     }
 }
 
 impl Mailbox for Inbox {
-    fn deliver(&self, answers: Vec<Answer>) {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
         self.leave(|waiting| {
-            if waiting.answers.is_empty() {
-                waiting.answers = answers;
+            if waiting.responses.is_empty() {
+                waiting.responses = responses;
             } else {
-                waiting.answers.extend(answers);
+                waiting.responses.extend(responses);
             }
         });
     }

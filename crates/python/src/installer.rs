@@ -64,7 +64,7 @@ impl PyDumpInstaller {
         let open = self.open.get()?;
         let expected = py.detach(|| {
             let mut open = open.lock();
-            let Open { files, .. } = open.as_mut().ok_or_else(|| Stopped::Refused(ended()))?;
+            let Open { files, .. } = open.as_mut().ok_or_else(|| Stopped::Rejected(ended()))?;
             let file = File::open(path).map_err(Stopped::Io)?.take(bytes_max);
             let files = match files {
                 Some(files) => files,
@@ -80,7 +80,7 @@ impl PyDumpInstaller {
         let read = py.detach(|| {
             let mut open = open.lock();
             let Some(Open { installer, files: Some(files) }) = open.as_mut() else {
-                return Err(Stopped::Refused(ended()));
+                return Err(Stopped::Rejected(ended()));
             };
             files.take(|bytes| {
                 if self.closing.load(Ordering::Relaxed) {

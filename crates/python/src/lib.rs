@@ -7,7 +7,6 @@
 //!
 //! The documentation is in `src/decube/_native.pyi`; stubtest compares it with this module.
 
-mod bell;
 mod convert;
 mod digest;
 mod dump;
@@ -20,6 +19,7 @@ mod inbox;
 mod installer;
 mod listener;
 mod logs;
+mod notifier;
 mod offline;
 mod options;
 mod owned;
@@ -63,7 +63,7 @@ mod _native {
     #[pymodule_export]
     use crate::offline::{PyOfflineRestore, import_etcd_file};
     #[pymodule_export]
-    use crate::range::PyRangeAnswer;
+    use crate::range::PyRangeResponse;
     #[pymodule_export]
     use crate::read_log::read;
     #[pymodule_export]

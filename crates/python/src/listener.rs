@@ -36,7 +36,7 @@ impl PyEtcdListener {
     fn tls_status(&self) -> PyResult<Option<(u64, Option<String>, u64)>> {
         Ok(self.server.get()?.tls().map(|tls| {
             let status = tls.status();
-            (status.not_after_s, status.refused, tls.handshake_failures())
+            (status.not_after_s, status.rejected, tls.handshake_failures())
         }))
     }
 

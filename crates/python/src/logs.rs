@@ -19,8 +19,8 @@ use tracing::level_filters::LevelFilter;
 use tracing::span;
 use tracing::{Event, Level, Metadata, Subscriber};
 
-use crate::bell::Bell;
 use crate::errors;
+use crate::notifier::Notifier;
 use crate::owned::Owned;
 
 /// The crates of this project.
@@ -39,9 +39,9 @@ impl PyLogQueue {
     #[staticmethod]
     fn open(py: Python<'_>, level: &str, events_max: usize) -> PyResult<Self> {
         let level = level_of(level)?;
-        let bell = Bell::new()
+        let notifier = Notifier::new()
             .map_err(|error| errors::io_failed_at("cannot make a socket pair", &error))?;
-        let queue = Arc::new(Queue { waiting: Mutex::default(), bell, events_max });
+        let queue = Arc::new(Queue { waiting: Mutex::default(), notifier, events_max });
         let collector = Collector { queue: Arc::clone(&queue), level, clock: SystemClock::new() };
         py.detach(|| tracing::subscriber::set_global_default(collector)).map_err(|_| {
             errors::bad_argument("log", "the core's log events are collected already")
@@ -50,7 +50,7 @@ impl PyLogQueue {
     }
 
     fn fileno(&self) -> PyResult<RawFd> {
-        Ok(self.queue.get()?.bell.descriptor())
+        Ok(self.queue.get()?.notifier.descriptor())
     }
 
     fn take<'py>(&self, py: Python<'py>) -> PyResult<(Bound<'py, PyList>, u64)> {
@@ -100,18 +100,18 @@ enum Value {
 struct Waiting {
     events: VecDeque<LogEvent>,
     dropped: u64,
-    rung: bool,
+    is_notified: bool,
 }
 
 struct Queue {
     waiting: Mutex<Waiting>,
-    bell: Bell,
+    notifier: Notifier,
     events_max: usize,
 }
 
 impl Queue {
     fn take(&self) -> Waiting {
-        self.bell.hush();
+        self.notifier.clear();
         mem::take(&mut *self.waiting.lock())
     }
 
@@ -122,10 +122,10 @@ impl Queue {
         } else {
             waiting.dropped += 1;
         }
-        let ring = !mem::replace(&mut waiting.rung, true);
+        let is_first = !mem::replace(&mut waiting.is_notified, true);
         drop(waiting);
-        if ring {
-            self.bell.ring();
+        if is_first {
+            self.notifier.notify();
         }
     }
 }
@@ -138,9 +138,9 @@ struct Collector {
 
 impl Subscriber for Collector {
     fn enabled(&self, metadata: &Metadata<'_>) -> bool {
-        let wanted =
+        let level_max =
             if metadata.target().starts_with(OURS) { self.level } else { LevelFilter::WARN };
-        metadata.is_event() && *metadata.level() <= wanted.min(self.level)
+        metadata.is_event() && *metadata.level() <= level_max.min(self.level)
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {

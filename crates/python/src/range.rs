@@ -9,7 +9,7 @@ use pyo3::types::{PyBytes, PyList};
 use crate::convert;
 
 #[pyclass(name = "RangeAnswer", module = "decube._native")]
-pub(crate) struct PyRangeAnswer {
+pub(crate) struct PyRangeResponse {
     #[pyo3(get)]
     revision: i64,
     #[pyo3(get)]
@@ -20,7 +20,7 @@ pub(crate) struct PyRangeAnswer {
     records: vec::IntoIter<Record>,
 }
 
-impl PyRangeAnswer {
+impl PyRangeResponse {
     pub(crate) fn new(result: RangeResult, keys_only: bool) -> Self {
         Self {
             revision: result.revision.0,
@@ -33,7 +33,7 @@ impl PyRangeAnswer {
 }
 
 #[pymethods]
-impl PyRangeAnswer {
+impl PyRangeResponse {
     fn take<'py>(&mut self, py: Python<'py>, records_max: usize) -> PyResult<Bound<'py, PyList>> {
         let list = PyList::empty(py);
         for record in self.records.by_ref().take(records_max) {

@@ -63,7 +63,7 @@ fn entry_of<'py>(
     frame: &Frame,
     revision: Revision,
 ) -> PyResult<Bound<'py, PyTuple>> {
-    let seconds = |moment: &Duration| moment.as_secs_f64();
+    let seconds = |time: &Duration| time.as_secs_f64();
     let change = match &frame.entry {
         Entry::Write { records, .. } => {
             let list = PyList::empty(py);

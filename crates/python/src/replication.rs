@@ -78,9 +78,9 @@ struct PeerTlsOptions {
 const NEVER: Duration = Duration::MAX;
 
 /// Python polls the state and needs no notice.
-struct Unused;
+struct NoopNotifier;
 
-impl Notify for Unused {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
@@ -121,7 +121,7 @@ impl MemberOptions {
             max_retries: self.retries_max,
             window_bytes: WINDOW_BYTES,
             clock: Arc::new(SystemClock::new()),
-            notify: Arc::new(Unused),
+            notify: Arc::new(NoopNotifier),
         })
     }
 }
@@ -138,7 +138,7 @@ impl PyReplication {
         let replication = py.detach(|| {
             let role = options.role()?;
             let options = options.into_core()?;
-            engine.assign_role(role).map_err(|error| errors::refused(&error, 0))?;
+            engine.assign_role(role).map_err(|error| errors::rejected(&error, 0))?;
             Replication::open(engine, options).map_err(|error| errors::not_replicated(&error))
         })?;
         let address = replication.local_address().to_string();
@@ -238,7 +238,7 @@ impl PyReplication {
 
     fn demote(&self, py: Python<'_>) -> PyResult<()> {
         let replication = self.require_other(Role::Standby)?;
-        py.detach(|| replication.demote()).map_err(|error| errors::refused(&error, 0))
+        py.detach(|| replication.demote()).map_err(|error| errors::rejected(&error, 0))
     }
 
     fn copy_revisions(&self, py: Python<'_>, revisions: Vec<Writes>) -> PyResult<i64> {
@@ -247,7 +247,7 @@ impl PyReplication {
         let copied = py.detach(|| replication.copy_revisions(revisions));
         match copied {
             Ok(revision) => Ok(revision.0),
-            Err(CopyError::Refused(error)) => Err(errors::refused(&error, 0)),
+            Err(CopyError::Rejected(error)) => Err(errors::rejected(&error, 0)),
             Err(error @ CopyError::Fed) => Err(errors::fed(&error)),
             Err(error @ CopyError::NoWrites { .. }) => {
                 Err(errors::bad_argument("entries", error.to_string()))

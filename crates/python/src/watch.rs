@@ -73,7 +73,7 @@ fn item_of(py: Python<'_>, item: WatchItem) -> PyResult<Bound<'_, PyAny>> {
         }
         WatchItem::Closed => (intern!(py, "closed"),).into_bound_py_any(py),
         WatchItem::Latched { reason } => {
-            let error = errors::refused(&Error::Latched { reason }, 0);
+            let error = errors::rejected(&Error::Latched { reason }, 0);
             (intern!(py, "failed"), error.into_value(py)).into_bound_py_any(py)
         }
     }

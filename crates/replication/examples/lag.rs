@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use decube_engine::vfs::Disk;
 use decube_engine::{
-    Answer, Command, Engine, LogLocation, Mailbox, Notify, Options, Outcome, PutRequest, Role,
-    Storage, SystemClock,
+    Command, CommandResponse, Engine, LogLocation, Mailbox, Notify, Options, Outcome, PutRequest,
+    Role, Storage, SystemClock,
 };
 use decube_replication::{Addresses, Replication, ReplicationOptions};
 use parking_lot::Mutex;
@@ -20,9 +20,9 @@ const OUTSTANDING: usize = 1_000;
 const VALUE_BYTES: usize = 256;
 
 /// This program does not use the status.
-struct Unused;
+struct NoopNotifier;
 
-impl Notify for Unused {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
@@ -30,11 +30,11 @@ impl Notify for Unused {
 struct Acknowledged(Mutex<Sender<(u64, i64, Instant)>>);
 
 impl Mailbox for Acknowledged {
-    fn deliver(&self, answers: Vec<Answer>) {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
         let (now, sender) = (now(), self.0.lock());
-        for answer in answers {
-            let Ok(Outcome::Put(put)) = answer.result else { panic!("a put is answered") };
-            sender.send((answer.ticket, put.revision.0, now)).expect("the measurer lives");
+        for response in responses {
+            let Ok(Outcome::Put(put)) = response.result else { panic!("a put is answered") };
+            sender.send((response.ticket, put.revision.0, now)).expect("the measurer lives");
         }
     }
 }
@@ -92,7 +92,7 @@ fn replicate(engine: &Engine, peers: Vec<String>) -> Replication {
         max_retries: 3,
         window_bytes: 8 << 20,
         clock: Arc::new(SystemClock::new()),
-        notify: Arc::new(Unused),
+        notify: Arc::new(NoopNotifier),
     };
     Replication::start(engine.clone(), options).expect("replication starts")
 }
@@ -133,7 +133,7 @@ struct Put {
 }
 
 fn put_all(engine: &Engine, puts: u64, rate: Option<u64>) -> Vec<Put> {
-    let (sender, answered) = channel();
+    let (sender, receiver) = channel();
     let mailbox: Arc<dyn Mailbox> = Arc::new(Acknowledged(Mutex::new(sender)));
     let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
     let (never, started) = (channel::<()>(), now());
@@ -144,7 +144,7 @@ fn put_all(engine: &Engine, puts: u64, rate: Option<u64>) -> Vec<Put> {
             pace(&never.1, started, Duration::from_nanos(number * 1_000_000_000 / rate));
         }
         while submitted.len() - done.len() >= OUTSTANDING {
-            take(&answered, &submitted, &mut done);
+            take(&receiver, &submitted, &mut done);
         }
         let key = format!("/registry/pods/default/pod-{:08}", number % 100_000);
         let put = PutRequest { key: key.into(), value: value.clone(), ..PutRequest::default() };
@@ -152,13 +152,13 @@ fn put_all(engine: &Engine, puts: u64, rate: Option<u64>) -> Vec<Put> {
         engine.submit(Command::Put(put), &mailbox, number).expect("the queue has room");
     }
     while done.len() < submitted.len() {
-        take(&answered, &submitted, &mut done);
+        take(&receiver, &submitted, &mut done);
     }
     done
 }
 
-fn take(answered: &Receiver<(u64, i64, Instant)>, submitted: &[Instant], done: &mut Vec<Put>) {
-    let (ticket, revision, acknowledged) = answered.recv().expect("the store answers");
+fn take(receiver: &Receiver<(u64, i64, Instant)>, submitted: &[Instant], done: &mut Vec<Put>) {
+    let (ticket, revision, acknowledged) = receiver.recv().expect("the store answers");
     let submitted =
         *submitted.get(usize::try_from(ticket).expect("a small number")).expect("it was submitted");
     done.push(Put { revision, submitted, acknowledged });

@@ -30,8 +30,8 @@ pub(crate) async fn ask_peers(node: &Arc<Node>) {
     let is_primary = || node.engine.member_role().role == Role::Primary;
     let asked = async {
         while let Some(asked) = asking.join_next().await {
-            if let Ok(Some(answered)) = asked {
-                silent.retain(|address| *address != answered);
+            if let Ok(Some(responded)) = asked {
+                silent.retain(|address| *address != responded);
             }
             if !is_primary() {
                 return;

@@ -45,7 +45,7 @@ impl Conflicts {
     /// Records it, and logs it when it is new.
     pub(crate) fn record(&self, other: &Member, reason: &str) {
         let mut latest = self.latest.lock();
-        if latest.as_ref().is_none_or(|known| known.has_ended || known.reason != reason) {
+        if latest.as_ref().is_none_or(|conflict| conflict.has_ended || conflict.reason != reason) {
             tracing::error!(reason, "conflict with another server: an operator has to decide");
         }
         *latest = Some(Conflict {
@@ -62,15 +62,17 @@ impl Conflicts {
     /// There is no conflict with this member any more.
     pub(crate) fn settle(&self, other: &Member) {
         let mut latest = self.latest.lock();
-        if latest.as_ref().is_some_and(|known| known.is_with(other)) {
+        if latest.as_ref().is_some_and(|conflict| conflict.is_with(other)) {
             *latest = None;
         }
     }
 
     /// The other member is no longer a primary, but its data still differs.
     pub(crate) fn end(&self, other: &Member) {
-        if let Some(known) = self.latest.lock().as_mut().filter(|known| known.is_with(other)) {
-            known.has_ended = true;
+        if let Some(conflict) =
+            self.latest.lock().as_mut().filter(|conflict| conflict.is_with(other))
+        {
+            conflict.has_ended = true;
         }
     }
 
@@ -81,7 +83,8 @@ impl Conflicts {
 
     pub(crate) fn reason(&self) -> Option<String> {
         let latest = self.latest.lock();
-        let lasts = |known: &&Conflict| !known.has_ended && known.seen_at.elapsed() < self.lasts;
+        let lasts =
+            |conflict: &&Conflict| !conflict.has_ended && conflict.seen_at.elapsed() < self.lasts;
         latest
             .as_ref()
             .filter(lasts)
@@ -92,8 +95,8 @@ impl Conflicts {
     /// because the data still differs.
     pub(crate) fn reason_outside(&self, cluster_id: u64) -> Option<String> {
         let latest = self.latest.lock();
-        let is_outside = |known: &&Conflict| known.cluster_id != cluster_id;
-        latest.as_ref().filter(is_outside).map(|known| known.reason.clone())
+        let is_outside = |conflict: &&Conflict| conflict.cluster_id != cluster_id;
+        latest.as_ref().filter(is_outside).map(|conflict| conflict.reason.clone())
     }
 }
 

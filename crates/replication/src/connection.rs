@@ -17,7 +17,7 @@ use tonic::Status;
 use tower_service::Service;
 
 use crate::options::ReplicationOptions;
-use crate::refusals::{chain, reason};
+use crate::rejections::{chain, reason};
 use crate::wire::{MESSAGE_BYTES_MAX, ReplicationClient};
 
 /// How long a broken connection may take to report the reason.

@@ -11,7 +11,7 @@ use tonic::{Status, Streaming};
 use crate::connection::Connection;
 use crate::greeting;
 use crate::node::Node;
-use crate::refusals::{chain, reason};
+use crate::rejections::{chain, reason};
 use crate::standby::{Ended, Session};
 use crate::wire::{Feed, FromDialer, Member, ToDialer, from_dialer};
 
@@ -63,7 +63,8 @@ async fn session(
     address: &str,
     epoch: watch::Receiver<u64>,
 ) -> Result<Ended, Status> {
-    let Greeted { connection: _open, inbound, outbound, peer, feed } = greet(node, address).await?;
+    let Handshake { connection: _open, inbound, outbound, peer, feed } =
+        greet(node, address).await?;
     node.meet(&peer)?;
     node.peers.reached(address, &peer);
     // This member may have changed since the peer received its introduction.
@@ -74,7 +75,7 @@ async fn session(
 }
 
 /// A connection whose two sides are authenticated and introduced.
-pub(crate) struct Greeted {
+pub(crate) struct Handshake {
     connection: Connection,
     inbound: Streaming<ToDialer>,
     outbound: mpsc::Sender<FromDialer>,
@@ -82,7 +83,7 @@ pub(crate) struct Greeted {
     feed: Feed,
 }
 
-pub(crate) async fn greet(node: &Node, address: &str) -> Result<Greeted, Status> {
+pub(crate) async fn greet(node: &Node, address: &str) -> Result<Handshake, Status> {
     let wait_max = node.options.peer_timeout;
     let late = |_late| Status::deadline_exceeded("the peer does not answer");
     let opened = timeout(wait_max, Connection::open(&node.options, address)).await.map_err(late)?;
@@ -92,13 +93,13 @@ pub(crate) async fn greet(node: &Node, address: &str) -> Result<Greeted, Status>
         let (hello, nonce) = greeting::hello();
         let sent = outbound.send(from_dialer::Message::Hello(hello).into()).await;
         sent.map_err(|_closed| Status::unavailable("the peer closed the connection"))?;
-        let answer = connection.client.connect(ReceiverStream::new(messages)).await?;
-        let mut inbound = answer.into_inner();
+        let response = connection.client.connect(ReceiverStream::new(messages)).await?;
+        let mut inbound = response.into_inner();
         let (peer, feed) = greeting::offer(node, &mut inbound, &outbound, &nonce).await?;
         Ok::<_, Status>((inbound, peer, feed))
     };
     match timeout(wait_max, greeting).await.map_err(late)? {
-        Ok((inbound, peer, feed)) => Ok(Greeted { connection, inbound, outbound, peer, feed }),
+        Ok((inbound, peer, feed)) => Ok(Handshake { connection, inbound, outbound, peer, feed }),
         Err(status) => Err(connection.explain(status).await),
     }
 }

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tonic::{Status, Streaming};
 
-use crate::greeting::{self, Introduced};
+use crate::greeting::{self, PeerHello};
 use crate::node::{Node, unavailable};
 use crate::peers::DialerSession;
 use crate::presence::Presence;
@@ -46,15 +46,15 @@ pub(crate) struct Caller {
 /// The data for a dialer.
 enum Plan {
     Nothing,
-    Frames(Box<Follower>, Arc<Bell>),
+    Frames(Box<Follower>, Arc<FrameNotifier>),
     Dump,
 }
 
 /// The engine signals it when there are new frames.
 #[derive(Default)]
-struct Bell(Notify);
+struct FrameNotifier(Notify);
 
-impl EngineNotify for Bell {
+impl EngineNotify for FrameNotifier {
     fn notify(&self) {
         self.0.notify_one();
     }
@@ -82,10 +82,10 @@ impl Session {
         let (node, certified) = (Arc::clone(&self.node), self.caller.certified);
         let greeting = greeting::receive(&node, certified, &mut self.inbound, &self.outbound);
         let from = self.caller.address;
-        let log = |refused: &Status| {
+        let log = |rejected: &Status| {
             // A broken connection is not a refusal.
-            if refused.source().is_none() {
-                node.refusals.log(from.ip(), refused.message().to_owned());
+            if rejected.source().is_none() {
+                node.rejections.log(from.ip(), rejected.message().to_owned());
             }
         };
         let greeted = timeout(patience, greeting).await.unwrap_or_else(|_late| Err(silent()));
@@ -106,12 +106,12 @@ impl Session {
         let member = &introduced.member;
         let session = node.peers.dialed_by(member, feed);
         node.knocked.notify_waiters();
-        let _leaving = Leaving { node: &node, session };
+        let _leaving = SessionGuard { node: &node, session };
         match plan {
             Plan::Dump => self.send_dump(&mut epoch, session).await,
             Plan::Nothing => self.stream(&mut epoch, session, None).await,
-            Plan::Frames(follower, bell) => {
-                self.stream(&mut epoch, session, Some((follower, bell))).await
+            Plan::Frames(follower, notifier) => {
+                self.stream(&mut epoch, session, Some((follower, notifier))).await
             }
         }
     }
@@ -121,13 +121,13 @@ impl Session {
         &mut self,
         epoch: &mut watch::Receiver<u64>,
         session: DialerSession,
-        frames: Option<(Box<Follower>, Arc<Bell>)>,
+        frames: Option<(Box<Follower>, Arc<FrameNotifier>)>,
     ) -> Result<(), Status> {
         let node = Arc::clone(&self.node);
         let mut ticks = interval(node.options.heartbeat_interval());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut follower, bell) = frames.unzip();
-        let bell = bell.unwrap_or_default();
+        let (mut follower, notifier) = frames.unzip();
+        let notifier = notifier.unwrap_or_default();
         let mut window = Window::new(node.options.window_bytes);
         let mut heard_at = Instant::now();
         let mut more = follower.is_some();
@@ -147,7 +147,7 @@ impl Session {
                     }
                     self.send(to_dialer::Message::Progress(node.progress())).await?;
                 }
-                () = bell.0.notified() => more = follower.is_some(),
+                () = notifier.0.notified() => more = follower.is_some(),
                 () = std::future::ready(()), if more && window.has_room() => {
                     let Some(follower) = &mut follower else { continue };
                     match follower.take(BATCH_BYTES).map_err(|error| lost(&error))? {
@@ -244,8 +244,8 @@ impl Session {
 }
 
 /// Chooses the data for a dialer: frames if its log is a beginning of this member's.
-fn plan(node: &Node, dialer: &Introduced) -> Result<Plan, Status> {
-    let Introduced { member, diverged } = dialer;
+fn plan(node: &Node, dialer: &PeerHello) -> Result<Plan, Status> {
+    let PeerHello { member, diverged } = dialer;
     let primary = node.engine.member_role().role == Role::Primary;
     if !primary || member.member_role().role != Role::Standby {
         return Ok(Plan::Nothing);
@@ -257,10 +257,10 @@ fn plan(node: &Node, dialer: &Introduced) -> Result<Plan, Status> {
     if *diverged || !same_log {
         return Ok(Plan::Dump);
     }
-    let bell = Arc::new(Bell::default());
-    let notify = Arc::<Bell>::clone(&bell);
+    let notifier = Arc::new(FrameNotifier::default());
+    let notify = Arc::<FrameNotifier>::clone(&notifier);
     match node.engine.follow(member.last_sequence + 1, notify) {
-        Ok(follower) => Ok(Plan::Frames(Box::new(follower), bell)),
+        Ok(follower) => Ok(Plan::Frames(Box::new(follower), notifier)),
         Err(FollowError::TooOld { .. } | FollowError::Ahead { .. }) => Ok(Plan::Dump),
         Err(error) => Err(lost(&error)),
     }
@@ -306,12 +306,12 @@ impl Window {
 }
 
 /// Records the end of a session when it is dropped.
-struct Leaving<'a> {
+struct SessionGuard<'a> {
     node: &'a Node,
     session: DialerSession,
 }
 
-impl Drop for Leaving<'_> {
+impl Drop for SessionGuard<'_> {
     fn drop(&mut self) {
         self.node.peers.dialer_left(self.session);
     }

@@ -13,7 +13,7 @@ use crate::wire::{
 };
 
 /// The introduction of the other side.
-pub(crate) struct Introduced {
+pub(crate) struct PeerHello {
     pub(crate) member: Member,
     /// The dialer needs a dump.
     pub(crate) diverged: bool,
@@ -25,7 +25,7 @@ pub(crate) async fn receive(
     certified: bool,
     inbound: &mut Streaming<FromDialer>,
     outbound: &mpsc::Sender<Result<ToDialer, Status>>,
-) -> Result<Introduced, Status> {
+) -> Result<PeerHello, Status> {
     if node.token.is_none() && !certified {
         return Err(Status::unauthenticated(
             "peers must authenticate: set replication.token, or require client certificates",
@@ -49,12 +49,12 @@ pub(crate) async fn receive(
     let Some(from_dialer::Message::Proof(proof)) = next_from(inbound).await? else {
         return Err(out_of_order("a proof"));
     };
-    let known = node.token.as_ref();
-    if known.is_some_and(|token| !token.check(Side::Dialer, nonces, &proof.proof)) {
+    let own_token = node.token.as_ref();
+    if own_token.is_some_and(|token| !token.check(Side::Dialer, nonces, &proof.proof)) {
         return Err(another_token());
     }
     let member = proof.member.ok_or_else(another_token)?;
-    Ok(Introduced { member, diverged: proof.diverged })
+    Ok(PeerHello { member, diverged: proof.diverged })
 }
 
 /// The dialer's side, up to the server's welcome.
@@ -68,15 +68,15 @@ pub(crate) async fn offer(
         return Err(out_of_order("a challenge"));
     };
     let nonces = Nonces { dialer: dialer_nonce, server: &challenge.nonce };
-    let known = node.token.as_ref();
-    if known.is_some_and(|token| !token.check(Side::Server, nonces, &challenge.proof)) {
+    let own_token = node.token.as_ref();
+    if own_token.is_some_and(|token| !token.check(Side::Server, nonces, &challenge.proof)) {
         // An empty proof tells the peer about the wrong token, and the peer logs it.
         drop(outbound.send(from_dialer::Message::Proof(Proof::default()).into()).await);
         drop(next_to(inbound).await);
         return Err(another_token());
     }
     let proof = Proof {
-        proof: prove(known, Side::Dialer, nonces).into(),
+        proof: prove(own_token, Side::Dialer, nonces).into(),
         member: Some(node.member()),
         diverged: node.is_diverged(),
     };

@@ -21,7 +21,7 @@ mod node;
 mod options;
 mod peers;
 mod presence;
-mod refusals;
+mod rejections;
 mod replication;
 mod reseed;
 mod server;

@@ -14,7 +14,7 @@ use tonic::{Code, Status};
 use crate::conflict::Conflicts;
 use crate::options::{Addresses, ReplicationOptions};
 use crate::peers::Peers;
-use crate::refusals::Refusals;
+use crate::rejections::Rejections;
 use crate::takeover::last_write;
 use crate::token::Token;
 use crate::wire::{Member, Progress};
@@ -36,7 +36,7 @@ pub(crate) struct Node {
     diverged: AtomicBool,
     /// Signalled when a member dials: then it is probably reachable.
     pub(crate) knocked: Notify,
-    pub(crate) refusals: Refusals,
+    pub(crate) rejections: Rejections,
     pub(crate) tasks: TaskTracker,
     pub(crate) stopping: CancellationToken,
 }
@@ -54,7 +54,7 @@ impl Node {
             fed: AtomicBool::new(false),
             diverged: AtomicBool::new(false),
             knocked: Notify::new(),
-            refusals: Refusals::default(),
+            rejections: Rejections::default(),
             tasks: TaskTracker::new(),
             stopping: CancellationToken::new(),
         }
@@ -104,10 +104,10 @@ impl Node {
         let met = self.compare(other);
         match &met {
             Ok(()) => self.conflicts.settle(other),
-            Err(refusal) if refusal.code() == Code::FailedPrecondition => {
+            Err(rejection) if rejection.code() == Code::FailedPrecondition => {
                 // Only a primary can be in conflict: a foreign standby changes nothing.
                 if other.member_role().role == Role::Primary {
-                    self.conflicts.record(other, refusal.message());
+                    self.conflicts.record(other, rejection.message());
                 } else {
                     self.conflicts.end(other);
                 }
@@ -161,9 +161,9 @@ impl Node {
     }
 
     /// Makes the caller's session the one that feeds this member; `None` while another one does.
-    pub(crate) fn begin_feed(self: &Arc<Self>) -> Option<Fed> {
+    pub(crate) fn begin_feed(self: &Arc<Self>) -> Option<FeedPermit> {
         let free = !self.fed.swap(true, Ordering::SeqCst);
-        free.then(|| Fed(Arc::clone(self)))
+        free.then(|| FeedPermit(Arc::clone(self)))
     }
 
     pub(crate) fn is_fed(&self) -> bool {
@@ -180,9 +180,9 @@ impl Node {
 }
 
 /// The right to be fed, until dropped.
-pub(crate) struct Fed(Arc<Node>);
+pub(crate) struct FeedPermit(Arc<Node>);
 
-impl Drop for Fed {
+impl Drop for FeedPermit {
     fn drop(&mut self) {
         self.0.fed.store(false, Ordering::SeqCst);
     }

@@ -1,20 +1,20 @@
 use super::*;
 use decube_engine::SystemClock;
 
-struct Unused;
+struct NoopNotifier;
 
 /// Sets the last heartbeat of a peer to 1970.
 fn last_heard_of_long_ago(peers: &Peers, address: &str) {
     peers.inner.lock().dialed.get_mut(address).unwrap().last_heartbeat_s = 1;
 }
 
-impl Notify for Unused {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
 fn peers(configured: &[&str]) -> Peers {
     let addresses: Vec<_> = configured.iter().map(|address| (*address).to_owned()).collect();
-    Peers::of(&addresses, Arc::new(SystemClock::new()), Arc::new(Unused))
+    Peers::of(&addresses, Arc::new(SystemClock::new()), Arc::new(NoopNotifier))
 }
 
 fn member(member_id: u64, address: &str) -> Member {

@@ -19,16 +19,16 @@ struct Sessions {
 }
 
 /// An authenticated session, until dropped.
-pub(crate) struct Proven(Presence);
+pub(crate) struct SessionProof(Presence);
 
 impl Presence {
     /// The dialer of a session is authenticated.
-    pub(crate) fn prove(&self) -> Proven {
+    pub(crate) fn prove(&self) -> SessionProof {
         self.0.send_modify(|sessions| {
             sessions.running += 1;
             sessions.begun = true;
         });
-        Proven(self.clone())
+        SessionProof(self.clone())
     }
 
     pub(crate) fn was_proven(&self) -> bool {
@@ -47,7 +47,7 @@ impl Presence {
     }
 }
 
-impl Drop for Proven {
+impl Drop for SessionProof {
     fn drop(&mut self) {
         self.0.0.send_modify(|sessions| sessions.running -= 1);
     }

@@ -56,7 +56,7 @@ pub enum CopyError {
     Fed,
     /// The store refused a revision. Those before it are applied.
     #[error(transparent)]
-    Refused(#[from] Error),
+    Rejected(#[from] Error),
     /// A revision without writes does not exist.
     #[error("revision {} writes nothing, but every revision of a primary does", revision.0)]
     NoWrites { revision: Revision },
@@ -135,7 +135,7 @@ impl Replication {
         if node.engine.member_role().role != Role::Primary || node.options.peers.is_empty() {
             return;
         }
-        self.answer(runtime);
+        self.respond(runtime);
         runtime.block_on(asking::ask_peers(node));
     }
 
@@ -147,14 +147,14 @@ impl Replication {
         if self.has_joined.swap(true, Ordering::SeqCst) {
             return;
         }
-        self.answer(runtime);
+        self.respond(runtime);
         for address in &node.options.peers {
             let dialing = dialer::run(Arc::clone(node), address.clone());
             runtime.spawn(node.tasks.track_future(dialing));
         }
     }
 
-    fn answer(&self, runtime: &Runtime) {
+    fn respond(&self, runtime: &Runtime) {
         let Self { node, .. } = self;
         let Some(listener) = self.listener.lock().take() else { return };
         runtime.spawn(node.tasks.track_future(server::run(Arc::clone(node), listener)));

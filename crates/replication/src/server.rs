@@ -21,7 +21,7 @@ use crate::connection::RECEIVE_WINDOW_BYTES;
 use crate::feed::{Caller, Session};
 use crate::node::Node;
 use crate::presence::Presence;
-use crate::refusals::chain;
+use crate::rejections::chain;
 use crate::wire::{FromDialer, MESSAGE_BYTES_MAX, ReplicationServer, Service, ToDialer};
 
 /// The largest number of connections. A cluster has a few members.
@@ -92,7 +92,7 @@ async fn serve(node: Arc<Node>, stream: TcpStream, from: SocketAddr) {
         let presence = presence.clone();
         let sessions = Sessions { node: Arc::clone(&node), certified, from, presence };
         let service = ReplicationServer::new(sessions).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let answer = service_fn(move |request| service.clone().call(request));
+        let response = service_fn(move |request| service.clone().call(request));
         http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(RECEIVE_WINDOW_BYTES)
             .initial_connection_window_size(RECEIVE_WINDOW_BYTES)
@@ -100,7 +100,7 @@ async fn serve(node: Arc<Node>, stream: TcpStream, from: SocketAddr) {
             .timer(TokioTimer::new())
             .keep_alive_interval(patience / 2)
             .keep_alive_timeout(patience)
-            .serve_connection(TokioIo::new(socket), answer)
+            .serve_connection(TokioIo::new(socket), response)
             .await
             .map_err(io::Error::other)
     };
@@ -110,7 +110,7 @@ async fn serve(node: Arc<Node>, stream: TcpStream, from: SocketAddr) {
             if presence.was_proven() {
                 tracing::debug!(%error, %from, "a connection of a peer broke");
             } else {
-                node.refusals.log(from.ip(), chain(&error));
+                node.rejections.log(from.ip(), chain(&error));
             }
         }
         () = presence.end(patience) => {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use decube_engine::{Answer, Error, FrameReader, Mailbox, Outcome};
+use decube_engine::{CommandResponse, Error, FrameReader, Mailbox, Outcome};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tonic::{Status, Streaming};
@@ -64,7 +64,7 @@ impl Session<'_> {
         let patience = self.node.options.peer_timeout;
         let mut ticks = interval(self.node.options.heartbeat_interval());
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let landed = Arc::new(Landed::new(self.node.engine.status().log_sequence));
+        let landed = Arc::new(CommitMailbox::new(self.node.engine.status().log_sequence));
         let mailbox = Arc::clone(&landed) as Arc<dyn Mailbox>;
         let mut durable = landed.durable.subscribe();
         let mut silent_at = Instant::now() + patience;
@@ -79,7 +79,7 @@ impl Session<'_> {
                 }
                 _ = durable.changed() => {
                     let landed = durable.borrow_and_update().clone();
-                    let sequence = landed.map_err(|error| self.refused(&error))?;
+                    let sequence = landed.map_err(|error| self.rejected(&error))?;
                     self.node.peers.applied(self.address, sequence);
                     report = true;
                 }
@@ -93,7 +93,7 @@ impl Session<'_> {
                             let frames = frames.map_err(|bad| Status::data_loss(bad.to_string()))?;
                             landed.waiting.fetch_add(1, Ordering::SeqCst);
                             let queued = self.node.engine.copy(frames, &mailbox, 0);
-                            queued.map_err(|error| self.refused(&error))?;
+                            queued.map_err(|error| self.rejected(&error))?;
                         }
                         (Some(_), _) => return Err(Status::invalid_argument("unexpected message")),
                         (None, _) => return Err(Status::unavailable("the peer closed the connection")),
@@ -112,7 +112,7 @@ impl Session<'_> {
     }
 
     /// Handles refused frames. If they do not fit the log, the next session has to send a dump.
-    fn refused(&self, error: &Error) -> Status {
+    fn rejected(&self, error: &Error) -> Status {
         if let Error::FrameUnfit { .. } = error {
             tracing::error!(%error, primary = %self.peer.name, "the data of this standby differs from its primary's and is copied again");
             self.node.set_diverged(true);
@@ -122,13 +122,13 @@ impl Session<'_> {
 }
 
 /// Receives the writer's answers.
-struct Landed {
+struct CommitMailbox {
     durable: watch::Sender<Result<u64, Error>>,
     /// Messages without an answer.
     waiting: AtomicUsize,
 }
 
-impl Landed {
+impl CommitMailbox {
     fn new(sequence: u64) -> Self {
         Self { durable: watch::Sender::new(Ok(sequence)), waiting: AtomicUsize::new(0) }
     }
@@ -138,10 +138,10 @@ impl Landed {
     }
 }
 
-impl Mailbox for Landed {
-    fn deliver(&self, answers: Vec<Answer>) {
-        self.waiting.fetch_sub(answers.len(), Ordering::SeqCst);
-        for Answer { result, .. } in answers {
+impl Mailbox for CommitMailbox {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
+        self.waiting.fetch_sub(responses.len(), Ordering::SeqCst);
+        for CommandResponse { result, .. } in responses {
             // Keep the first error: it causes the following ones.
             self.durable.send_if_modified(|durable| {
                 if durable.is_err() {

@@ -48,14 +48,14 @@ impl Node {
 
 /// When the last frame in a standby's log was written; `None` if no frame is left.
 pub(crate) fn last_write(engine: &Engine) -> Option<Duration> {
-    struct Unused;
-    impl Notify for Unused {
+    struct NoopNotifier;
+    impl Notify for NoopNotifier {
         fn notify(&self) {}
     }
     if engine.member_role().role != Role::Standby {
         return None;
     }
     let last = engine.status().log_sequence;
-    let mut follower = engine.follow(last.max(1), Arc::new(Unused)).ok()?;
+    let mut follower = engine.follow(last.max(1), Arc::new(NoopNotifier)).ok()?;
     follower.take(FRAME_BYTES).ok()?.map(|batch| batch.last.wall)
 }

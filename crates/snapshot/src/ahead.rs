@@ -33,14 +33,14 @@ pub enum Stopped<E> {
     /// An error of the operating system.
     Io(io::Error),
     /// An error of the caller's function.
-    Refused(E),
+    Rejected(E),
 }
 
 /// Reads queued files in order.
 pub struct FilesAhead {
     /// `None` after the end.
     files: Option<SyncSender<Expected>>,
-    coming: Receiver<Coming>,
+    coming: Receiver<Prefetched>,
     spare: Sender<Vec<u8>>,
     /// Queued files that the caller has not used yet.
     expected: usize,
@@ -52,7 +52,7 @@ struct Expected {
     digested: bool,
 }
 
-enum Coming {
+enum Prefetched {
     Piece(Vec<u8>),
     End(io::Result<FileRead>),
 }
@@ -90,15 +90,15 @@ impl FilesAhead {
         self.expected = self.expected.checked_sub(1).ok_or_else(|| Stopped::Io(ended()))?;
         loop {
             match self.coming.recv() {
-                Ok(Coming::Piece(piece)) => {
-                    if let Err(refused) = take(&piece) {
+                Ok(Prefetched::Piece(piece)) => {
+                    if let Err(rejected) = take(&piece) {
                         (self.files, self.expected) = (None, 0);
-                        return Err(Stopped::Refused(refused));
+                        return Err(Stopped::Rejected(rejected));
                     }
                     // The buffer is not needed after the last piece.
                     drop(self.spare.send(piece));
                 }
-                Ok(Coming::End(read)) => return read.map_err(Stopped::Io),
+                Ok(Prefetched::End(read)) => return read.map_err(Stopped::Io),
                 Err(_failed) => {
                     return Err(Stopped::Io(io::Error::other("the reading thread failed")));
                 }
@@ -127,14 +127,14 @@ impl fmt::Debug for FilesAhead {
 
 /// Sends pieces, and receives their buffers for reuse.
 struct Pieces {
-    pieces: SyncSender<Coming>,
+    pieces: SyncSender<Prefetched>,
     spares: Receiver<Vec<u8>>,
 }
 
 fn read_all(files: &Receiver<Expected>, pieces: &Pieces) {
     for Expected { file, digested } in files {
         let end = match read(file, digested, pieces) {
-            Some(end) => Coming::End(end),
+            Some(end) => Prefetched::End(end),
             None => return,
         };
         if pieces.pieces.send(end).is_err() {
@@ -165,7 +165,7 @@ fn read(
             digest.update(&piece);
         }
         bytes += count as u64;
-        pieces.send(Coming::Piece(piece)).ok()?;
+        pieces.send(Prefetched::Piece(piece)).ok()?;
     }
 }
 

@@ -98,7 +98,7 @@ impl PartsWriter {
     ) -> Result<usize, Stopped<E>> {
         let mut piece = mem::take(&mut self.rest);
         if piece.is_empty() {
-            piece = take(self.pipeline.spare()).map_err(Stopped::Refused)?;
+            piece = take(self.pipeline.spare()).map_err(Stopped::Rejected)?;
         }
         if piece.len() > bytes_max {
             self.rest = piece.split_off(bytes_max);

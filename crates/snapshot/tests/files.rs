@@ -99,7 +99,7 @@ fn an_error_of_the_producer_ends_the_stream() {
         left -= 1;
         if left > 0 { Ok(vec![7; 1 << 20]) } else { Err("ended") }
     });
-    assert!(matches!(stopped, Err(Stopped::Refused("ended"))));
+    assert!(matches!(stopped, Err(Stopped::Rejected("ended"))));
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn an_error_of_the_producer_in_the_next_part_ends_the_stream() {
         left -= 1;
         if left > 0 { Ok(vec![7; 1 << 20]) } else { Err("ended") }
     });
-    assert!(matches!(stopped, Err(Stopped::Refused("ended"))));
+    assert!(matches!(stopped, Err(Stopped::Rejected("ended"))));
     let endless = |_| Ok::<_, ()>(vec![7; 1 << 20]);
     let later = writer.write(File::create(scratch.path(1)).unwrap(), 5 << 20, endless);
     assert!(matches!(later, Err(Stopped::Io(_))), "it gets no digest of the part before");
@@ -144,19 +144,19 @@ fn an_error_of_the_producer_in_the_next_part_ends_the_stream() {
 
 #[test]
 fn no_more_buffers_are_kept_than_are_reused() {
-    let (scratch, mut places) = (Scratch::new(), HashSet::new());
+    let (scratch, mut addresses) = (Scratch::new(), HashSet::new());
     let mut writer = PartsWriter::start().unwrap();
     for number in 0..60 {
         let file = File::create(scratch.path(number)).unwrap();
         // The ends of pieces and parts differ, so every part cuts a piece in two.
         let part = writer.write(file, PART_BYTES, |mut space: Vec<u8>| {
             space.resize(70_001, 7);
-            places.insert(space.as_ptr().addr());
+            addresses.insert(space.as_ptr().addr());
             Ok::<_, ()>(space)
         });
         assert!(!part.unwrap().last);
     }
-    assert!(places.len() < 40, "pieces lay in {} places", places.len());
+    assert!(addresses.len() < 40, "pieces lay in {} places", addresses.len());
 }
 
 #[test]
@@ -197,7 +197,7 @@ fn an_error_of_the_consumer_ends_the_reading() {
         left -= 1;
         if left > 0 { Ok(()) } else { Err("enough") }
     });
-    assert!(matches!(stopped, Err(Stopped::Refused("enough"))));
+    assert!(matches!(stopped, Err(Stopped::Rejected("enough"))));
     assert!(matches!(files.take(|_| Ok::<_, ()>(())), Err(Stopped::Io(_))));
     assert!(files.expect(io::empty(), true).is_err());
 }

@@ -56,13 +56,13 @@ impl ClientTls {
 
 fn config(contents: &Contents, files: &TlsFiles) -> Result<ClientConfig, TlsError> {
     const PURPOSE: &str = "checking the certificates of peers";
-    let authorities = contents.authorities(files, PURPOSE)?;
-    let listed = Listed::<dyn ServerCertVerifier>::new(authorities, |roots| {
+    let cas = contents.cas(files, PURPOSE)?;
+    let listed = Listed::<dyn ServerCertVerifier>::new(cas, |roots| {
         let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
         // It fails only without authorities.
         builder.build().ok().map(|verifier| verifier as Arc<dyn ServerCertVerifier>)
     });
-    let listed = listed.ok_or(TlsError::NoAuthorities { purpose: PURPOSE })?;
+    let listed = listed.ok_or(TlsError::NoCa { purpose: PURPOSE })?;
     let (chain, key) = contents.pair(files)?;
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_safe_default_protocol_versions()

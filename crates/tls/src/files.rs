@@ -15,7 +15,7 @@ use crate::options::{TlsError, TlsFiles};
 pub(crate) struct Contents {
     certificates: Vec<u8>,
     key: Vec<u8>,
-    authorities: Option<Vec<u8>>,
+    cas: Option<Vec<u8>>,
 }
 
 type Pair = (Vec<CertificateDer<'static>>, PrivateKeyDer<'static>);
@@ -28,7 +28,7 @@ impl Contents {
         Ok(Self {
             certificates: read(&files.cert_file)?,
             key: read(&files.key_file)?,
-            authorities: files.ca_file.as_deref().map(read).transpose()?,
+            cas: files.ca_file.as_deref().map(read).transpose()?,
         })
     }
 
@@ -46,13 +46,13 @@ impl Contents {
     }
 
     /// The authorities, as a store and as certificates. `purpose` is for the error without a file.
-    pub(crate) fn authorities(
+    pub(crate) fn cas(
         &self,
         files: &TlsFiles,
         purpose: &'static str,
     ) -> Result<(RootCertStore, Vec<CertificateDer<'static>>), TlsError> {
-        let (Some(pem), Some(path)) = (&self.authorities, &files.ca_file) else {
-            return Err(TlsError::NoAuthorities { purpose });
+        let (Some(pem), Some(path)) = (&self.cas, &files.ca_file) else {
+            return Err(TlsError::NoCa { purpose });
         };
         let mut roots = RootCertStore::empty();
         let certificates = certificates(pem, path)?;

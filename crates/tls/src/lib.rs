@@ -7,7 +7,7 @@
 //!
 //! Versions: TLS 1.2 and 1.3. Key material is never logged or formatted.
 
-mod authorities;
+mod ca_bundle;
 mod client;
 mod client_name;
 mod expiry;

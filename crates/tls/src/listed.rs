@@ -21,7 +21,7 @@ use x509_cert::der::Decode;
 use x509_cert::der::oid::ObjectIdentifier;
 use x509_cert::ext::pkix::ExtendedKeyUsage;
 
-use crate::authorities::Authorities;
+use crate::ca_bundle::CaBundle;
 
 /// The purposes of a certificate (RFC 5280, section 4.2.1.12).
 const ANYTHING: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
@@ -34,7 +34,7 @@ pub(crate) struct Listed<V: ?Sized> {
     certificates: Vec<CertificateDer<'static>>,
     /// Treats all of them as authorities. Checks the dates and purposes of a certificate in the list.
     other: Arc<V>,
-    authorities: Authorities<V>,
+    cas: CaBundle<V>,
 }
 
 impl<V: ?Sized> Listed<V> {
@@ -44,8 +44,8 @@ impl<V: ?Sized> Listed<V> {
         make: impl Fn(RootCertStore) -> Option<Arc<V>> + Send + Sync + 'static,
     ) -> Option<Self> {
         let other = make(roots)?;
-        let authorities = Authorities::among(&certificates, Box::new(make));
-        Some(Self { certificates, other, authorities })
+        let cas = CaBundle::among(&certificates, Box::new(make));
+        Some(Self { certificates, other, cas })
     }
 
     /// The verifier for a certificate.
@@ -54,23 +54,18 @@ impl<V: ?Sized> Listed<V> {
             return Ok(Arc::clone(&self.other));
         }
         let unknown = Error::InvalidCertificate(CertificateError::UnknownIssuer);
-        self.authorities.at(now).ok_or(unknown)
+        self.cas.at(now).ok_or(unknown)
     }
 
     /// Whether a certificate in the list was refused only because of its issuer or its CA flag. webpki
     /// checks dates and purposes first.
-    fn holds(
-        &self,
-        shown: &CertificateDer<'_>,
-        purpose: ObjectIdentifier,
-        refused: &Error,
-    ) -> bool {
-        is_about_issuer(refused) && self.certificates.contains(shown) && serves(shown, purpose)
+    fn holds(&self, shown: &CertificateDer<'_>, purpose: ObjectIdentifier, error: &Error) -> bool {
+        is_about_issuer(error) && self.certificates.contains(shown) && serves(shown, purpose)
     }
 }
 
-fn is_about_issuer(refused: &Error) -> bool {
-    match refused {
+fn is_about_issuer(error: &Error) -> bool {
+    match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,
         Error::InvalidCertificate(CertificateError::Other(reason)) => {
             reason.0.downcast_ref() == Some(&webpki::Error::CaUsedAsEndEntity)
@@ -97,11 +92,11 @@ impl ClientCertVerifier for Listed<dyn ClientCertVerifier> {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verifier = self.verifier_for(end_entity, now)?;
-        verifier.verify_client_cert(end_entity, intermediates, now).or_else(|refused| {
-            if self.holds(end_entity, CLIENT, &refused) {
+        verifier.verify_client_cert(end_entity, intermediates, now).or_else(|error| {
+            if self.holds(end_entity, CLIENT, &error) {
                 return Ok(ClientCertVerified::assertion());
             }
-            Err(refused)
+            Err(error)
         })
     }
 
@@ -152,9 +147,9 @@ impl ServerCertVerifier for Listed<dyn ServerCertVerifier> {
         let verifier = self.verifier_for(end_entity, now)?;
         let result =
             verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
-        result.or_else(|refused| {
-            if !self.holds(end_entity, SERVER, &refused) {
-                return Err(refused);
+        result.or_else(|error| {
+            if !self.holds(end_entity, SERVER, &error) {
+                return Err(error);
             }
             verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
             Ok(ServerCertVerified::assertion())

@@ -67,5 +67,5 @@ pub enum TlsError {
     Mismatch { cert_file: PathBuf, key_file: PathBuf, reason: String },
     /// Certificates cannot be checked without authorities.
     #[error("{purpose} needs the certificates of their authorities: set ca_file")]
-    NoAuthorities { purpose: &'static str },
+    NoCa { purpose: &'static str },
 }

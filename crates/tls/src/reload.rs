@@ -17,7 +17,7 @@ pub struct TlsStatus {
     /// epoch.
     pub not_after_s: u64,
     /// Why the current files are not in use.
-    pub refused: Option<String>,
+    pub rejected: Option<String>,
 }
 
 /// Makes a configuration from the files.
@@ -28,7 +28,7 @@ pub(crate) struct Reloaded<T> {
     files: TlsFiles,
     make: Make<T>,
     current: RwLock<Current<T>>,
-    last: Mutex<Last>,
+    last: Mutex<LastRead>,
 }
 
 struct Current<T> {
@@ -37,10 +37,10 @@ struct Current<T> {
 }
 
 /// The result of the last read.
-struct Last {
+struct LastRead {
     /// `None` if a file could not be read.
     contents: Option<Contents>,
-    refused: Option<String>,
+    rejected: Option<String>,
 }
 
 impl<T> Reloaded<T> {
@@ -49,7 +49,7 @@ impl<T> Reloaded<T> {
         let current = Current::new(&contents, &files, make)?;
         Ok(Self {
             current: RwLock::new(current),
-            last: Mutex::new(Last { contents: Some(contents), refused: None }),
+            last: Mutex::new(LastRead { contents: Some(contents), rejected: None }),
             files,
             make,
         })
@@ -60,8 +60,8 @@ impl<T> Reloaded<T> {
     }
 
     pub(crate) fn status(&self) -> TlsStatus {
-        let refused = self.last.lock().refused.clone();
-        TlsStatus { not_after_s: self.current.read().not_after_s, refused }
+        let rejected = self.last.lock().rejected.clone();
+        TlsStatus { not_after_s: self.current.read().not_after_s, rejected }
     }
 
     /// Reads the files and uses them if they changed. Returns whether that happened. Blocks for the
@@ -85,15 +85,15 @@ impl<T> Reloaded<T> {
             Ok(current) => {
                 let not_after_s = current.not_after_s;
                 *self.current.write() = current;
-                last.refused = None;
+                last.rejected = None;
                 tracing::info!(%certificate, not_after_s, "a new certificate is in use");
                 Ok(true)
             }
             Err(error) => {
-                let refused = Some(error.to_string());
-                if last.refused != refused {
+                let rejected = Some(error.to_string());
+                if last.rejected != rejected {
                     tracing::error!(%certificate, %error, "the new certificate is invalid, the old one stays in use");
-                    last.refused = refused;
+                    last.rejected = rejected;
                 }
                 Err(error)
             }

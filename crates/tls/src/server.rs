@@ -138,9 +138,9 @@ fn client_verifier(
     if files.client_auth == ClientAuth::None {
         return Ok(None);
     }
-    let authorities = contents.authorities(files, PURPOSE)?;
+    let cas = contents.cas(files, PURPOSE)?;
     let client_auth = files.client_auth;
-    let listed = Listed::<dyn ClientCertVerifier>::new(authorities, move |roots| {
+    let listed = Listed::<dyn ClientCertVerifier>::new(cas, move |roots| {
         let mut builder = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
         if client_auth == ClientAuth::Request {
             builder = builder.allow_unauthenticated();
@@ -148,6 +148,6 @@ fn client_verifier(
         // It fails only without authorities.
         builder.build().ok()
     });
-    let listed = listed.ok_or(TlsError::NoAuthorities { purpose: PURPOSE })?;
+    let listed = listed.ok_or(TlsError::NoCa { purpose: PURPOSE })?;
     Ok(Some(Arc::new(listed)))
 }

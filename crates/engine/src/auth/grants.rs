@@ -46,28 +46,28 @@ impl Grants {
 
     /// Whether the intervals together contain the whole range.
     pub(super) fn permit(&self, access: Access, range: &KeyRange) -> bool {
-        let wanted = Interval::of(range);
+        let requested = Interval::of(range);
         match access {
-            Access::Read => covers(&self.read, &wanted),
-            Access::Write => covers(&self.write, &wanted),
-            Access::ReadWrite => covers(&self.read, &wanted) && covers(&self.write, &wanted),
+            Access::Read => covers(&self.read, &requested),
+            Access::Write => covers(&self.write, &requested),
+            Access::ReadWrite => covers(&self.read, &requested) && covers(&self.write, &requested),
         }
     }
 }
 
 /// Whether neighbouring intervals contain the wanted one without a gap. A wanted interval that ends
 /// before it begins is contained in each interval around it, as in etcd.
-fn covers(granted: &[Interval], wanted: &Interval) -> bool {
+fn covers(granted: &[Interval], requested: &Interval) -> bool {
     let mut reached: Option<&End> = None;
-    for interval in granted.iter().filter(|interval| interval.touches(wanted)) {
+    for interval in granted.iter().filter(|interval| interval.touches(requested)) {
         match reached {
-            None if interval.from > wanted.from => return false,
+            None if interval.from > requested.from => return false,
             Some(end) if end.is_before(&interval.from) => return false,
             Some(end) if *end >= interval.end => {}
             _ => reached = Some(&interval.end),
         }
     }
-    reached.is_some_and(|end| *end >= wanted.end)
+    reached.is_some_and(|end| *end >= requested.end)
 }
 
 impl Interval {
@@ -80,9 +80,9 @@ impl Interval {
         Self { from: range.key.clone(), end: End(end) }
     }
 
-    fn touches(&self, wanted: &Self) -> bool {
-        let left = wanted.from < self.from && !wanted.end.is_after(&self.from);
-        let right = !self.end.is_after(&wanted.from);
+    fn touches(&self, requested: &Self) -> bool {
+        let left = requested.from < self.from && !requested.end.is_after(&self.from);
+        let right = !self.end.is_after(&requested.from);
         !left && !right
     }
 }
@@ -123,15 +123,15 @@ mod tests {
         Interval::of(&KeyRange { key: bytes(key), end: bytes(end) })
     }
 
-    fn check(granted: &[&str], wanted: &str) -> bool {
+    fn check(granted: &[&str], requested: &str) -> bool {
         let mut granted: Vec<_> = granted.iter().map(|range| interval(range)).collect();
         granted.sort_unstable();
-        covers(&granted, &interval(wanted))
+        covers(&granted, &interval(requested))
     }
 
     #[test]
     fn a_range_is_permitted_if_intervals_cover_it_without_a_gap() {
-        for (granted, wanted) in [
+        for (granted, requested) in [
             (&["a"][..], "a"),
             (&["a..c"], "b"),
             (&["a..c", "c..e"], "b..d"),
@@ -141,9 +141,9 @@ mod tests {
             (&["a..c", "b..*"], "a..*"),
             (&["a..d"], "c..b"),
         ] {
-            assert!(check(granted, wanted), "{granted:?} {wanted}");
+            assert!(check(granted, requested), "{granted:?} {requested}");
         }
-        for (granted, wanted) in [
+        for (granted, requested) in [
             (&[][..], "a"),
             (&["a"], "b"),
             (&["a"], "a..b"),
@@ -153,7 +153,7 @@ mod tests {
             (&["a..b", "c..e"], "a..d"),
             (&["a..z"], "b..*"),
         ] {
-            assert!(!check(granted, wanted), "{granted:?} {wanted}");
+            assert!(!check(granted, requested), "{granted:?} {requested}");
         }
     }
 }

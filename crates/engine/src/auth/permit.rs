@@ -60,8 +60,8 @@ impl Auth {
     /// Merges the permissions of a user once for each state.
     fn grants_of(&self, name: &str) -> Arc<Grants> {
         let mut grants = self.grants.lock();
-        if let Some(known) = grants.get(name) {
-            return Arc::clone(known);
+        if let Some(cached) = grants.get(name) {
+            return Arc::clone(cached);
         }
         let merged = self.user(name).map(|user| Grants::of(self, user)).unwrap_or_default();
         let merged = Arc::new(merged);

@@ -36,11 +36,11 @@ pub enum AuthRequest {
     Install { enabled: bool, revision: u64, users: Vec<User>, roles: Vec<Role> },
 }
 
-type Changes = Result<Vec<AuthChange>, AuthError>;
+type PlanResult = Result<Vec<AuthChange>, AuthError>;
 
 impl Auth {
     /// The changes that a request leads to; empty if it has no effect.
-    pub(crate) fn plan(&self, request: &AuthRequest) -> Changes {
+    pub(crate) fn plan(&self, request: &AuthRequest) -> PlanResult {
         let mut changes = match request {
             AuthRequest::Enable => return self.plan_enable(),
             AuthRequest::Disable if !self.is_enabled() => return Ok(Vec::new()),
@@ -83,7 +83,7 @@ impl Auth {
     }
 
     /// Unlike every other change, this one does not raise the revision (as in etcd).
-    fn plan_enable(&self) -> Changes {
+    fn plan_enable(&self) -> PlanResult {
         if self.is_enabled() {
             return Ok(Vec::new());
         }
@@ -94,7 +94,7 @@ impl Auth {
         Ok(vec![AuthChange::Settings(AuthSettings::new(true, self.revision()))])
     }
 
-    fn plan_add_user(&self, user: &User) -> Changes {
+    fn plan_add_user(&self, user: &User) -> PlanResult {
         if user.name.is_empty() {
             return Err(AuthError::UserEmpty);
         }
@@ -104,7 +104,7 @@ impl Auth {
         Ok(vec![AuthChange::User(user.clone().into())])
     }
 
-    fn plan_delete_user(&self, name: &str) -> Changes {
+    fn plan_delete_user(&self, name: &str) -> PlanResult {
         if self.is_enabled() && name == ROOT {
             return Err(AuthError::InvalidManagement);
         }
@@ -113,7 +113,7 @@ impl Auth {
     }
 
     /// The role root can be granted before it is created.
-    fn plan_grant_role(&self, user: &str, role: &str) -> Changes {
+    fn plan_grant_role(&self, user: &str, role: &str) -> PlanResult {
         let mut user = User::clone(self.user(user).ok_or(AuthError::UserNotFound)?);
         if role != ROOT && self.role(role).is_none() {
             return Err(AuthError::RoleNotFound);
@@ -126,7 +126,7 @@ impl Auth {
         Ok(vec![AuthChange::User(user.into())])
     }
 
-    fn plan_revoke_role(&self, user: &str, role: &str) -> Changes {
+    fn plan_revoke_role(&self, user: &str, role: &str) -> PlanResult {
         if self.is_enabled() && user == ROOT && role == ROOT {
             return Err(AuthError::InvalidManagement);
         }
@@ -138,7 +138,7 @@ impl Auth {
         Ok(vec![AuthChange::User(user.into())])
     }
 
-    fn plan_add_role(&self, name: &str) -> Changes {
+    fn plan_add_role(&self, name: &str) -> PlanResult {
         if name.is_empty() {
             return Err(AuthError::RoleEmpty);
         }
@@ -149,7 +149,7 @@ impl Auth {
         Ok(vec![AuthChange::Role(role.into())])
     }
 
-    fn plan_delete_role(&self, name: &str) -> Changes {
+    fn plan_delete_role(&self, name: &str) -> PlanResult {
         if self.is_enabled() && name == ROOT {
             return Err(AuthError::InvalidManagement);
         }
@@ -159,16 +159,16 @@ impl Auth {
 
     /// Only the first permission for a key is compared with the new one, so a second range from the
     /// same key may be listed twice (as in etcd).
-    fn plan_grant_permission(&self, role: &str, permission: Option<&Permission>) -> Changes {
+    fn plan_grant_permission(&self, role: &str, permission: Option<&Permission>) -> PlanResult {
         let permission = permission.ok_or(AuthError::PermissionNotGiven)?;
         if !is_valid(&permission.range) {
             return Err(AuthError::InvalidManagement);
         }
         let mut role = Role::clone(self.role(role).ok_or(AuthError::RoleNotFound)?);
         let first =
-            role.permissions.iter_mut().find(|known| known.range.key >= permission.range.key);
-        if let Some(known) = first.filter(|known| known.range == permission.range) {
-            known.access = permission.access;
+            role.permissions.iter_mut().find(|existing| existing.range.key >= permission.range.key);
+        if let Some(existing) = first.filter(|existing| existing.range == permission.range) {
+            existing.access = permission.access;
         } else {
             role.permissions.push(permission.clone());
             role.permissions.sort_by(|a, b| a.range.key.cmp(&b.range.key));

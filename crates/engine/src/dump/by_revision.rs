@@ -11,7 +11,7 @@ use super::walk::{Extent, Walk};
 use crate::entry::{DumpHead, DumpItem};
 use crate::error::Error;
 use crate::format::StoreIds;
-use crate::record::{Kept, Record};
+use crate::record::{IndexRecord, Record};
 use crate::store::Core;
 use crate::types::Revision;
 
@@ -27,7 +27,7 @@ pub struct DumpByRevision {
     walk: Walk,
     small_items: Vec<DumpItem>,
     /// The kept versions up to the compaction, in order.
-    compacted: Vec<Kept>,
+    compacted: Vec<IndexRecord>,
     next: Next,
 }
 
@@ -50,7 +50,7 @@ impl DumpByRevision {
                     // The order is stored next to the reference: reading it from the records while
                     // they are sorted would wait for memory.
                     DumpItem::Record(record) if record.mod_revision() <= compact_revision => {
-                        compacted.push((record.order(), Kept::from(record)));
+                        compacted.push((record.order(), IndexRecord::from(record)));
                     }
                     DumpItem::Record(_) => {}
                     other => small_items.push(other),
@@ -94,7 +94,7 @@ impl DumpByRevision {
                 let taken = rest.get(..SLICE_RECORDS.min(rest.len())).unwrap_or_default();
                 self.next = Next::Compacted(from + taken.len());
                 // Their values may have moved to another file.
-                let current = |kept: &Kept| state.version(kept.key(), kept.order()).cloned();
+                let current = |kept: &IndexRecord| state.version(kept.key(), kept.order()).cloned();
                 let taken = taken.iter().map(|kept| current(kept).unwrap_or_else(|| kept.clone()));
                 let (taken, files) = (taken.collect(), state.values.files());
                 drop(state);

@@ -28,13 +28,13 @@ pub(crate) struct Pins {
 
 #[derive(Debug, Default)]
 struct Inner {
-    pins: HashMap<u64, Held>,
+    pins: HashMap<u64, PinState>,
     next_id: u64,
     closed: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Held {
+struct PinState {
     compact_revision: Revision,
     touched: Duration,
 }
@@ -63,7 +63,7 @@ impl Pins {
         }
         inner.next_id += 1;
         let id = inner.next_id;
-        inner.pins.insert(id, Held { compact_revision, touched: now });
+        inner.pins.insert(id, PinState { compact_revision, touched: now });
         drop(inner);
         Some(Pin { id, pins: Arc::clone(self) })
     }
@@ -97,7 +97,7 @@ impl Pins {
     }
 }
 
-impl Held {
+impl PinState {
     fn is_idle(&self, now: Duration) -> bool {
         now.saturating_sub(self.touched) >= IDLE_MAX
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::pins::{Pin, PinLost};
 use crate::entry::{DumpHead, DumpItem};
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::state::{KeyHistory, Published, State};
 use crate::store::Core;
 use crate::values::OpenFiles;
@@ -140,7 +140,7 @@ pub(crate) fn read_key(
     items: &mut Vec<DumpItem>,
 ) {
     let compacted = head.compact_revision;
-    let stays = |record: &&Kept| {
+    let stays = |record: &&IndexRecord| {
         let watched = extent == Extent::History && record.mod_revision() == compacted;
         !record.is_tombstone() || watched
     };
@@ -154,5 +154,5 @@ pub(crate) fn read_key(
         }
     }
     let kept = base.filter(stays).into_iter().chain(newer);
-    items.extend(kept.cloned().map(Kept::into_record).map(DumpItem::Record));
+    items.extend(kept.cloned().map(IndexRecord::into_record).map(DumpItem::Record));
 }

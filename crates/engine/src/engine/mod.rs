@@ -9,8 +9,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 
-use self::running::Running;
-use self::waiting::Waiting;
+use self::running::EngineGuard;
+use self::waiting::BlockingMailbox;
 use crate::chunks::RangeChunks;
 use crate::dump::{Dump, DumpByRevision};
 use crate::entry::DumpHead;
@@ -36,7 +36,7 @@ use crate::writer::{Queued, Work, Writer};
 /// A running store. Clones are cheap; dropping the last one closes the store.
 #[derive(Clone)]
 pub struct Engine {
-    running: Arc<Running>,
+    running: Arc<EngineGuard>,
 }
 
 impl Engine {
@@ -47,20 +47,20 @@ impl Engine {
         let ids = log.as_ref().map_or_else(StoreIds::random, Log::ids);
         let term = log.as_ref().map_or(1, Log::term);
         let member_role = log.as_ref().map(|log| log.member_role().clone()).unwrap_or_default();
-        let upkeep = log.as_ref().map(Log::upkeep);
+        let maintenance = log.as_ref().map(Log::maintenance);
         let journal = log.as_ref().map(Log::journal);
         let recovered = log.as_ref().map(|log| log.recovered().clone()).unwrap_or_default();
         let core = Arc::new(Core::new(state, ids, term, &options));
         core.set_role(&member_role);
         let writer = Writer::new(Arc::clone(&core), log, &options);
-        let running = Running::new(Arc::clone(&core), recovered, journal, &options);
+        let running = EngineGuard::new(Arc::clone(&core), recovered, journal, &options);
         running.start_writer(writer)?;
         running.start("decube-leases", |core| core.expiry.run(core))?;
         running.start("decube-compact", |core| core.compactor.run(core))?;
         running.start("decube-watch", |core| core.hub.run(core))?;
-        if let Some(upkeep) = upkeep {
+        if let Some(maintenance) = maintenance {
             running.start("decube-storage", move |core| {
-                core.checkpointer.run(core, &upkeep, references);
+                core.checkpointer.run(core, &maintenance, references);
             })?;
         }
         // A checkpoint may be due because of the last one.
@@ -100,7 +100,7 @@ impl Engine {
         {
             return self.read_txn(txn).map(Outcome::Txn);
         }
-        Waiting::for_answer(|mailbox| self.submit(command, mailbox, 0))
+        BlockingMailbox::wait_for(|mailbox| self.submit(command, mailbox, 0))
     }
 
     /// Delivers an answer under `ticket` when all versions that a compaction through this revision
@@ -116,7 +116,7 @@ impl Engine {
 
     /// Queues internal work and waits for the answer.
     pub(crate) fn ask(&self, work: Work) -> Result<Outcome, Error> {
-        Waiting::for_answer(|mailbox| {
+        BlockingMailbox::wait_for(|mailbox| {
             let reply = Some((Arc::clone(mailbox), 0));
             self.core().queue.put(Queued { work, reply })
         })
@@ -228,15 +228,15 @@ impl Engine {
         self.running.core.lease_status(id, with_keys)
     }
 
-    /// The first key of the lease that begins with `prefix` and is `wanted`.
+    /// The first key of the lease that begins with `prefix` and is `predicate`.
     #[must_use]
     pub fn find_lease_key(
         &self,
         id: LeaseId,
         prefix: &[u8],
-        wanted: impl Fn(&[u8]) -> bool,
+        predicate: impl Fn(&[u8]) -> bool,
     ) -> Option<Vec<u8>> {
-        self.running.core.find_lease_key(id, prefix, wanted)
+        self.running.core.find_lease_key(id, prefix, predicate)
     }
 
     /// All live leases, by id.

@@ -17,7 +17,7 @@ use crate::writer::Writer;
 const LAST_CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Closes the store when the last handle is dropped. The threads hold the core, not this.
-pub(super) struct Running {
+pub(super) struct EngineGuard {
     pub(super) core: Arc<Core>,
     pub(super) recovered: Recovered,
     /// `None` for a memory store.
@@ -36,7 +36,7 @@ struct Threads {
     others: Vec<JoinHandle<()>>,
 }
 
-impl Running {
+impl EngineGuard {
     pub(super) fn new(
         core: Arc<Core>,
         recovered: Recovered,
@@ -79,7 +79,7 @@ impl Running {
     /// The writer ends first, so that its last revisions still reach the watchers.
     pub(super) fn close(&self) {
         let mut threads = self.threads.lock();
-        self.core.refuse_all();
+        self.core.reject_all();
         if let Some(writer) = threads.writer.take() {
             join(writer);
         }
@@ -112,7 +112,7 @@ fn join(thread: JoinHandle<()>) {
     drop(thread.join());
 }
 
-impl Drop for Running {
+impl Drop for EngineGuard {
     fn drop(&mut self) {
         self.close();
     }

@@ -5,18 +5,18 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex};
 
 use crate::error::Error;
-use crate::mailbox::{Answer, Mailbox};
+use crate::mailbox::{CommandResponse, Mailbox};
 use crate::types::Outcome;
 
 /// The mailbox of a caller that waits.
 #[derive(Default)]
-pub(super) struct Waiting {
-    answer: Mutex<Option<Answer>>,
+pub(super) struct BlockingMailbox {
+    response: Mutex<Option<CommandResponse>>,
     arrived: Condvar,
 }
 
-impl Waiting {
-    pub(super) fn for_answer(
+impl BlockingMailbox {
+    pub(super) fn wait_for(
         submit: impl FnOnce(&Arc<dyn Mailbox>) -> Result<(), Error>,
     ) -> Result<Outcome, Error> {
         let waiting = Arc::new(Self::default());
@@ -25,19 +25,19 @@ impl Waiting {
     }
 
     fn wait(&self) -> Result<Outcome, Error> {
-        let mut answer = self.answer.lock();
+        let mut response = self.response.lock();
         loop {
-            if let Some(answer) = answer.take() {
-                return answer.result;
+            if let Some(response) = response.take() {
+                return response.result;
             }
-            self.arrived.wait(&mut answer);
+            self.arrived.wait(&mut response);
         }
     }
 }
 
-impl Mailbox for Waiting {
-    fn deliver(&self, answers: Vec<Answer>) {
-        *self.answer.lock() = answers.into_iter().next();
+impl Mailbox for BlockingMailbox {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
+        *self.response.lock() = responses.into_iter().next();
         self.arrived.notify_one();
     }
 }

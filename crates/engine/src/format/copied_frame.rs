@@ -35,8 +35,8 @@ impl CopiedFrame {
     }
 
     /// Appends the frame for a log with this salt, at this place in its commit.
-    pub(crate) fn encode(&self, out: &mut Vec<u8>, salt: u32, place: u32) {
-        frame::reseal(out, salt, &self.header.in_place(place), &self.payload);
+    pub(crate) fn encode(&self, out: &mut Vec<u8>, salt: u32, position: u32) {
+        frame::reseal(out, salt, &self.header.at_position(position), &self.payload);
     }
 }
 

@@ -99,7 +99,7 @@ pub(crate) struct FrameHeader {
     /// The store's revision after this entry.
     pub(crate) revision: Revision,
     /// Number of frames before it in the same commit.
-    pub(crate) place: u32,
+    pub(crate) position: u32,
     pub(crate) kind: Kind,
     length: u32,
     payload_checksum: u32,
@@ -121,7 +121,7 @@ impl FrameHeader {
             term: body.try_get_u64_le().ok()?,
             wall: Duration::from_nanos(body.try_get_u64_le().ok()?),
             revision: Revision(body.try_get_i64_le().ok()?),
-            place: body.try_get_u32_le().ok()?,
+            position: body.try_get_u32_le().ok()?,
             kind: Kind::from_byte(body.try_get_u8().ok()?)?,
             length,
             payload_checksum,
@@ -135,7 +135,7 @@ impl FrameHeader {
 
     /// The sequence number of the first frame in the same commit.
     pub(crate) fn commit_start(&self) -> u64 {
-        self.sequence.saturating_sub(u64::from(self.place))
+        self.sequence.saturating_sub(u64::from(self.position))
     }
 
     /// Length of the whole frame.
@@ -158,8 +158,8 @@ impl FrameHeader {
     }
 
     /// The same header at another place in a commit.
-    pub(crate) fn in_place(self, place: u32) -> Self {
-        Self { place, ..self }
+    pub(crate) fn at_position(self, position: u32) -> Self {
+        Self { position, ..self }
     }
 
     /// Encodes the header for a file with this salt.
@@ -172,7 +172,7 @@ impl FrameHeader {
         out.put_u64_le(self.term);
         out.put_u64_le(nanoseconds(self.wall));
         out.put_i64_le(self.revision.0);
-        out.put_u32_le(self.place);
+        out.put_u32_le(self.position);
         out.put_u8(self.kind as u8);
         out.put_slice(&MAGIC);
         let (body, mut checksum) = bytes.split_at_mut(CHECKED_BYTES);
@@ -183,7 +183,7 @@ impl FrameHeader {
 
 /// The position of a frame that is about to be written.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Place {
+pub(crate) struct FramePosition {
     pub(crate) salt: u32,
     /// Number of frames before it in the same commit.
     pub(crate) in_commit: u32,
@@ -191,11 +191,11 @@ pub(crate) struct Place {
 }
 
 /// Appends a frame. Returns `None`, without appending, if the entry exceeds [`ENTRY_BYTES_MAX`].
-pub(crate) fn encode(out: &mut Vec<u8>, place: &Place, entry: &Entry) -> Option<()> {
+pub(crate) fn encode(out: &mut Vec<u8>, position: &FramePosition, entry: &Entry) -> Option<()> {
     let start = out.len();
     out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
     encode_entry(out, entry);
-    let done = seal(out, start, place, Kind::of(entry));
+    let done = seal(out, start, position, Kind::of(entry));
     if done.is_none() {
         out.truncate(start);
     }
@@ -203,30 +203,30 @@ pub(crate) fn encode(out: &mut Vec<u8>, place: &Place, entry: &Entry) -> Option<
 }
 
 /// Appends the mark of a closed log.
-pub(crate) fn encode_closed(out: &mut Vec<u8>, place: &Place) {
+pub(crate) fn encode_closed(out: &mut Vec<u8>, position: &FramePosition) {
     let start = out.len();
     out.extend_from_slice(&[0; FRAME_HEADER_BYTES]);
-    seal(out, start, place, Kind::Closed).expect("a frame without payload is within the limit");
+    seal(out, start, position, Kind::Closed).expect("a frame without payload is within the limit");
 }
 
 /// Completes the frame that starts at `start`: its header and its end byte.
-fn seal(out: &mut Vec<u8>, start: usize, place: &Place, kind: Kind) -> Option<()> {
+fn seal(out: &mut Vec<u8>, start: usize, position: &FramePosition, kind: Kind) -> Option<()> {
     let payload = out.get(start + FRAME_HEADER_BYTES..)?;
     if payload.len() > ENTRY_BYTES_MAX {
         return None;
     }
-    let Stamp { sequence, term, wall, revision } = place.stamp;
+    let Stamp { sequence, term, wall, revision } = position.stamp;
     let header = FrameHeader {
         sequence,
         term,
         wall,
         revision,
-        place: place.in_commit,
+        position: position.in_commit,
         kind,
         length: u32::try_from(payload.len()).ok()?,
         payload_checksum: crc32c::crc32c(payload),
     };
-    out.get_mut(start..start + FRAME_HEADER_BYTES)?.copy_from_slice(&header.encode(place.salt));
+    out.get_mut(start..start + FRAME_HEADER_BYTES)?.copy_from_slice(&header.encode(position.salt));
     out.push(END);
     Some(())
 }

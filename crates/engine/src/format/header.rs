@@ -21,7 +21,7 @@ pub(crate) const VERSION_WITH_AUTH: u32 = 2;
 pub(crate) const VERSION_WITHOUT_AUTH: u32 = 1;
 
 /// The version of checkpoints that refer to value files.
-pub(crate) const VERSION_WITH_PLACES: u32 = 3;
+pub(crate) const VERSION_WITH_POINTERS: u32 = 3;
 
 /// Length of a header. The content follows it.
 pub(crate) const HEADER_BYTES: usize = 64;
@@ -121,8 +121,8 @@ impl FileHeader {
 }
 
 /// Converts a time to the stored format: nanoseconds since the Unix epoch, up to the year 2554.
-pub(crate) fn nanoseconds(moment: Duration) -> u64 {
-    u64::try_from(moment.as_nanos()).unwrap_or(u64::MAX)
+pub(crate) fn nanoseconds(time: Duration) -> u64 {
+    u64::try_from(time.as_nanos()).unwrap_or(u64::MAX)
 }
 
 /// Writes the checksum into the last four bytes.
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn another_kind_of_file_is_refused() {
+    fn another_kind_of_file_is_rejected() {
         let read = FileHeader::decode(&header().encode(), FileKind::Checkpoint);
         assert!(matches!(read, Err(BadHeader::Damaged(_))));
     }

@@ -21,7 +21,7 @@ pub use self::header::FORMAT_VERSION;
 pub use self::store_ids::StoreIds;
 
 pub(crate) use self::header::{
-    BadHeader, FileHeader, FileKind, HEADER_BYTES, VERSION_WITH_AUTH, VERSION_WITH_PLACES,
+    BadHeader, FileHeader, FileKind, HEADER_BYTES, VERSION_WITH_AUTH, VERSION_WITH_POINTERS,
     VERSION_WITHOUT_AUTH, nanoseconds,
 };
 pub(crate) use self::store_ids::random_salt;

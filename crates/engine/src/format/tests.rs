@@ -1,6 +1,6 @@
 use std::time::Duration;
 
-use super::frame::{self, Place};
+use super::frame::{self, FramePosition};
 use super::{FileKind, Stamp, dump, header};
 use crate::entry::Entry;
 use crate::record::{Record, Version};
@@ -37,12 +37,12 @@ fn the_bytes_of_format_version_1_are_as_recorded() {
     ];
     let wall = Duration::from_nanos(99);
     let stamp = Stamp { sequence: 17, term: 1, wall, revision: Revision(5) };
-    let place = Place { salt: 0x0403_0201, in_commit: 2, stamp };
+    let position = FramePosition { salt: 0x0403_0201, in_commit: 2, stamp };
     let mut bytes = Vec::new();
     for entry in &entries {
-        frame::encode(&mut bytes, &place, entry).unwrap();
+        frame::encode(&mut bytes, &position, entry).unwrap();
     }
-    frame::encode_closed(&mut bytes, &place);
+    frame::encode_closed(&mut bytes, &position);
     for kind in [FileKind::StoreIds, FileKind::Segment, FileKind::Checkpoint] {
         bytes.extend(header::sample(kind).encode());
     }

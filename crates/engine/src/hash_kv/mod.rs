@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 use self::zeros::Zeros;
 use crate::error::Error;
-use crate::record::{Kept, message_bytes};
+use crate::record::{IndexRecord, message_bytes};
 use crate::store::Core;
 use crate::types::{HashKv, Revision};
 
@@ -53,23 +53,23 @@ impl CompactionHashes {
     }
 }
 
-/// Returns a checksum over the history up to `wanted`; zero means the published revision.
-pub(crate) fn hash_kv(core: &Core, wanted: Revision) -> Result<HashKv, Error> {
+/// Returns a checksum over the history up to `requested`; zero means the published revision.
+pub(crate) fn hash_kv(core: &Core, requested: Revision) -> Result<HashKv, Error> {
     let _pin = core.pin.read();
     let published = core.state.read().published;
     let (revision, compact_revision) = (published.revision, published.compact_revision);
     let remembered = core.hashes.newest_last.lock();
-    if let Some(found) = remembered.iter().find(|hash| hash.hash_revision == wanted) {
+    if let Some(found) = remembered.iter().find(|hash| hash.hash_revision == requested) {
         return Ok(HashKv { revision, ..*found });
     }
     drop(remembered);
-    if wanted.0 > 0 && wanted < compact_revision {
+    if requested.0 > 0 && requested < compact_revision {
         return Err(Error::Compacted { compact_revision });
     }
-    if wanted > revision {
+    if requested > revision {
         return Err(Error::FutureRevision { current: revision });
     }
-    let hash_revision = if wanted.0 == 0 { revision } else { wanted };
+    let hash_revision = if requested.0 == 0 { revision } else { requested };
     let hash = compute(core, compact_revision, hash_revision, false);
     Ok(HashKv { hash, hash_revision, compact_revision, revision })
 }
@@ -98,10 +98,10 @@ fn compute(core: &Core, compact_revision: Revision, through: Revision, any_kept:
         // etcd handles "nothing to keep" like "nothing was compacted".
         walk(core, |history| compacted.extend(history.at(compact_revision).cloned()));
     }
-    compacted.sort_unstable_by_key(Kept::order);
+    compacted.sort_unstable_by_key(IndexRecord::order);
     let mut zeros = Zeros::default();
-    for kept in &compacted {
-        hash = append(hash, kept, &mut zeros);
+    for indexed in &compacted {
+        hash = append(hash, indexed, &mut zeros);
     }
     let mut next = Revision(compact_revision.0 + 1);
     while next <= through {
@@ -126,21 +126,22 @@ fn walk(core: &Core, mut visit: impl FnMut(&crate::state::KeyHistory)) {
 
 /// Hashes a record after its revision as etcd's database key: 8 bytes of revision, `_`, 8 bytes of
 /// sub-revision, big endian, and `t` for a tombstone.
-fn append(hash: u32, kept: &Kept, zeros: &mut Zeros) -> u32 {
+fn append(hash: u32, indexed: &IndexRecord, zeros: &mut Zeros) -> u32 {
     let mut key = [b'_'; 18];
     let (order, mark) = key.split_at_mut(17);
-    let (revision, sub_revision) = kept.order();
+    let (revision, sub_revision) = indexed.order();
     let (before, after) = order.split_at_mut(8);
     before.copy_from_slice(&revision.0.to_be_bytes());
     after.get_mut(1..).unwrap_or_default().copy_from_slice(&u64::from(sub_revision).to_be_bytes());
     mark.fill(b't');
-    let length = if kept.is_tombstone() { 18 } else { 17 };
+    let length = if indexed.is_tombstone() { 18 } else { 17 };
     let hash = crc32c_append(hash, key.get(..length).unwrap_or_default());
-    match (kept.complete(), kept.place()) {
+    match (indexed.complete(), indexed.pointer()) {
         (Some(record), _) => crc32c_append(hash, record.message()),
         // The checksum is known, so the file need not be read.
-        (None, place) => {
-            zeros.append(hash, message_bytes(kept)) ^ place.map_or(0, |place| place.checksum)
+        (None, pointer) => {
+            zeros.append(hash, message_bytes(indexed))
+                ^ pointer.map_or(0, |pointer| pointer.checksum)
         }
     }
 }

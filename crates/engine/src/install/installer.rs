@@ -22,20 +22,20 @@ pub struct Installer {
     decoder: DumpDecoder,
     /// `None` until the dump's header is read.
     sink: Option<Sink>,
-    _under_way: UnderWay,
+    _under_way: InstallGuard,
 }
 
 /// Counts one installation in progress.
-struct UnderWay(Arc<Core>);
+struct InstallGuard(Arc<Core>);
 
-impl UnderWay {
+impl InstallGuard {
     fn begin(core: &Arc<Core>) -> Self {
         core.meters.installing.fetch_add(1, Ordering::Relaxed);
         Self(Arc::clone(core))
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InstallGuard {
     fn drop(&mut self) {
         self.0.meters.installing.fetch_sub(1, Ordering::Relaxed);
     }
@@ -48,7 +48,7 @@ impl Engine {
         self.check_writes()?;
         let newest = self.member_role().terms.last().copied();
         let decoder = DumpDecoder::sharing_with(Arc::clone(self.core()) as _);
-        let under_way = UnderWay::begin(self.core());
+        let under_way = InstallGuard::begin(self.core());
         let engine = self.clone();
         Ok(Installer { engine, mode, newest, decoder, sink: None, _under_way: under_way })
     }
@@ -67,15 +67,15 @@ impl Installer {
             InstallMode::Reseed => Purpose::Reseed { newest: self.newest },
         };
         let sink = self.sink.get_or_insert_with(|| Sink::new(&self.engine, purpose));
-        let mut refused = None;
+        let mut rejected = None;
         let fed = self.decoder.feed(rest, &mut |item| {
             sink.take(item).map_err(|error| {
                 let reason = error.to_string();
-                refused = Some(error);
+                rejected = Some(error);
                 reason
             })
         });
-        match refused {
+        match rejected {
             Some(error) => Err(error),
             None => Ok(fed?),
         }

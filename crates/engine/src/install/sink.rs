@@ -82,7 +82,7 @@ impl Sink {
             file.finish()?;
         }
         let Self { engine, purpose, loader, file, head, .. } = self;
-        let (reply, answer) = sync_channel(1);
+        let (reply, response) = sync_channel(1);
         let install = Install {
             purpose,
             head: head.unwrap_or_default(),
@@ -97,7 +97,7 @@ impl Sink {
         core.queue.put(Queued { work: Work::Install(Box::new(install)), reply: None })?;
         // The writer ended without an answer.
         let gone = |RecvError| core.queue.check_open().err().unwrap_or(Error::Closed);
-        let Replaced { now, before } = answer.recv().map_err(gone)??;
+        let Replaced { now, before } = response.recv().map_err(gone)??;
         drop(changing);
         engine.release(before);
         Ok(now)

@@ -193,7 +193,7 @@ mod tests {
                 core.queue.put(Queued { work, reply: None }).unwrap();
             }
         }
-        core.refuse_all();
+        core.reject_all();
         Writer::new(Arc::clone(&core), None, &options).run();
         let inner = core.expiry.inner.lock();
         assert!(core.leases().is_empty());
@@ -255,7 +255,7 @@ mod tests {
         for work in [grant, Work::Expire(id)] {
             core.queue.put(Queued { work, reply: None }).unwrap();
         }
-        core.refuse_all();
+        core.reject_all();
         Writer::new(Arc::clone(&core), None, &options).run();
         assert_eq!(core.leases(), [id]);
     }

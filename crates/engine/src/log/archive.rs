@@ -33,7 +33,7 @@ pub(crate) struct Written {
 }
 
 /// Receives the frames. It may stop the reading or report a frame as damaged.
-type Take<'a> = dyn FnMut(Frame, Written) -> Result<ControlFlow<()>, String> + 'a;
+type FrameVisitor<'a> = dyn FnMut(Frame, Written) -> Result<ControlFlow<()>, String> + 'a;
 
 impl Archive {
     /// Opens the segments in a directory.
@@ -63,7 +63,7 @@ impl Archive {
 
     /// Passes on the frames after a sequence number, until `take` stops or the log no longer
     /// continues without a gap.
-    pub(crate) fn read(&self, after: u64, take: &mut Take<'_>) -> Result<(), OpenError> {
+    pub(crate) fn read(&self, after: u64, take: &mut FrameVisitor<'_>) -> Result<(), OpenError> {
         let start = self.segments.partition_point(|segment| segment.header.sequence <= after + 1);
         let needed = self.segments.get(start.saturating_sub(1)..).unwrap_or_default();
         let mut expected = None;
@@ -81,7 +81,7 @@ impl Archive {
 
     /// Passes on all frames of all segments, until `take` stops. The sequence numbers jump where a
     /// dump replaced the state.
-    pub(crate) fn read_all(&self, take: &mut Take<'_>) -> Result<(), OpenError> {
+    pub(crate) fn read_all(&self, take: &mut FrameVisitor<'_>) -> Result<(), OpenError> {
         for segment in &self.segments {
             if read_segment(segment, 0, take)?.is_break() {
                 return Ok(());
@@ -95,7 +95,7 @@ impl Archive {
 fn read_segment(
     segment: &SegmentFile,
     after: u64,
-    take: &mut Take<'_>,
+    take: &mut FrameVisitor<'_>,
 ) -> Result<ControlFlow<(), u64>, OpenError> {
     let mut reader = segment.frames();
     while let Some(found) = reader.next()? {
@@ -126,7 +126,7 @@ pub fn read_side_file(
     path: &Path,
     mut take: impl FnMut(Frame, Revision) -> ControlFlow<()>,
 ) -> Result<(), OpenError> {
-    let take: &mut Take<'_> = &mut |frame, written| Ok(take(frame, written.revision));
+    let take: &mut FrameVisitor<'_> = &mut |frame, written| Ok(take(frame, written.revision));
     let file = vfs.open(path).named("open", path)?;
     let header = read_header(&*file, path, FileKind::Side)?;
     let end = file.len().named("read", path)?;
@@ -151,7 +151,7 @@ pub fn read_side_file(
 fn hand_out(
     path: &Path,
     found: &FoundFrame<'_>,
-    take: &mut Take<'_>,
+    take: &mut FrameVisitor<'_>,
 ) -> Result<ControlFlow<()>, OpenError> {
     let FrameHeader { sequence, term, wall, revision, .. } = found.header;
     let corrupt = |reason: &str| OpenError::corrupt(path, found.offset, reason);

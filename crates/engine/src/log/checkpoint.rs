@@ -130,7 +130,7 @@ impl CheckpointWriter {
             let mut file =
                 CheckpointFile::create(&shared.dirs, path, &origin, &self.head, throttle)?;
             if shared.has_value_files {
-                file.allow_places();
+                file.allow_pointers();
             }
             self.output = Some(file);
         }

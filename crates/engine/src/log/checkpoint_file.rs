@@ -46,8 +46,8 @@ impl CheckpointFile {
     }
 
     /// Allows records whose values are in other files.
-    pub(crate) fn allow_places(&mut self) {
-        self.encoder.allow_places();
+    pub(crate) fn allow_pointers(&mut self) {
+        self.encoder.allow_pointers();
     }
 
     pub(crate) fn push(&mut self, item: &DumpItem) -> Result<(), IoFailure> {

@@ -106,7 +106,7 @@ pub(super) fn empty(
         segments: vec![SegmentEntry { first_sequence: 1, created_at, bytes: start.bytes }],
         checkpoints: Vec::new(),
         dump_bytes: 0,
-        has_places: false,
+        has_pointers: false,
         replayed_bytes: 0,
         recovered: Recovered { first_cluster_id: ids.cluster_id, ..fresh() },
     })

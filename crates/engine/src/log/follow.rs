@@ -25,11 +25,11 @@ pub enum FollowError {
     #[error("a memory store has no log to follow; use one on disk")]
     NoLog,
     /// The frames were removed. The follower needs a dump instead.
-    #[error("frame {wanted} is no longer in the log, which begins at {first}")]
-    TooOld { wanted: u64, first: u64 },
+    #[error("frame {requested} is no longer in the log, which begins at {first}")]
+    TooOld { requested: u64, first: u64 },
     /// The frames do not exist yet.
-    #[error("frame {wanted} is not yet in the log, which ends at {last}")]
-    Ahead { wanted: u64, last: u64 },
+    #[error("frame {requested} is not yet in the log, which ends at {last}")]
+    Ahead { requested: u64, last: u64 },
     /// Reading a segment failed.
     #[error(transparent)]
     Io(#[from] IoFailure),
@@ -72,12 +72,12 @@ pub struct LogFollower {
     next: u64,
     /// Identifies the history. Another one uses the same sequence numbers.
     histories_before: u64,
-    reading: Option<Reading>,
+    reading: Option<OpenSegment>,
 }
 
 /// The segment that is read.
 #[derive(Debug)]
-struct Reading {
+struct OpenSegment {
     first_sequence: u64,
     segment: SegmentFile,
     /// The offset of frame `at`.
@@ -90,7 +90,7 @@ impl LogFollower {
         let histories_before = shared.files().histories_before;
         let last = shared.recent.last();
         if from > last + 1 {
-            return Err(FollowError::Ahead { wanted: from, last });
+            return Err(FollowError::Ahead { requested: from, last });
         }
         shared.recent.join();
         let weak = Arc::downgrade(shared);
@@ -157,16 +157,16 @@ impl LogFollower {
     }
 
     /// The segment that contains the next frame: the last one that begins at or before it.
-    fn find_segment(&mut self, shared: &Shared) -> Result<&mut Reading, FollowError> {
-        let wanted = self.next;
+    fn find_segment(&mut self, shared: &Shared) -> Result<&mut OpenSegment, FollowError> {
+        let requested = self.next;
         let first_sequence = {
             let files = shared.files();
             let firsts = files.segments.iter().map(|segment| segment.first_sequence);
-            firsts.take_while(|first| *first <= wanted).last()
+            firsts.take_while(|first| *first <= requested).last()
         };
         let first_sequence = first_sequence.ok_or_else(|| self.too_old(shared))?;
         if self.reading.as_ref().is_none_or(|open| open.first_sequence != first_sequence) {
-            match Reading::open(shared, first_sequence) {
+            match OpenSegment::open(shared, first_sequence) {
                 Ok(reading) => self.reading = Some(reading),
                 // The segment was removed after the list was read.
                 Err(FollowError::Io(failure))
@@ -184,7 +184,7 @@ impl LogFollower {
         let files = shared.files();
         let mut firsts = files.segments.iter().map(|segment| segment.first_sequence);
         let first = firsts.find(|first| *first > self.next);
-        FollowError::TooOld { wanted: self.next, first: first.unwrap_or(self.next + 1) }
+        FollowError::TooOld { requested: self.next, first: first.unwrap_or(self.next + 1) }
     }
 }
 
@@ -196,7 +196,7 @@ impl Drop for LogFollower {
     }
 }
 
-impl Reading {
+impl OpenSegment {
     fn open(shared: &Shared, first_sequence: u64) -> Result<Self, FollowError> {
         let path = shared.dirs.segment_path(first_sequence);
         let segment = SegmentFile::open(&*shared.dirs.vfs, path)?;

@@ -39,9 +39,9 @@ impl Journal {
 
 /// The log's housekeeping, for a background thread. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Upkeep(pub(super) Arc<Shared>);
+pub struct Maintenance(pub(super) Arc<Shared>);
 
-impl Upkeep {
+impl Maintenance {
     /// Fails if the log's directories were removed or replaced. Further writes would be lost.
     pub(crate) fn check_locks(&self) -> Result<(), IoFailure> {
         self.0.dirs.check_locks()

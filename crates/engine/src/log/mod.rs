@@ -41,7 +41,7 @@ mod window;
 pub use self::archive::{read_log, read_side_file};
 pub use self::checkpoint::CheckpointWriter;
 pub use self::follow::{FollowError, FrameBatch, LogFollower};
-pub use self::handles::{Journal, Upkeep};
+pub use self::handles::{Journal, Maintenance};
 pub use self::open_log::Log;
 pub use self::recovery::Recovered;
 pub use self::side_file::{LogDamage, SavedTail, SideFile};

@@ -7,13 +7,13 @@ use std::time::Duration;
 use super::checkpoint::CheckpointWriter;
 use super::checkpoint_due::LogEnd;
 use super::directories::Directories;
-use super::handles::{Journal, Upkeep};
+use super::handles::{Journal, Maintenance};
 use super::recovery::{self, Recovered};
 use super::segment::{self, ActiveSegment, CommitTimes, SegmentStart};
 use super::shared::{LogFiles, SegmentEntry, Shared};
 use crate::entry::{DumpHead, Entry, Replay};
 use crate::error::{Error, IoFailure, OpenError};
-use crate::format::frame::{self, Place};
+use crate::format::frame::{self, FramePosition};
 use crate::format::{CopiedFrame, Stamp, StoreIds};
 use crate::options::{LogLocation, Options, Storage};
 use crate::role::{MemberRole, Role};
@@ -64,7 +64,7 @@ impl Log {
             checkpoints: opened.checkpoints,
             dump_bytes: opened.dump_bytes,
             is_of_other_engine: opened.dump_bytes > 0
-                && opened.has_places != matches!(options.storage, Storage::Disk(_)),
+                && opened.has_pointers != matches!(options.storage, Storage::Disk(_)),
             checkpoint_at_sequence: opened.recovered.checkpoint_sequence,
             ..LogFiles::default()
         };
@@ -110,7 +110,7 @@ impl Log {
 
     /// Changes the role, durably.
     pub fn set_role(&mut self, member_role: &MemberRole) -> Result<(), Error> {
-        self.refuse_if_latched()?;
+        self.reject_if_latched()?;
         let Shared { dirs, clock, .. } = &*self.shared;
         let written = member_role.write(dirs, self.ids(), clock.wall());
         self.latch_on(written)?;
@@ -122,7 +122,7 @@ impl Log {
     /// the Unix epoch. Fails only with [`Error::Latched`] and [`Error::RequestTooLarge`], and then
     /// buffers nothing.
     pub fn append(&mut self, entry: &Entry, wall: Duration) -> Result<u64, Error> {
-        self.refuse_if_latched()?;
+        self.reject_if_latched()?;
         if self.member_role.role == Role::Standby {
             // This log now differs from the primary's. The term makes that durable.
             self.term = TERM_NONE;
@@ -131,11 +131,11 @@ impl Log {
             Entry::Write { revision, .. } | Entry::LeaseEnd { revision, .. } => *revision,
             _ => self.revision,
         };
-        let place = self.next_place(wall, revision);
-        frame::encode(&mut self.buffer, &place, entry).ok_or(Error::RequestTooLarge)?;
+        let position = self.next_position(wall, revision);
+        frame::encode(&mut self.buffer, &position, entry).ok_or(Error::RequestTooLarge)?;
         self.buffered_auth |= matches!(entry, Entry::Auth { .. });
-        self.appended(&place.stamp);
-        Ok(place.stamp.sequence)
+        self.appended(&position.stamp);
+        Ok(position.stamp.sequence)
     }
 
     /// Adds a frame of another member's log to the buffer, with unchanged numbers. Fails only with
@@ -144,7 +144,7 @@ impl Log {
     /// # Panics
     /// If the frame is not the next one.
     pub fn append_copy(&mut self, frame: &CopiedFrame) -> Result<(), Error> {
-        self.refuse_if_latched()?;
+        self.reject_if_latched()?;
         let stamp = frame.stamp();
         assert_eq!(stamp.sequence, self.sequence + 1, "a copied frame must be the next one");
         frame.encode(&mut self.buffer, self.active.salt, self.buffered);
@@ -170,7 +170,7 @@ impl Log {
     /// durable sequence number. Does nothing without appended entries. After [`Error::Latched`] it
     /// is unknown whether they are durable until the store is opened again.
     pub fn commit(&mut self) -> Result<u64, Error> {
-        self.refuse_if_latched()?;
+        self.reject_if_latched()?;
         if self.buffered > 0 {
             let written = self.rotate_if_full().and_then(|()| self.write());
             self.committed_in = Some(self.latch_on(written)?);
@@ -240,8 +240,8 @@ impl Log {
 
     /// A handle for the log's housekeeping, which should run about every second.
     #[must_use]
-    pub fn upkeep(&self) -> Upkeep {
-        Upkeep(Arc::clone(&self.shared))
+    pub fn maintenance(&self) -> Maintenance {
+        Maintenance(Arc::clone(&self.shared))
     }
 
     /// A handle for followers and installations.
@@ -251,12 +251,12 @@ impl Log {
     }
 
     /// Commits the buffer and marks the log as closed. The lock is released after the last
-    /// [`CheckpointWriter`] and [`Upkeep`] of this log are dropped.
+    /// [`CheckpointWriter`] and [`Maintenance`] of this log are dropped.
     pub fn close(mut self) -> Result<(), Error> {
         self.commit()?;
         if self.active.offset > segment::FIRST_FRAME {
-            let place = self.next_place(self.shared.clock.wall(), self.revision);
-            frame::encode_closed(&mut self.buffer, &place);
+            let position = self.next_position(self.shared.clock.wall(), self.revision);
+            frame::encode_closed(&mut self.buffer, &position);
             let written = self.write();
             self.latch_on(written)?;
         }
@@ -275,9 +275,9 @@ impl Log {
         self.active.write(&self.buffer, &*self.shared.clock)
     }
 
-    fn next_place(&self, wall: Duration, revision: Revision) -> Place {
+    fn next_position(&self, wall: Duration, revision: Revision) -> FramePosition {
         let stamp = Stamp { sequence: self.sequence + 1, term: self.term, wall, revision };
-        Place { salt: self.active.salt, in_commit: self.buffered, stamp }
+        FramePosition { salt: self.active.salt, in_commit: self.buffered, stamp }
     }
 
     fn end(&self) -> LogEnd {
@@ -319,7 +319,7 @@ impl Log {
         Ok(())
     }
 
-    pub(super) fn refuse_if_latched(&self) -> Result<(), Error> {
+    pub(super) fn reject_if_latched(&self) -> Result<(), Error> {
         match &self.latched {
             Some(reason) => Err(Error::Latched { reason: Arc::clone(reason) }),
             None => Ok(()),

@@ -80,12 +80,12 @@ impl Recent {
         inner.commits.front().filter(|oldest| oldest.first <= from)?;
         let start = inner.commits.partition_point(|commit| commit.last < from);
         let mut bytes = 0;
-        let wanted = inner.commits.range(start..).take_while(|commit| {
-            let wanted = bytes < bytes_max;
+        let selected = inner.commits.range(start..).take_while(|commit| {
+            let selected = bytes < bytes_max;
             bytes += commit.frames.len();
-            wanted
+            selected
         });
-        Some(wanted.cloned().collect())
+        Some(selected.cloned().collect())
     }
 
     pub(crate) fn join(&self) {

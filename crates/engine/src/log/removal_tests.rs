@@ -35,9 +35,9 @@ impl Replay for Last {
 
 /// A clock that advances by 200 ms at each reading.
 #[derive(Default)]
-struct Hasty(AtomicU64);
+struct FastClock(AtomicU64);
 
-impl Clock for Hasty {
+impl Clock for FastClock {
     fn monotonic(&self) -> Duration {
         Duration::from_millis(self.0.fetch_add(200, Ordering::Relaxed))
     }
@@ -147,7 +147,7 @@ fn what_cannot_be_removed_now_is_removed_later() {
     disk.inject(removed.unwrap(), Fault::Fail(Errno::Io));
     assert!(!checkpoint(&log));
     assert_eq!(left(&disk, ".removed"), 2);
-    log.upkeep().run().unwrap();
+    log.maintenance().run().unwrap();
     assert_eq!((left(&disk, ".log"), left(&disk, ".removed")), (1, 0));
 }
 
@@ -170,21 +170,21 @@ fn a_held_segment_is_not_truncated() {
     assert!(checkpoint(&log));
     assert_eq!(segments(&disk), whole);
     drop(held);
-    log.upkeep().run().unwrap();
+    log.maintenance().run().unwrap();
     assert_eq!((segments(&disk).len(), left(&disk, ".removed")), (1, 0));
 }
 
 #[test]
 fn removing_files_is_interrupted_for_other_tasks() {
     let disk = Faulty::new(1);
-    let log = covered_by(&disk, Arc::new(Hasty::default()));
+    let log = covered_by(&disk, Arc::new(FastClock::default()));
     assert!(checkpoint(&log));
     let mut turns = 1;
     while left(&disk, ".removed") > 0 {
-        assert!(log.upkeep().has_more());
-        log.upkeep().run().unwrap();
+        assert!(log.maintenance().has_more());
+        log.maintenance().run().unwrap();
         turns += 1;
     }
-    assert!(turns > 1 && !log.upkeep().has_more(), "{turns}");
+    assert!(turns > 1 && !log.maintenance().has_more(), "{turns}");
     assert_eq!(segments(&disk).len(), 1);
 }

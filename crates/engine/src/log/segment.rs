@@ -195,7 +195,7 @@ impl SegmentReader<'_> {
             let reason = format!("found frame {} instead of {}", header.sequence, self.expected);
             return Err(OpenError::Corrupt { path: self.path.to_owned(), offset, reason });
         }
-        if header.place == 0 {
+        if header.position == 0 {
             self.commit_at = offset;
         }
         self.closed = header.kind == Kind::Closed;

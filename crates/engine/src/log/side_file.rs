@@ -80,7 +80,7 @@ struct Source {
 pub(crate) fn keep(shared: &Arc<Shared>, from: u64) -> Result<SavedTail, FollowError> {
     let (sources, _held) = open_segments(shared, from);
     let mut keeping =
-        Keeping { shared, from, file: None, absent: 0, jumped: 0, damaged: Vec::new() };
+        SideFileWriter { shared, from, file: None, absent: 0, jumped: 0, damaged: Vec::new() };
     let count = sources.len();
     for (number, Source { segment, first, end }) in sources.into_iter().enumerate() {
         match segment {
@@ -100,16 +100,16 @@ fn open_segments(shared: &Shared, from: u64) -> (Vec<Source>, HeldSegments<'_>) 
         shared.files().segments.iter().map(|segment| segment.first_sequence).collect();
     let end_of_log = shared.recent.last() + 1;
     let ends = firsts.iter().skip(1).copied().chain([end_of_log]);
-    let wanted = firsts.iter().copied().zip(ends).filter(|(_, end)| *end > from);
+    let selected = firsts.iter().copied().zip(ends).filter(|(_, end)| *end > from);
     let open = |(first, end)| {
         let path = shared.dirs.segment_path(first);
         Source { segment: SegmentFile::open(&*shared.dirs.vfs, path), first, end }
     };
-    (wanted.map(open).collect(), held)
+    (selected.map(open).collect(), held)
 }
 
 /// Frames on their way into a side file.
-struct Keeping<'a> {
+struct SideFileWriter<'a> {
     shared: &'a Shared,
     from: u64,
     file: Option<Unfinished>,
@@ -119,7 +119,7 @@ struct Keeping<'a> {
     damaged: Vec<LogDamage>,
 }
 
-impl Keeping<'_> {
+impl SideFileWriter<'_> {
     fn keep(&mut self, segment: &SegmentFile, end: u64, is_last: bool) -> Result<(), FollowError> {
         let mut reader = segment.frames();
         // Bytes after the end may be in the middle of being written.

@@ -26,7 +26,7 @@ use crate::options::Options;
 pub(crate) enum LogBefore {
     /// It is kept like any log that a checkpoint covers, so that a restore can be undone. The
     /// dump's sequence number is above all of it.
-    Kept,
+    IndexRecord,
     /// It is removed, because it may belong to another history.
     Removed,
 }
@@ -101,7 +101,7 @@ impl Log {
         head: &DumpHead,
         before: LogBefore,
     ) -> Result<(), NotInstalled> {
-        self.refuse_if_latched().map_err(NotInstalled::Latched)?;
+        self.reject_if_latched().map_err(NotInstalled::Latched)?;
         assert_eq!(self.buffered, 0, "a dump is installed between two commits");
         let shared = Arc::clone(&self.shared);
         let origin = DumpOrigin { ids, created_at: shared.clock.wall() };
@@ -153,7 +153,7 @@ impl Log {
         (self.sequence, self.durable_sequence) = (head.sequence, head.sequence);
         (self.revision, self.durable_revision) = (head.revision, head.revision);
         let mut files = self.shared.files();
-        let stays = |sequence: u64| before == LogBefore::Kept && sequence <= head.sequence;
+        let stays = |sequence: u64| before == LogBefore::IndexRecord && sequence <= head.sequence;
         files.segments.retain(|segment| stays(segment.first_sequence));
         files.checkpoints.retain(|sequence| stays(*sequence));
         files.segments.push(SegmentEntry {

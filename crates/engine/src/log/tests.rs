@@ -83,7 +83,7 @@ fn a_store_on_the_real_disk_comes_back_and_keeps_its_identity() {
     assert!(ids.cluster_id != 0 && ids.member_id != 0);
     for round in 0..3 {
         assert_eq!(commit(&mut log, &put(round * 2 + 2, b"one")), round.unsigned_abs() * 2 + 1);
-        log.upkeep().run().unwrap();
+        log.maintenance().run().unwrap();
         commit(&mut log, &put(round * 2 + 3, &vec![7; 70_000]));
         checkpoint(&log);
         if round == 1 {
@@ -98,7 +98,7 @@ fn a_store_on_the_real_disk_comes_back_and_keeps_its_identity() {
 }
 
 #[test]
-fn upkeep_takes_the_room_for_the_next_segment_from_the_expired_ones() {
+fn maintenance_takes_the_room_for_the_next_segment_from_the_expired_ones() {
     let disk = Faulty::new(1);
     let clock = Arc::new(ManualClock::new());
     let dir = Path::new("/d").to_owned();
@@ -113,9 +113,9 @@ fn upkeep_takes_the_room_for_the_next_segment_from_the_expired_ones() {
     }
     checkpoint(&log);
     disk.set_capacity(disk.files().iter().map(|(_, bytes)| bytes).sum());
-    assert!(log.upkeep().run().is_err(), "nothing is expired yet, and the disk is full");
+    assert!(log.maintenance().run().is_err(), "nothing is expired yet, and the disk is full");
     clock.advance(options.log_retention * 2);
-    log.upkeep().run().unwrap();
+    log.maintenance().run().unwrap();
 }
 
 /// Opens a log with segments of 64 KiB in `/`.
@@ -194,21 +194,21 @@ fn a_checkpoint_waits_for_entries_up_to_a_limit() {
 }
 
 #[test]
-fn a_store_in_use_is_refused_with_the_pid_of_its_user() {
+fn a_store_in_use_is_rejected_with_the_pid_of_its_user() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(Arc::new(Disk), dir.path()).unwrap();
-    let refused = open(Arc::new(Disk), dir.path());
+    let rejected = open(Arc::new(Disk), dir.path());
     let pid = std::process::id();
-    assert!(matches!(refused, Err(OpenError::Locked { pid: found, .. }) if found == pid));
-    let upkeep = log.upkeep();
+    assert!(matches!(rejected, Err(OpenError::Locked { pid: found, .. }) if found == pid));
+    let maintenance = log.maintenance();
     log.close().unwrap();
     assert!(open(Arc::new(Disk), dir.path()).is_err(), "the upkeep handle keeps the lock");
-    drop(upkeep);
+    drop(maintenance);
     open(Arc::new(Disk), dir.path()).unwrap();
 }
 
 #[test]
-fn a_newer_format_of_any_file_is_refused_with_both_versions() {
+fn a_newer_format_of_any_file_is_rejected_with_both_versions() {
     let disk = Faulty::new(1);
     let mut log = open(Arc::new(disk.clone()), Path::new("/")).unwrap();
     commit(&mut log, &put(2, b"x"));
@@ -219,9 +219,9 @@ fn a_newer_format_of_any_file_is_refused_with_both_versions() {
     for (newer, _) in files {
         let found = disk.crash(Crash::Process);
         header::raise_version(&*found.open(&newer).unwrap());
-        let refused = open(Arc::new(found), Path::new("/")).unwrap_err();
-        let OpenError::NewerFormat { path, found: 4, supported: 3 } = refused else {
-            panic!("{refused:?}");
+        let rejected = open(Arc::new(found), Path::new("/")).unwrap_err();
+        let OpenError::NewerFormat { path, found: 4, supported: 3 } = rejected else {
+            panic!("{rejected:?}");
         };
         assert_eq!(path, newer);
         count += 1;
@@ -240,20 +240,20 @@ fn files_of_two_stores_are_not_mixed() {
     }
     std::fs::remove_dir_all(one.path().join("c")).unwrap();
     std::fs::rename(other.path().join("c"), one.path().join("c")).unwrap();
-    let refused = open(Arc::new(Disk), one.path()).unwrap_err();
-    assert!(refused.to_string().contains("belongs to another store"), "{refused}");
+    let rejected = open(Arc::new(Disk), one.path()).unwrap_err();
+    assert!(rejected.to_string().contains("belongs to another store"), "{rejected}");
 }
 
 #[test]
-fn a_missing_log_or_identity_is_refused_instead_of_created() {
+fn a_missing_log_or_identity_is_rejected_instead_of_created() {
     for missing in ["l/00000000000000000001.log", "l/identity"] {
         let disk = Faulty::new(1);
         let mut log = open(Arc::new(disk.clone()), Path::new("/")).unwrap();
         commit(&mut log, &put(2, b"x"));
         log.close().unwrap();
         disk.remove(&Path::new("/").join(missing)).unwrap();
-        let refused = open(Arc::new(disk), Path::new("/")).unwrap_err();
-        let OpenError::Corrupt { path, .. } = refused else { panic!("{refused:?}") };
+        let rejected = open(Arc::new(disk), Path::new("/")).unwrap_err();
+        let OpenError::Corrupt { path, .. } = rejected else { panic!("{rejected:?}") };
         assert_eq!(path, Path::new("/").join(missing));
     }
 }

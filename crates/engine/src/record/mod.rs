@@ -12,11 +12,11 @@
 //! The length is stored in the allocation instead of the pointer, which halves the pointers in the
 //! index and the history. A tombstone has no tail. Its message contains only the key, as in etcd.
 //!
-//! The state has [`Kept`] records, whose values can be in files instead.
+//! The state has [`IndexRecord`] records, whose values can be in files instead.
 
-mod kept;
+mod indexed;
 
-pub(crate) use self::kept::{Kept, Place, message_bytes};
+pub(crate) use self::indexed::{IndexRecord, ValuePointer, message_bytes};
 
 use std::cell::RefCell;
 use std::fmt;
@@ -40,7 +40,7 @@ thread_local! {
 /// The tail offset of a tombstone.
 const NO_TAIL: u32 = u32::MAX;
 
-/// Added to the tail offset of a record without its value. See [`kept`].
+/// Added to the tail offset of a record without its value. See [`indexed`].
 const STORED: u32 = 1 << 31;
 
 /// A version of a key, or the tombstone that ends a generation. Cheap to clone.
@@ -184,7 +184,7 @@ impl Record {
     /// The size in memory, which counts against the quota.
     #[must_use]
     pub fn size_bytes(&self) -> usize {
-        let stored = self.place().map(|place| place.length as usize);
+        let stored = self.pointer().map(|pointer| pointer.length as usize);
         HEADER_BYTES + stored.unwrap_or(self.0.slice.len())
     }
 

@@ -43,7 +43,7 @@ fn a_record_is_the_same_when_it_was_decoded() {
 }
 
 #[test]
-fn a_message_that_nothing_here_made_is_refused() {
+fn a_message_that_nothing_here_made_is_rejected() {
     let good = Record::put(&version(b"k", b"v", [2, 300, 1, 9]));
     assert_eq!(good.message(), b"\x0a\x01k\x10\x02\x18\xac\x02\x20\x01\x2a\x01v\x30\x09");
     for wrong in [

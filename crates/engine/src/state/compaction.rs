@@ -6,7 +6,7 @@
 //! compaction, for a watch that starts there. Keys without a change in this range are not touched.
 
 use super::{State, history::Change};
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::types::Revision;
 
 /// The progress of dropping one compaction.
@@ -90,7 +90,7 @@ impl State {
     }
 
     /// Returns whether a dropped version had the same revision.
-    fn drop_superseded_by(&mut self, record: &Kept, progress: &mut Retired) -> bool {
+    fn drop_superseded_by(&mut self, record: &IndexRecord, progress: &mut Retired) -> bool {
         let Some(history) = self.index.get_mut(record.key()) else { return false };
         let oldest = history.versions().next();
         let same = oldest.is_some_and(|oldest| {
@@ -103,7 +103,7 @@ impl State {
     }
 
     /// Returns whether the tombstone still existed.
-    fn drop_tombstone(&mut self, tombstone: &Kept) -> bool {
+    fn drop_tombstone(&mut self, tombstone: &IndexRecord) -> bool {
         let Some(history) = self.index.get_mut(tombstone.key()) else { return false };
         if !history.drop_oldest(tombstone) {
             if history.latest().order() != tombstone.order() {

@@ -4,7 +4,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 
 use super::super::{Put, Retired, State};
-use crate::record::{Kept, Record};
+use crate::record::{IndexRecord, Record};
 use crate::types::{LeaseId, Revision};
 
 /// The changes of one revision: a key, and whether it is a put.
@@ -29,8 +29,8 @@ fn write(state: &mut State, write: &Write) {
 /// Everything that a state keeps.
 #[derive(Debug, PartialEq)]
 struct Left {
-    versions: Vec<Kept>,
-    changes: Vec<(Kept, Option<Kept>)>,
+    versions: Vec<IndexRecord>,
+    changes: Vec<(IndexRecord, Option<IndexRecord>)>,
     bytes: usize,
 }
 

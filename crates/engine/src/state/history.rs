@@ -2,15 +2,15 @@
 
 use std::collections::VecDeque;
 
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::types::Revision;
 
 /// One change of one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Change {
-    pub(crate) record: Kept,
+    pub(crate) record: IndexRecord,
     /// The key's previous version; `None` if it did not exist or is compacted.
-    pub(crate) previous: Option<Kept>,
+    pub(crate) previous: Option<IndexRecord>,
 }
 
 /// Limits one read of the history, because it holds the lock and one answer to a watcher contains
@@ -56,7 +56,7 @@ impl History {
         &self,
         from: Revision,
         through: Revision,
-        wanted: impl Fn(&Kept) -> bool,
+        predicate: impl Fn(&IndexRecord) -> bool,
     ) -> (Vec<Change>, Revision) {
         let start = self.changes.partition_point(|change| change.record.mod_revision() < from);
         let mut batch = Batch::default();
@@ -71,7 +71,7 @@ impl History {
             }
             last = revision;
             batch.looked_at += 1;
-            if wanted(&change.record) {
+            if predicate(&change.record) {
                 batch.push(change.clone());
             }
         }
@@ -98,7 +98,11 @@ impl History {
     }
 
     /// Removes unwanted changes up to and including revision `through`.
-    pub(crate) fn retain_through(&mut self, through: Revision, keep: impl Fn(&Kept) -> bool) {
+    pub(crate) fn retain_through(
+        &mut self,
+        through: Revision,
+        keep: impl Fn(&IndexRecord) -> bool,
+    ) {
         let end = self.changes.partition_point(|change| change.record.mod_revision() <= through);
         let later = self.changes.split_off(end);
         self.changes.retain(|change| keep(&change.record));

@@ -9,7 +9,7 @@ use std::cmp::Ordering;
 use super::key_history::KeyHistory;
 use super::leaf::Leaf;
 use super::sorted::{Keyed as _, Sorted};
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::types::Revision;
 
 /// An ordered map from key to [`KeyHistory`].
@@ -31,7 +31,7 @@ pub(crate) struct Position {
 
 impl Index {
     pub(crate) fn find(&self, key: &[u8]) -> Position {
-        let (branch, leaf) = self.place(key);
+        let (branch, leaf) = self.locate(key);
         let slot = self.leaf(branch, leaf).map_or(Err(0), |leaf| leaf.entries().search(key));
         Position { branch, leaf, slot }
     }
@@ -73,7 +73,7 @@ impl Index {
     }
 
     /// Adds a version at the position that [`Index::find`] returned.
-    pub(crate) fn push_at(&mut self, position: Position, record: Kept) {
+    pub(crate) fn push_at(&mut self, position: Position, record: IndexRecord) {
         let Some(branch) = self.branches.get_mut(position.branch) else {
             let leaf = Leaf::after(&[], Sorted::of(vec![KeyHistory::new(record)]));
             return self.branches.push(Sorted::of(vec![leaf]));
@@ -154,7 +154,7 @@ impl Index {
             }
             let is_whole = skip == 0 && entries.last().is_some_and(is_below_end);
             count += match leaf.count_at(revision).filter(|_| is_whole) {
-                Some(known) => known,
+                Some(existing) => existing,
                 None => entries.iter().skip(skip).filter(exists).count(),
             };
             if !entries.last().is_some_and(is_below_end) {
@@ -172,7 +172,7 @@ impl Index {
     }
 
     /// The branch and the leaf of a key.
-    fn place(&self, key: &[u8]) -> (usize, usize) {
+    fn locate(&self, key: &[u8]) -> (usize, usize) {
         let is_at_or_below =
             |branch: &Branch| branch.get(0).is_some_and(|leaf| *leaf.key() <= *key);
         let at = self.branches.partition_point(is_at_or_below).saturating_sub(1);

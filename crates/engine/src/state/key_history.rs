@@ -14,18 +14,18 @@ use std::collections::VecDeque;
 use std::iter;
 
 use super::sorted::Keyed;
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::types::Revision;
 
 /// All kept versions of one key, oldest first; never empty.
 #[derive(Debug)]
 pub(crate) struct KeyHistory {
-    latest: Kept,
+    latest: IndexRecord,
     #[expect(
         clippy::box_collection,
         reason = "most keys have no older versions, and the box takes 8 bytes instead of 32"
     )]
-    older: Option<Box<VecDeque<Kept>>>,
+    older: Option<Box<VecDeque<IndexRecord>>>,
 }
 
 impl Keyed for KeyHistory {
@@ -35,7 +35,7 @@ impl Keyed for KeyHistory {
 }
 
 impl KeyHistory {
-    pub(crate) fn new(record: Kept) -> Self {
+    pub(crate) fn new(record: IndexRecord) -> Self {
         Self { latest: record, older: None }
     }
 
@@ -44,17 +44,17 @@ impl KeyHistory {
     }
 
     /// The newest version, which may be a tombstone.
-    pub(crate) fn latest(&self) -> &Kept {
+    pub(crate) fn latest(&self) -> &IndexRecord {
         &self.latest
     }
 
     /// The newest version if the key exists now.
-    pub(crate) fn live(&self) -> Option<&Kept> {
+    pub(crate) fn live(&self) -> Option<&IndexRecord> {
         (!self.latest.is_tombstone()).then_some(&self.latest)
     }
 
     /// The version that was current at `revision`, if the key existed then.
-    pub(crate) fn at(&self, revision: Revision) -> Option<&Kept> {
+    pub(crate) fn at(&self, revision: Revision) -> Option<&IndexRecord> {
         let current = if self.latest.mod_revision() <= revision {
             &self.latest
         } else {
@@ -66,13 +66,13 @@ impl KeyHistory {
     }
 
     /// Oldest first.
-    pub(crate) fn versions(&self) -> impl Iterator<Item = &Kept> {
+    pub(crate) fn versions(&self) -> impl Iterator<Item = &IndexRecord> {
         let older = self.older.iter().flat_map(|older| older.iter());
         older.chain(iter::once(&self.latest))
     }
 
     /// Oldest first, starting at `revision`.
-    pub(crate) fn versions_from(&self, revision: Revision) -> impl Iterator<Item = &Kept> {
+    pub(crate) fn versions_from(&self, revision: Revision) -> impl Iterator<Item = &IndexRecord> {
         let older = self.older.as_deref().into_iter().flat_map(move |older| {
             older.range(older.partition_point(|record| record.mod_revision() < revision)..)
         });
@@ -81,23 +81,23 @@ impl KeyHistory {
     }
 
     /// The version with this revision and sub-revision.
-    pub(crate) fn find_mut(&mut self, wanted: (Revision, u32)) -> Option<&mut Kept> {
-        if self.latest.order() == wanted {
+    pub(crate) fn find_mut(&mut self, requested: (Revision, u32)) -> Option<&mut IndexRecord> {
+        if self.latest.order() == requested {
             return Some(&mut self.latest);
         }
         let older = self.older.as_deref_mut()?;
-        let at = older.binary_search_by_key(&wanted, Kept::order).ok()?;
+        let at = older.binary_search_by_key(&requested, IndexRecord::order).ok()?;
         older.get_mut(at)
     }
 
     /// Adds the newest version.
-    pub(crate) fn push(&mut self, record: Kept) {
+    pub(crate) fn push(&mut self, record: IndexRecord) {
         let before = std::mem::replace(&mut self.latest, record);
         self.older.get_or_insert_default().push_back(before);
     }
 
     /// Drops the versions before `kept`. Returns their size and their number.
-    pub(crate) fn drop_before(&mut self, kept: &Kept) -> (usize, u64) {
+    pub(crate) fn drop_before(&mut self, kept: &IndexRecord) -> (usize, u64) {
         let Some(older) = self.older.as_deref_mut() else { return (0, 0) };
         let (mut bytes, mut versions) = (0, 0);
         while let Some(first) = older.front() {
@@ -117,7 +117,8 @@ impl KeyHistory {
     /// Drops the versions that a compaction through this revision makes unreachable. Returns their
     /// size, and whether any version remains.
     pub(crate) fn retire(&mut self, through: Revision) -> (usize, bool) {
-        let unreachable = |record: &Kept| record.is_tombstone() && record.mod_revision() < through;
+        let unreachable =
+            |record: &IndexRecord| record.is_tombstone() && record.mod_revision() < through;
         let mut bytes = 0;
         if let Some(older) = self.older.as_deref_mut() {
             let mut end = older.partition_point(|record| record.mod_revision() <= through);
@@ -137,7 +138,7 @@ impl KeyHistory {
     }
 
     /// Drops the oldest version if it is `record` and not the only one.
-    pub(crate) fn drop_oldest(&mut self, record: &Kept) -> bool {
+    pub(crate) fn drop_oldest(&mut self, record: &IndexRecord) -> bool {
         let Some(older) = self.older.as_deref_mut() else { return false };
         let matches = older.front().is_some_and(|first| first.order() == record.order());
         if matches {
@@ -150,7 +151,7 @@ impl KeyHistory {
     }
 
     /// Whether this version is still kept.
-    pub(crate) fn holds(&self, record: &Kept) -> bool {
+    pub(crate) fn holds(&self, record: &IndexRecord) -> bool {
         self.versions().any(|version| version.order() == record.order())
     }
 }

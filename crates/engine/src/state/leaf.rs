@@ -2,7 +2,7 @@
 
 use super::key_history::KeyHistory;
 use super::sorted::{Keyed, Sorted};
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::types::Revision;
 
 /// Invariant: never empty; all keys are at or above the fence, and below the next leaf's.
@@ -54,7 +54,7 @@ impl Leaf {
 
     /// Adds a version at the place that a search returned. If the leaf was full, returns the next
     /// one.
-    pub(super) fn push(&mut self, slot: Result<usize, usize>, record: Kept) -> Option<Self> {
+    pub(super) fn push(&mut self, slot: Result<usize, usize>, record: IndexRecord) -> Option<Self> {
         let (is_live, revision) = (!record.is_tombstone(), record.mod_revision());
         let upper = match slot {
             Ok(slot) => {

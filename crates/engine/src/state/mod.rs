@@ -33,7 +33,7 @@ use crate::broken::{self, Defect};
 use crate::entry::DumpHead;
 use crate::error::Error;
 use crate::lease::LeaseTable;
-use crate::record::{Kept, Place, Record, Version};
+use crate::record::{IndexRecord, Record, ValuePointer, Version};
 use crate::types::{LeaseId, Revision};
 use crate::values::Values;
 use crate::wire;
@@ -136,12 +136,12 @@ impl State {
     }
 
     /// The current version of a key in the writer's view.
-    pub(crate) fn live(&self, key: &[u8]) -> Option<&Kept> {
+    pub(crate) fn live(&self, key: &[u8]) -> Option<&IndexRecord> {
         self.index.get(key).and_then(|history| history.live())
     }
 
     /// The version of a key with this revision and sub-revision.
-    pub(crate) fn version(&self, key: &[u8], order: (Revision, u32)) -> Option<&Kept> {
+    pub(crate) fn version(&self, key: &[u8], order: (Revision, u32)) -> Option<&IndexRecord> {
         self.index.get(key)?.versions_from(order.0).find(|kept| kept.order() == order)
     }
 
@@ -150,11 +150,11 @@ impl State {
         &mut self,
         key: &[u8],
         order: (Revision, u32),
-        from: Place,
-        to: Place,
+        from: ValuePointer,
+        to: ValuePointer,
     ) {
         let Some(history) = self.index.get_mut(key) else { return };
-        let Some(kept) = history.find_mut(order).filter(|kept| kept.place() == Some(from)) else {
+        let Some(kept) = history.find_mut(order).filter(|kept| kept.pointer() == Some(from)) else {
             return;
         };
         let moved = kept.moved(to);
@@ -166,7 +166,7 @@ impl State {
         let mut later = history.versions_from(order.0).filter(|kept| kept.mod_revision() > order.0);
         let Some(next) = later.next() else { return };
         let next_too = later.take_while(|kept| kept.mod_revision() == next.mod_revision());
-        for order_of_next in std::iter::once(next).chain(next_too).map(Kept::order) {
+        for order_of_next in std::iter::once(next).chain(next_too).map(IndexRecord::order) {
             let change = self.history.find_mut(order_of_next);
             let previous = change.and_then(|change| change.previous.as_mut());
             if let Some(previous) = previous.filter(|previous| previous.order() == order) {
@@ -180,7 +180,7 @@ impl State {
     /// # Panics
     /// If its value cannot be read any more: `txn::values` has read it before, because a command that
     /// has begun cannot be refused.
-    pub(crate) fn must_load(&self, kept: &Kept) -> Record {
+    pub(crate) fn must_load(&self, kept: &IndexRecord) -> Record {
         self.values.load(kept).unwrap_or_else(|error| panic!("{error}"))
     }
 
@@ -244,7 +244,7 @@ impl State {
     }
 
     /// Updates everything except the history.
-    fn index_record(&mut self, position: Position, record: Kept) -> Change {
+    fn index_record(&mut self, position: Position, record: IndexRecord) -> Change {
         let history = self.index.at(position);
         let replaced = history.and_then(|history| history.live());
         let (replaced_bytes, replaced_lease) =
@@ -285,17 +285,17 @@ impl State {
     }
 
     /// Resolves the revision of a read: zero or less means the latest published one.
-    pub(crate) fn readable(&self, wanted: Revision) -> Result<Revision, Error> {
+    pub(crate) fn readable(&self, requested: Revision) -> Result<Revision, Error> {
         let Published { revision, compact_revision, .. } = self.published;
-        if wanted > revision {
+        if requested > revision {
             Err(Error::FutureRevision { current: revision })
-        } else if wanted.0 <= 0 {
+        } else if requested.0 <= 0 {
             let missed = i64::from(broken::strikes(Defect::StaleRead));
             Ok(Revision(revision.0 - missed).max(compact_revision))
-        } else if wanted < compact_revision {
+        } else if requested < compact_revision {
             Err(Error::Compacted { compact_revision })
         } else {
-            Ok(wanted)
+            Ok(requested)
         }
     }
 

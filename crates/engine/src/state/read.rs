@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 
 use super::State;
 use crate::error::Error;
-use crate::record::{Kept, Record};
+use crate::record::{IndexRecord, Record};
 use crate::types::{KeyRange, RangeRequest, RangeResult, Revision, SortOrder, SortTarget};
 use crate::values::OpenFiles;
 
@@ -39,7 +39,7 @@ pub(crate) struct Scan<'a> {
     /// The next key; `None` before the first slice.
     resume: Option<Box<[u8]>>,
     records_max: usize,
-    records: Vec<Kept>,
+    records: Vec<IndexRecord>,
     count: i64,
 }
 
@@ -100,7 +100,7 @@ impl<'a> Scan<'a> {
             records.retain(|record| passes(request, record));
         }
         if request.sort_target == SortTarget::Value {
-            records = files.load_all(records)?.into_iter().map(Kept::from).collect();
+            records = files.load_all(records)?.into_iter().map(IndexRecord::from).collect();
         }
         if request.sort_target != SortTarget::Key || request.sort_order == SortOrder::Descend {
             sort(&mut records, request);
@@ -111,14 +111,14 @@ impl<'a> Scan<'a> {
             records.truncate(limit);
         }
         let records = if request.keys_only {
-            records.iter().map(Kept::without_value).collect()
+            records.iter().map(IndexRecord::without_value).collect()
         } else {
             files.load_all(records)?
         };
         Ok(RangeResult { revision: current, records, count, more })
     }
 
-    fn take(&mut self, state: &State, version: Option<&Kept>) {
+    fn take(&mut self, state: &State, version: Option<&IndexRecord>) {
         let Some(kept) = version else { return };
         self.count += 1;
         if self.records.len() < self.records_max {
@@ -141,7 +141,7 @@ impl State {
     }
 
     /// The live keys of a range in the writer's view, in order.
-    pub(crate) fn live_in(&self, range: &KeyRange) -> Vec<Kept> {
+    pub(crate) fn live_in(&self, range: &KeyRange) -> Vec<IndexRecord> {
         match Span::of(range) {
             Span::Key(key) => self.live(key).cloned().into_iter().collect(),
             Span::Interval(from, end) => {
@@ -168,7 +168,7 @@ fn filters(request: &RangeRequest) -> bool {
         || request.max_create_revision != 0
 }
 
-fn passes(request: &RangeRequest, record: &Kept) -> bool {
+fn passes(request: &RangeRequest, record: &IndexRecord) -> bool {
     let within = |number: Revision, min: i64, max: i64| {
         (min == 0 || number.0 >= min) && (max == 0 || number.0 <= max)
     };
@@ -181,8 +181,8 @@ fn passes(request: &RangeRequest, record: &Kept) -> bool {
 }
 
 /// The sort is stable, so equal records stay in key order. (etcd does not define their order.)
-fn sort(records: &mut [Kept], request: &RangeRequest) {
-    let compare = |a: &Kept, b: &Kept| -> Ordering {
+fn sort(records: &mut [IndexRecord], request: &RangeRequest) {
+    let compare = |a: &IndexRecord, b: &IndexRecord| -> Ordering {
         match request.sort_target {
             SortTarget::Key => a.key().cmp(b.key()),
             SortTarget::Version => a.version().cmp(&b.version()),

@@ -124,9 +124,9 @@ impl Core {
     }
 
     /// Stops accepting commands and reads.
-    pub(crate) fn refuse_all(&self) {
+    pub(crate) fn reject_all(&self) {
         self.closed.store(true, Ordering::Relaxed);
-        self.queue.refuse(Error::Closed);
+        self.queue.reject(Error::Closed);
     }
 
     /// Writes values to their files, before the changes with them are published.

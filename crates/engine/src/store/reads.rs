@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::Core;
 use crate::error::Error;
 use crate::format::StoreIds;
-use crate::format::dump::{KnownRecords, MakeRecord};
+use crate::format::dump::{MakeRecord, SharedRecords};
 use crate::record::Record;
 use crate::state::Scan;
 use crate::txn::{Plan, View, check_range, read_only};
@@ -86,11 +86,11 @@ impl Core {
         &self,
         id: LeaseId,
         prefix: &[u8],
-        wanted: impl Fn(&[u8]) -> bool,
+        predicate: impl Fn(&[u8]) -> bool,
     ) -> Option<Vec<u8>> {
         let state = self.state.read();
         let mut keys = state.leases.keys_below(id, prefix, &state.index, state.published.revision);
-        keys.find(|key| wanted(key)).map(<[u8]>::to_vec)
+        keys.find(|key| predicate(key)).map(<[u8]>::to_vec)
     }
 
     pub(crate) fn lease_deadlines(&self) -> Vec<(LeaseId, Duration)> {
@@ -143,7 +143,7 @@ impl Core {
     }
 }
 
-impl KnownRecords for Core {
+impl SharedRecords for Core {
     fn decode_with(
         &self,
         decode: &mut dyn FnMut(&mut MakeRecord<'_>) -> Result<(), String>,
@@ -151,8 +151,8 @@ impl KnownRecords for Core {
         let state = self.state.read();
         let mut near = None;
         decode(&mut |revision, sub_revision, tombstone, message| {
-            let known = state.same_version((revision, sub_revision), message, &mut near);
-            known.cloned().or_else(|| Record::decode(revision, sub_revision, tombstone, message))
+            let existing = state.same_version((revision, sub_revision), message, &mut near);
+            existing.cloned().or_else(|| Record::decode(revision, sub_revision, tombstone, message))
         })
     }
 }

@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use super::plan::View;
 use crate::error::Error;
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::state::Span;
 use crate::types::{Compare, CompareOperator, CompareTarget};
 
@@ -19,8 +19,8 @@ pub(crate) fn holds(view: &View<'_>, compare: &Compare) -> Result<bool, Error> {
             if versions.peek().is_none() {
                 return holds_for(view, compare, None);
             }
-            for kept in versions {
-                if !holds_for(view, compare, Some(kept))? {
+            for indexed in versions {
+                if !holds_for(view, compare, Some(indexed))? {
                     return Ok(false);
                 }
             }
@@ -30,15 +30,19 @@ pub(crate) fn holds(view: &View<'_>, compare: &Compare) -> Result<bool, Error> {
 }
 
 /// The fields of an absent key are zero. A comparison with its value always fails.
-fn holds_for(view: &View<'_>, compare: &Compare, kept: Option<&Kept>) -> Result<bool, Error> {
-    let number = |of: fn(&Kept) -> i64| kept.map_or(0, of);
+fn holds_for(
+    view: &View<'_>,
+    compare: &Compare,
+    indexed: Option<&IndexRecord>,
+) -> Result<bool, Error> {
+    let number = |of: fn(&IndexRecord) -> i64| indexed.map_or(0, of);
     let order = match &compare.target {
-        CompareTarget::Version(wanted) => number(Kept::version).cmp(wanted),
-        CompareTarget::CreateRevision(wanted) => number(|r| r.create_revision().0).cmp(wanted),
-        CompareTarget::ModRevision(wanted) => number(|r| r.mod_revision().0).cmp(wanted),
-        CompareTarget::Lease(wanted) => number(|r| r.lease().0).cmp(wanted),
-        CompareTarget::Value(wanted) => match kept {
-            Some(kept) => view.state.values.load(kept)?.value().cmp(wanted),
+        CompareTarget::Version(expected) => number(IndexRecord::version).cmp(expected),
+        CompareTarget::CreateRevision(expected) => number(|r| r.create_revision().0).cmp(expected),
+        CompareTarget::ModRevision(expected) => number(|r| r.mod_revision().0).cmp(expected),
+        CompareTarget::Lease(expected) => number(|r| r.lease().0).cmp(expected),
+        CompareTarget::Value(expected) => match indexed {
+            Some(indexed) => view.state.values.load(indexed)?.value().cmp(expected),
             None => return Ok(false),
         },
     };

@@ -3,7 +3,7 @@
 use super::plan::{Plan, View};
 use crate::broken::{self, Defect};
 use crate::error::Error;
-use crate::record::{Kept, Record};
+use crate::record::{IndexRecord, Record};
 use crate::state::{Put, State};
 use crate::types::{
     DeleteRangeRequest, DeleteRangeResult, Operation, OperationResult, PutRequest, PutResult,
@@ -42,11 +42,12 @@ impl<'a> Transaction<'a> {
     pub(crate) fn put(&mut self, request: &PutRequest) -> PutResult {
         let position = self.state.index.find(&request.key);
         let current = self.state.index.at(position).and_then(|history| history.live());
-        let lease = current.filter(|_| request.ignore_lease).map_or(request.lease, Kept::lease);
+        let lease =
+            current.filter(|_| request.ignore_lease).map_or(request.lease, IndexRecord::lease);
         let needed = request.prev_kv || request.ignore_value;
-        let previous = current.filter(|_| needed).map(|kept| self.state.must_load(kept));
-        let kept = previous.as_ref();
-        let value = kept.filter(|_| request.ignore_value).map_or(&*request.value, Record::value);
+        let previous = current.filter(|_| needed).map(|indexed| self.state.must_load(indexed));
+        let indexed = previous.as_ref();
+        let value = indexed.filter(|_| request.ignore_value).map_or(&*request.value, Record::value);
         let put = Put {
             key: &request.key,
             value,
@@ -61,8 +62,8 @@ impl<'a> Transaction<'a> {
 
     pub(crate) fn delete_range(&mut self, request: &DeleteRangeRequest) -> DeleteRangeResult {
         let deleted = self.state.live_in(&request.range);
-        let wanted = deleted.iter().filter(|_| request.prev_kv);
-        let previous = wanted.map(|kept| self.state.must_load(kept)).collect();
+        let requested = deleted.iter().filter(|_| request.prev_kv);
+        let previous = requested.map(|indexed| self.state.must_load(indexed)).collect();
         for record in &deleted {
             self.delete(record.key());
         }
@@ -125,8 +126,8 @@ pub(crate) fn read_only(
     let mut nested = plan.nested.iter();
     let results = txn.branch(plan.succeeded).iter().filter_map(|operation| match operation {
         Operation::Range(request) => {
-            let wanted = request.revision;
-            let revision = if wanted.0 > 0 { wanted } else { view.revision };
+            let requested = request.revision;
+            let revision = if requested.0 > 0 { requested } else { view.revision };
             let result = view.state.range(request, revision, view.revision);
             Some(result.map(OperationResult::Range))
         }

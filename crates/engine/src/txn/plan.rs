@@ -2,7 +2,7 @@
 
 use super::compare;
 use crate::error::Error;
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::state::{Span, State};
 use crate::types::{KeyRange, LeaseId, Operation, PutRequest, RangeRequest, Revision, TxnRequest};
 
@@ -27,7 +27,7 @@ impl<'a> View<'a> {
         Self { state, revision, compact_revision }
     }
 
-    pub(crate) fn get(&self, key: &[u8]) -> Option<&'a Kept> {
+    pub(crate) fn get(&self, key: &[u8]) -> Option<&'a IndexRecord> {
         self.state.index.get(key).and_then(|history| history.at(self.revision))
     }
 }

@@ -9,9 +9,9 @@ use crate::types::{DeleteRangeRequest, Operation, PutRequest, RangeRequest, TxnR
 pub(crate) fn check_values_of_put(view: &View<'_>, put: &PutRequest) -> Result<(), Error> {
     if view.state.values.are_in_files()
         && (put.prev_kv || put.ignore_value)
-        && let Some(kept) = view.get(&put.key)
+        && let Some(indexed) = view.get(&put.key)
     {
-        view.state.values.load(kept)?;
+        view.state.values.load(indexed)?;
     }
     Ok(())
 }
@@ -21,8 +21,8 @@ pub(crate) fn check_values_of_delete(
     delete: &DeleteRangeRequest,
 ) -> Result<(), Error> {
     if view.state.values.are_in_files() && delete.prev_kv {
-        for kept in view.state.live_in(&delete.range) {
-            view.state.values.load(&kept)?;
+        for indexed in view.state.live_in(&delete.range) {
+            view.state.values.load(&indexed)?;
         }
     }
     Ok(())

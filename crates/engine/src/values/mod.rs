@@ -31,15 +31,15 @@ use self::output::Output;
 use self::recent::Recent;
 use crate::error::{Error, IoFailure};
 use crate::options::{Options, Storage};
-use crate::record::{Kept, Record};
+use crate::record::{IndexRecord, Record};
 use crate::state::Change;
 
 /// What is used of each file, by its number.
 #[derive(Debug, Default)]
-pub(crate) struct Usage(BTreeMap<u32, Used>);
+pub(crate) struct Usage(BTreeMap<u32, FileUsage>);
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Used {
+struct FileUsage {
     /// The length of the used messages.
     bytes: u64,
     /// The end of the last one.
@@ -49,10 +49,10 @@ struct Used {
 impl Usage {
     /// Counts the message of a record whose value is in a file.
     pub(crate) fn add(&mut self, record: &Record) {
-        let Some(place) = record.place() else { return };
-        let used = self.0.entry(place.file).or_default();
-        used.bytes += u64::from(place.length);
-        used.end = used.end.max(u64::from(place.offset) + u64::from(place.length));
+        let Some(pointer) = record.pointer() else { return };
+        let used = self.0.entry(pointer.file).or_default();
+        used.bytes += u64::from(pointer.length);
+        used.end = used.end.max(u64::from(pointer.offset) + u64::from(pointer.length));
     }
 }
 
@@ -102,29 +102,29 @@ impl Values {
     }
 
     /// Takes a new version. Its value goes to the next [`Unwritten`] if it is long.
-    pub(crate) fn keep(&mut self, record: Record) -> Kept {
+    pub(crate) fn keep(&mut self, record: Record) -> IndexRecord {
         let Some(output) = self.output.as_mut().filter(|output| output.takes(&record)) else {
             return record.into();
         };
-        let place = output.append(record.order().1, record.message());
-        let kept = Kept::stored(&record, place);
-        self.recent.push(place, record);
-        kept
+        let pointer = output.append(record.order().1, record.message());
+        let indexed = IndexRecord::stored(&record, pointer);
+        self.recent.push(pointer, record);
+        indexed
     }
 
     /// Takes a version of a checkpoint, whose value may be in a file.
-    pub(crate) fn adopt(&mut self, record: Record) -> Result<Kept, IoFailure> {
-        let Some(place) = record.place() else { return Ok(self.keep(record)) };
+    pub(crate) fn adopt(&mut self, record: Record) -> Result<IndexRecord, IoFailure> {
+        let Some(pointer) = record.pointer() else { return Ok(self.keep(record)) };
         if let Some(directory) = &self.directory
-            && !self.files.contains(place.file)
+            && !self.files.contains(pointer.file)
         {
-            self.files.add(directory.open(place.file)?);
+            self.files.add(directory.open(pointer.file)?);
         }
-        let kept = Kept::from(record);
-        self.files.check(place)?;
+        let indexed = IndexRecord::from(record);
+        self.files.check(pointer)?;
         match &self.output {
-            Some(_) => Ok(kept),
-            None => Ok(self.files.read(&kept)?.into()),
+            Some(_) => Ok(indexed),
+            None => Ok(self.files.read(&indexed)?.into()),
         }
     }
 
@@ -135,9 +135,9 @@ impl Values {
 
     /// The same version, complete if it was written recently. Call it before the lock of the state
     /// is released, because the value may not be in its file yet.
-    pub(crate) fn recall(&self, kept: &Kept) -> Kept {
-        let recent = kept.place().and_then(|place| self.recent.get(place));
-        recent.map_or_else(|| kept.clone(), Kept::from)
+    pub(crate) fn recall(&self, indexed: &IndexRecord) -> IndexRecord {
+        let recent = indexed.pointer().and_then(|pointer| self.recent.get(pointer));
+        recent.map_or_else(|| indexed.clone(), IndexRecord::from)
     }
 
     /// Like [`Values::recall`], for changes.
@@ -151,8 +151,8 @@ impl Values {
     }
 
     /// Loads a value with the lock of the state held.
-    pub(crate) fn load(&self, kept: &Kept) -> Result<Record, Error> {
-        self.files.load(&self.recall(kept))
+    pub(crate) fn load(&self, indexed: &IndexRecord) -> Result<Record, Error> {
+        self.files.load(&self.recall(indexed))
     }
 
     pub(crate) fn unwritten_bytes(&self) -> usize {

@@ -11,7 +11,7 @@ use crc32c::crc32c;
 use super::directory::{ValueDirectory, ValueFile};
 use super::reader::OpenFiles;
 use crate::error::{IoFailure, Named};
-use crate::record::{Place, Record};
+use crate::record::{Record, ValuePointer};
 
 /// What precedes a message: its sub-revision, length and CRC32C.
 pub(super) const HEAD_BYTES: usize = 12;
@@ -53,7 +53,7 @@ impl Output {
     }
 
     /// Chooses the place of a message.
-    pub(super) fn append(&mut self, sub_revision: u32, message: &[u8]) -> Place {
+    pub(super) fn append(&mut self, sub_revision: u32, message: &[u8]) -> ValuePointer {
         let full = |piece: &Piece| piece.end() >= self.directory.file_bytes;
         if self.last.as_ref().is_some_and(full) {
             self.full.extend(self.last.take());
@@ -71,7 +71,7 @@ impl Output {
         }
         let offset = piece.end();
         piece.bytes.extend_from_slice(message);
-        Place { file: piece.file, offset, length, checksum }
+        ValuePointer { file: piece.file, offset, length, checksum }
     }
 
     /// The number of the current file, or of the next one.

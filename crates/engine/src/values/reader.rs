@@ -10,7 +10,7 @@ use crc32c::crc32c;
 use super::directory::ValueFile;
 use super::output::HEAD_BYTES;
 use crate::error::{Error, IoFailure, Named};
-use crate::record::{Kept, Place, Record};
+use crate::record::{IndexRecord, Record, ValuePointer};
 
 /// Neighbouring messages are read together up to this size.
 const READ_BYTES: usize = 256 << 10;
@@ -52,9 +52,9 @@ impl OpenFiles {
     }
 
     /// Fails if a file is too short for this place.
-    pub(super) fn check(&self, place: Place) -> Result<(), IoFailure> {
-        let end = u64::from(place.offset) + u64::from(place.length);
-        match self.get(place.file) {
+    pub(super) fn check(&self, pointer: ValuePointer) -> Result<(), IoFailure> {
+        let end = u64::from(pointer.offset) + u64::from(pointer.length);
+        match self.get(pointer.file) {
             Some(file) if end <= file.bytes_at_opening => Ok(()),
             Some(file) => Err(io::ErrorKind::UnexpectedEof.into()).named("read", file.path()),
             None => Err(io::ErrorKind::NotFound.into()).named("read", Path::new("a value file")),
@@ -62,17 +62,17 @@ impl OpenFiles {
     }
 
     /// Returns the complete record.
-    pub(crate) fn load(&self, kept: &Kept) -> Result<Record, Error> {
-        if let Some(record) = kept.complete() {
+    pub(crate) fn load(&self, indexed: &IndexRecord) -> Result<Record, Error> {
+        if let Some(record) = indexed.complete() {
             return Ok(record.clone());
         }
-        self.read(kept).map_err(|failure| unreadable(&failure))
+        self.read(indexed).map_err(|failure| unreadable(&failure))
     }
 
     /// Returns the complete records. Messages that follow each other in a file are read together.
-    pub(crate) fn load_all(&self, all: Vec<Kept>) -> Result<Vec<Record>, Error> {
+    pub(crate) fn load_all(&self, all: Vec<IndexRecord>) -> Result<Vec<Record>, Error> {
         if self.0.is_none() {
-            return Ok(all.into_iter().map(Kept::into_record).collect());
+            return Ok(all.into_iter().map(IndexRecord::into_record).collect());
         }
         let mut records = Vec::with_capacity(all.len());
         for run in all.chunk_by(follow_each_other) {
@@ -82,10 +82,13 @@ impl OpenFiles {
     }
 
     /// Loads messages that follow each other.
-    fn load_run(&self, run: &[Kept], records: &mut Vec<Record>) -> Result<(), IoFailure> {
-        let places = run.first().and_then(Kept::place).zip(run.last().and_then(Kept::place));
-        let Some((first, last)) = places else {
-            records.extend(run.iter().filter_map(Kept::complete).cloned());
+    fn load_run(&self, run: &[IndexRecord], records: &mut Vec<Record>) -> Result<(), IoFailure> {
+        let pointers = run
+            .first()
+            .and_then(IndexRecord::pointer)
+            .zip(run.last().and_then(IndexRecord::pointer));
+        let Some((first, last)) = pointers else {
+            records.extend(run.iter().filter_map(IndexRecord::complete).cloned());
             return Ok(());
         };
         let length = (last.offset - first.offset) as usize + last.length as usize;
@@ -95,23 +98,25 @@ impl OpenFiles {
             return self.load_run(back, records);
         }
         self.with_bytes(first.file, first.offset, length, |bytes| {
-            for kept in run {
-                let place = kept.place().unwrap_or(first);
-                let start = (place.offset - first.offset) as usize;
-                let message = bytes.get(start..start + place.length as usize);
-                records.push(decode(kept, place, message.unwrap_or_default())?);
+            for indexed in run {
+                let pointer = indexed.pointer().unwrap_or(first);
+                let start = (pointer.offset - first.offset) as usize;
+                let message = bytes.get(start..start + pointer.length as usize);
+                records.push(decode(indexed, pointer, message.unwrap_or_default())?);
             }
             Ok(())
         })
     }
 
     /// Reads the message of a version without its value.
-    pub(super) fn read(&self, kept: &Kept) -> Result<Record, IoFailure> {
-        let Some(place) = kept.place() else {
-            return Ok(kept.without_value());
+    pub(super) fn read(&self, indexed: &IndexRecord) -> Result<Record, IoFailure> {
+        let Some(pointer) = indexed.pointer() else {
+            return Ok(indexed.without_value());
         };
-        let length = place.length as usize;
-        self.with_bytes(place.file, place.offset, length, |bytes| decode(kept, place, bytes))
+        let length = pointer.length as usize;
+        self.with_bytes(pointer.file, pointer.offset, length, |bytes| {
+            decode(indexed, pointer, bytes)
+        })
     }
 
     fn with_bytes<T>(
@@ -139,18 +144,18 @@ impl OpenFiles {
 }
 
 /// Whether the message of `second` directly follows that of `first` in the same file.
-fn follow_each_other(first: &Kept, second: &Kept) -> bool {
-    let (Some(first), Some(second)) = (first.place(), second.place()) else { return false };
+fn follow_each_other(first: &IndexRecord, second: &IndexRecord) -> bool {
+    let (Some(first), Some(second)) = (first.pointer(), second.pointer()) else { return false };
     let end = u64::from(first.offset) + u64::from(first.length) + HEAD_BYTES as u64;
     first.file == second.file && u64::from(second.offset) == end
 }
 
-fn decode(kept: &Kept, place: Place, message: &[u8]) -> io::Result<Record> {
-    let (revision, sub_revision) = kept.order();
+fn decode(indexed: &IndexRecord, pointer: ValuePointer, message: &[u8]) -> io::Result<Record> {
+    let (revision, sub_revision) = indexed.order();
     let record = Record::decode(revision, sub_revision, false, message);
     record
-        .filter(|_| crc32c(message) == place.checksum)
-        .ok_or_else(|| io::Error::other(format!("the value at byte {} is damaged", place.offset)))
+        .filter(|_| crc32c(message) == pointer.checksum)
+        .ok_or_else(|| io::Error::other(format!("the value at byte {} is damaged", pointer.offset)))
 }
 
 fn unreadable(failure: &IoFailure) -> Error {

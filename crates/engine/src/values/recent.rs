@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::record::{Place, Record};
+use crate::record::{Record, ValuePointer};
 
 /// Enough for the watchers and for transactions that read what was just written.
 const BYTES_MAX: usize = 16 << 20;
@@ -16,17 +16,17 @@ pub(super) struct Recent {
 
 impl Recent {
     /// Adds a record after all others.
-    pub(super) fn push(&mut self, place: Place, record: Record) {
+    pub(super) fn push(&mut self, pointer: ValuePointer, record: Record) {
         self.bytes += record.size_bytes();
-        self.records.push_back(((place.file, place.offset), record));
+        self.records.push_back(((pointer.file, pointer.offset), record));
     }
 
-    pub(super) fn get(&self, place: Place) -> Option<Record> {
-        let wanted = (place.file, place.offset);
-        if self.records.front().is_none_or(|(oldest, _)| wanted < *oldest) {
+    pub(super) fn get(&self, pointer: ValuePointer) -> Option<Record> {
+        let requested = (pointer.file, pointer.offset);
+        if self.records.front().is_none_or(|(oldest, _)| requested < *oldest) {
             return None;
         }
-        let at = self.records.binary_search_by_key(&wanted, |(place, _)| *place).ok()?;
+        let at = self.records.binary_search_by_key(&requested, |(pointer, _)| *pointer).ok()?;
         self.records.get(at).map(|(_, record)| record.clone())
     }
 

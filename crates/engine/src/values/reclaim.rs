@@ -11,7 +11,7 @@ use super::directory::ValueFile;
 use super::output::{HEAD_BYTES, Output};
 use crate::error::{Error, IoFailure, Named};
 use crate::log::{Throttle, Window};
-use crate::record::{Kept, Place};
+use crate::record::{IndexRecord, ValuePointer};
 use crate::store::Core;
 use crate::types::Revision;
 use crate::wire;
@@ -72,9 +72,9 @@ impl References {
 }
 
 /// A message in a file, and which version it is.
-struct Found {
+struct StoredMessage {
     order: (Revision, u32),
-    place: Place,
+    pointer: ValuePointer,
     message: Vec<u8>,
 }
 
@@ -95,7 +95,7 @@ fn move_out(core: &Core, file: &Arc<ValueFile>, end: u64) -> Result<(), IoFailur
         let slice_end = end.min(offset + SLICE_BYTES);
         while slice.len() < SLICE_MESSAGES && offset < slice_end {
             let found = read_message(&mut window, file, offset)?;
-            offset = u64::from(found.place.offset) + u64::from(found.place.length);
+            offset = u64::from(found.pointer.offset) + u64::from(found.pointer.length);
             slice.push(found);
         }
         if !move_slice(core, generation, &mut output, slice)? {
@@ -116,7 +116,7 @@ fn read_message(
     window: &mut Window<'_>,
     file: &ValueFile,
     offset: u64,
-) -> Result<Found, IoFailure> {
+) -> Result<StoredMessage, IoFailure> {
     let damaged = || std::io::Error::other(format!("the message at byte {offset} is damaged"));
     let head = window.at(offset, HEAD_BYTES).named("read", file.path())?;
     let numbers = head.as_chunks::<4>().0;
@@ -126,7 +126,7 @@ fn read_message(
     let [sub_revision, length, checksum] = [sub_revision, length, checksum].map(u32::from_le_bytes);
     let at = offset + HEAD_BYTES as u64;
     let message = window.at(at, length as usize).named("read", file.path())?.to_vec();
-    let place = Place {
+    let pointer = ValuePointer {
         file: file.number,
         offset: u32::try_from(at).unwrap_or(u32::MAX),
         length,
@@ -139,7 +139,7 @@ fn read_message(
     wire::take_bytes(&mut rest, 1);
     wire::take_varint(&mut rest, 2);
     let revision = Revision(wire::take_varint(&mut rest, 3));
-    Ok(Found { order: (revision, sub_revision), place, message })
+    Ok(StoredMessage { order: (revision, sub_revision), pointer, message })
 }
 
 /// Copies the used messages of a slice. Returns false if the state was replaced.
@@ -147,7 +147,7 @@ fn move_slice(
     core: &Core,
     generation: u64,
     output: &mut Output,
-    mut slice: Vec<Found>,
+    mut slice: Vec<StoredMessage>,
 ) -> Result<bool, IoFailure> {
     let files = {
         let state = core.state.read();
@@ -155,16 +155,16 @@ fn move_slice(
             return Ok(false);
         }
         slice.retain(|found| {
-            let kept = state.version(key_of(&found.message), found.order);
-            kept.and_then(Kept::place) == Some(found.place)
+            let indexed = state.version(key_of(&found.message), found.order);
+            indexed.and_then(IndexRecord::pointer) == Some(found.pointer)
         });
         state.values.files()
     };
     if slice.is_empty() {
         return Ok(true);
     }
-    let append = |found: &Found| output.append(found.order.1, &found.message);
-    let places: Vec<Place> = slice.iter().map(append).collect();
+    let append = |found: &StoredMessage| output.append(found.order.1, &found.message);
+    let pointers: Vec<ValuePointer> = slice.iter().map(append).collect();
     let created = output.take(files).write()?;
     let mut state = core.state.write();
     if state.generation != generation {
@@ -172,8 +172,8 @@ fn move_slice(
     }
     state.values.add(created);
     state.change(|state| {
-        for (found, place) in slice.iter().zip(places) {
-            state.move_value(key_of(&found.message), found.order, found.place, place);
+        for (found, pointer) in slice.iter().zip(pointers) {
+            state.move_value(key_of(&found.message), found.order, found.pointer, pointer);
         }
     });
     Ok(true)
@@ -193,6 +193,6 @@ pub(crate) fn sync(core: &Core) -> Result<(), IoFailure> {
     let Some(directory) = directory else { return Ok(()) };
     let synced = files.iter().try_for_each(|file| file.sync()).and_then(|()| directory.sync());
     synced.inspect_err(|failure| {
-        core.queue.refuse(Error::Latched { reason: failure.reason() });
+        core.queue.reject(Error::Latched { reason: failure.reason() });
     })
 }

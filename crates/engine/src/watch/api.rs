@@ -30,7 +30,7 @@ pub struct WatchRequest {
 
 /// Why a watcher was not created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WatchRefused {
+pub enum WatchRejection {
     /// The interval cannot contain any key.
     #[error("watcher range is empty")]
     EmptyRange,

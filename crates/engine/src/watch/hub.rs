@@ -38,7 +38,7 @@ pub(crate) struct Hub {
 
 /// How far a watcher has read the history.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct HistoryCursor {
     pub(crate) through: Revision,
     /// Generation of the state that was read.
     pub(crate) generation: u64,
@@ -155,7 +155,12 @@ impl Hub {
 
     /// Makes a watcher synced that has read everything through `seen`. Returns `None` if it must
     /// read more history, because the hub is ahead or the next history may be gone.
-    pub(crate) fn join(&self, core: &Core, watcher: Watcher<'_>, seen: Seen) -> Option<SlotKey> {
+    pub(crate) fn join(
+        &self,
+        core: &Core,
+        watcher: Watcher<'_>,
+        seen: HistoryCursor,
+    ) -> Option<SlotKey> {
         let mut inner = self.inner.lock();
         let none_before = self.synced.load(Ordering::SeqCst) == 0;
         let behind = !none_before && inner.cursor > seen.through;
@@ -192,7 +197,7 @@ impl Hub {
         core: &Core,
         stream: StreamKey,
         watchers: &[(WatchId, SlotKey)],
-        answer_as: Option<WatchId>,
+        respond_as: Option<WatchId>,
     ) {
         let mut inner = self.inner.lock();
         self.hand_out(&mut inner, core);
@@ -205,7 +210,7 @@ impl Hub {
             && let Some(outbox) = inner.outbox(stream)
         {
             let early = i64::from(broken::strikes(Defect::EarlyProgress));
-            outbox.push_progress(answer_as, Revision(cursor.0 + early));
+            outbox.push_progress(respond_as, Revision(cursor.0 + early));
         }
     }
 
@@ -227,7 +232,7 @@ impl Hub {
         let handed_out = catch_unwind(AssertUnwindSafe(|| self.hand_out_all(inner, core)));
         if let Err(panic) = handed_out {
             let latched = Error::latched_by_panic("watch hub", &*panic);
-            core.queue.refuse(latched.clone());
+            core.queue.reject(latched.clone());
             self.end(inner, &latched);
         }
     }

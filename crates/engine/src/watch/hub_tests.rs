@@ -21,9 +21,9 @@ impl Notify for Trap {
     }
 }
 
-struct Told(Mutex<Sender<()>>);
+struct ChannelNotifier(Mutex<Sender<()>>);
 
-impl Notify for Told {
+impl Notify for ChannelNotifier {
     fn notify(&self) {
         let _ = self.0.lock().send(());
     }
@@ -42,7 +42,7 @@ fn watching(engine: &Engine, key: &'static str, notify: Arc<dyn Notify>) -> Watc
 
 fn bystander(engine: &Engine) -> (WatchStream, Receiver<()>) {
     let (sender, is_notified) = channel();
-    (watching(engine, "other", Arc::new(Told(Mutex::new(sender)))), is_notified)
+    (watching(engine, "other", Arc::new(ChannelNotifier(Mutex::new(sender)))), is_notified)
 }
 
 fn is_latched(error: &Error) -> bool {
@@ -62,8 +62,8 @@ fn a_panic_while_events_are_handed_out_latches_the_store_and_ends_all_streams() 
         assert!(reason.contains("watch hub panicked: trapped"), "{reason}");
     }
     assert!(is_latched(&put(&engine, "other").expect_err("the store is latched")));
-    let refused = engine.watch_stream(Arc::new(Trap)).expect_err("the store is latched");
-    assert!(is_latched(&refused));
+    let rejected = engine.watch_stream(Arc::new(Trap)).expect_err("the store is latched");
+    assert!(is_latched(&rejected));
     let range = KeyRange { key: "trap".into(), ..KeyRange::default() };
     let read = engine.range(&RangeRequest { range, ..RangeRequest::default() });
     assert_eq!(read.expect("reads continue").records.len(), 1);

@@ -1,8 +1,8 @@
 //! The events that a watcher wants.
 
-use super::api::{Event, WatchRefused, WatchRequest};
+use super::api::{Event, WatchRejection, WatchRequest};
 use crate::error::Error;
-use crate::record::Kept;
+use crate::record::IndexRecord;
 use crate::state::{Change, Span};
 use crate::types::{KeyRange, Revision};
 use crate::values::OpenFiles;
@@ -24,18 +24,18 @@ pub(crate) struct Kinds {
 
 impl Interest {
     /// An empty first key means the smallest possible one (as in etcd).
-    pub(crate) fn of(request: WatchRequest) -> Result<Self, WatchRefused> {
+    pub(crate) fn of(request: WatchRequest) -> Result<Self, WatchRejection> {
         let WatchRequest { mut range, prev_kv, no_put, no_delete, .. } = request;
         if range.key.is_empty() {
             range.key = bytes::Bytes::from_static(b"\0");
         }
         match Span::of(&range) {
-            Span::Interval(from, Some(end)) if from >= end => Err(WatchRefused::EmptyRange),
+            Span::Interval(from, Some(end)) if from >= end => Err(WatchRejection::EmptyRange),
             _ => Ok(Self { range, kinds: Kinds { prev_kv, no_put, no_delete } }),
         }
     }
 
-    pub(crate) fn wants(&self, record: &Kept) -> bool {
+    pub(crate) fn wants(&self, record: &IndexRecord) -> bool {
         let key = record.key();
         let in_range = match Span::of(&self.range) {
             Span::Key(only) => only == key,
@@ -46,7 +46,7 @@ impl Interest {
 }
 
 impl Kinds {
-    fn include(self, record: &Kept) -> bool {
+    fn include(self, record: &IndexRecord) -> bool {
         if record.is_tombstone() { !self.no_delete } else { !self.no_put }
     }
 
@@ -58,10 +58,10 @@ impl Kinds {
         first: Revision,
         files: &OpenFiles,
     ) -> Result<Vec<Event>, Error> {
-        let wanted = changes
+        let selected = changes
             .into_iter()
             .filter(|change| change.record.mod_revision() >= first && self.include(&change.record));
-        wanted.map(|change| self.event(change, files)).collect()
+        selected.map(|change| self.event(change, files)).collect()
     }
 
     fn event(self, change: &Change, files: &OpenFiles) -> Result<Event, Error> {

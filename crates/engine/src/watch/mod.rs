@@ -15,7 +15,7 @@ mod pass;
 mod stream;
 mod synced;
 
-pub use api::{Event, Notify, WatchId, WatchItem, WatchRefused, WatchRequest};
+pub use api::{Event, Notify, WatchId, WatchItem, WatchRejection, WatchRequest};
 pub use events::Events;
 pub(crate) use hub::Hub;
 pub(crate) use stream::Limits;

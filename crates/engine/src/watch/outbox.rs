@@ -46,7 +46,7 @@ struct Inner {
 
 /// The position of a watcher's last events. The hub keeps one for each watcher.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Place {
+pub(crate) struct OutboxPosition {
     /// 0 if there are none.
     era: u64,
     /// Counted from the first item of the stream.
@@ -54,7 +54,7 @@ pub(crate) struct Place {
 }
 
 /// The queue while the hub adds events of many watchers.
-pub(crate) struct Filling<'a> {
+pub(crate) struct OutboxWriter<'a> {
     outbox: &'a Outbox,
     inner: MutexGuard<'a, Inner>,
     /// Whether anything was added.
@@ -87,9 +87,9 @@ impl Outbox {
         Self { bytes_max, notify, inner: Mutex::new(Inner { era: 1, ..Inner::default() }) }
     }
 
-    /// Locks the queue until [`Filling::done`].
-    pub(crate) fn fill(&self) -> Filling<'_> {
-        Filling { outbox: self, inner: self.inner.lock(), added: false }
+    /// Locks the queue until [`OutboxWriter::done`].
+    pub(crate) fn fill(&self) -> OutboxWriter<'_> {
+        OutboxWriter { outbox: self, inner: self.inner.lock(), added: false }
     }
 
     /// Adds the answer to a progress request. If there is no room, it is omitted.
@@ -194,7 +194,7 @@ impl Outbox {
     }
 }
 
-impl Filling<'_> {
+impl OutboxWriter<'_> {
     /// Adds events of a watcher. Returns false if there is no room: the watcher then falls behind.
     /// This is recorded together with the items that fill the queue, for which the owner is
     /// notified anyway.
@@ -203,7 +203,7 @@ impl Filling<'_> {
         id: WatchId,
         revision: Revision,
         share: Share,
-        place: &mut Place,
+        position: &mut OutboxPosition,
     ) -> bool {
         let inner = &mut *self.inner;
         let Share { events, bytes } = share;
@@ -214,7 +214,7 @@ impl Filling<'_> {
         }
         self.added = true;
         inner.bytes += bytes;
-        match inner.waiting(*place) {
+        match inner.waiting(*position) {
             Some((waiting_bytes, WatchItem::Events { revision: last, events: before, .. }))
                 if *waiting_bytes < JOINED_BYTES_MAX =>
             {
@@ -223,7 +223,7 @@ impl Filling<'_> {
                 before.join(events);
             }
             _ => {
-                *place = Place { era: inner.era, at: inner.taken + inner.items.len() };
+                *position = OutboxPosition { era: inner.era, at: inner.taken + inner.items.len() };
                 inner.items.push_back((bytes, WatchItem::Events { id, revision, events }));
             }
         }
@@ -253,8 +253,8 @@ impl Inner {
     }
 
     /// The watcher's last events, if they are still waiting and no other kind of item follows them.
-    fn waiting(&mut self, place: Place) -> Option<&mut (usize, WatchItem)> {
-        let at = place.at.checked_sub(self.taken).filter(|_| place.era == self.era)?;
+    fn waiting(&mut self, position: OutboxPosition) -> Option<&mut (usize, WatchItem)> {
+        let at = position.at.checked_sub(self.taken).filter(|_| position.era == self.era)?;
         self.items.get_mut(at)
     }
 }

@@ -2,37 +2,37 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
-#[path = "../../tests/support/bell.rs"]
-mod bell;
+#[path = "../../tests/support/notifier.rs"]
+mod notifier;
 
-use bell::Bell;
+use notifier::Notifier;
 
 use super::super::events::Events;
 use super::*;
 use crate::record::Record;
 
-struct Nobody;
+struct NoopNotifier;
 
-impl Notify for Nobody {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
 /// The hub's side of an outbox.
 struct Hub {
     outbox: Outbox,
-    places: BTreeMap<i64, Place>,
+    positions: BTreeMap<i64, OutboxPosition>,
 }
 
 fn hub() -> Hub {
-    Hub { outbox: Outbox::new(1 << 20, Arc::new(Nobody)), places: BTreeMap::new() }
+    Hub { outbox: Outbox::new(1 << 20, Arc::new(NoopNotifier)), positions: BTreeMap::new() }
 }
 
 impl Hub {
     fn push(&mut self, id: i64, revision: i64, key_bytes: usize) {
-        let place = self.places.entry(id).or_default();
+        let position = self.positions.entry(id).or_default();
         let mut filling = self.outbox.fill();
         let share = share(revision, key_bytes);
-        assert!(filling.push(WatchId(id), Revision(revision), share, place));
+        assert!(filling.push(WatchId(id), Revision(revision), share, position));
         filling.done();
     }
 }
@@ -112,13 +112,13 @@ fn what_joined_is_counted_and_given_back() {
 #[test]
 fn the_owner_learns_of_watchers_that_fall_behind_while_it_empties_the_queue() {
     const FALLS: usize = 20_000;
-    let bell = Arc::new(Bell::default());
-    let outbox = Outbox::new(1, Arc::clone(&bell) as _);
+    let notifier = Arc::new(Notifier::default());
+    let outbox = Outbox::new(1, Arc::clone(&notifier) as _);
     let fallen = AtomicUsize::new(0);
-    let (share, mut place) = (share(2, 1), Place::default());
+    let (share, mut position) = (share(2, 1), OutboxPosition::default());
     let mut push = || {
         let mut filling = outbox.fill();
-        let fitted = filling.push(WatchId(1), Revision(2), share.clone(), &mut place);
+        let fitted = filling.push(WatchId(1), Revision(2), share.clone(), &mut position);
         filling.done();
         fitted
     };
@@ -137,7 +137,7 @@ fn the_owner_learns_of_watchers_that_fall_behind_while_it_empties_the_queue() {
             if !items.is_empty() || !fallen_behind.is_empty() || !outbox.wait_for_notification() {
                 continue;
             }
-            if !bell.wait() {
+            if !notifier.wait() {
                 fallen.store(FALLS, Ordering::SeqCst);
                 panic!("no notification for a watcher that fell behind");
             }

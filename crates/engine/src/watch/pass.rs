@@ -34,14 +34,14 @@ pub(crate) struct Share {
 /// Groups changes by the ranges that contain their keys.
 pub(super) fn by_range<'a>(matcher: &'a Matcher, changes: &'a [Change]) -> Vec<Matched<'a>> {
     let mut ranges: Vec<Matched<'a>> = Vec::new();
-    let mut places = HashMap::new();
+    let mut indexes = HashMap::new();
     for change in changes {
         matcher.find(change.record.key(), |watchers| {
             if broken::strikes(Defect::LostEvent) {
                 return;
             }
-            let place = *places.entry(watchers.as_ptr()).or_insert(ranges.len());
-            match ranges.get_mut(place) {
+            let index = *indexes.entry(watchers.as_ptr()).or_insert(ranges.len());
+            match ranges.get_mut(index) {
                 Some(range) => range.changes.push(change),
                 None => {
                     ranges.push(Matched { watchers, changes: vec![change], made: Vec::new() });

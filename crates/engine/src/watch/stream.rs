@@ -7,9 +7,9 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::Mutex;
 
-use super::api::{Notify, WatchId, WatchItem, WatchRefused, WatchRequest};
+use super::api::{Notify, WatchId, WatchItem, WatchRejection, WatchRequest};
 use super::catch_up::{self, Batched};
-use super::hub::Seen;
+use super::hub::HistoryCursor;
 use super::interest::Interest;
 use super::outbox::{Ended, Outbox, Taken, events_bytes};
 use super::synced::{self, SlotKey, StreamKey};
@@ -71,24 +71,24 @@ impl WatchStream {
 
     /// Creates a watcher. Returns its id and the store's current revision. Its events start at the
     /// requested revision, or right after the returned one.
-    pub fn create(&self, request: WatchRequest) -> Result<(WatchId, Revision), WatchRefused> {
+    pub fn create(&self, request: WatchRequest) -> Result<(WatchId, Revision), WatchRejection> {
         let start = request.start_revision;
         if start.0 < 0 {
-            return Err(WatchRefused::NegativeStart);
+            return Err(WatchRejection::NegativeStart);
         }
-        let wanted_id = request.id;
+        let requested_id = request.id;
         let interest = Arc::new(Interest::of(request)?);
-        self.core.check_open().map_err(|_| WatchRefused::Closed)?;
+        self.core.check_open().map_err(|_| WatchRejection::Closed)?;
         let mut control = self.control.lock();
         if control.watchers.len() >= self.watchers_max {
-            return Err(WatchRefused::TooManyWatchers);
+            return Err(WatchRejection::TooManyWatchers);
         }
-        let id = control.choose_id(wanted_id)?;
+        let id = control.choose_id(requested_id)?;
         // Read this before the revision. An older generation can only end the watcher needlessly; a
         // newer one could miss a replacement.
         let generation = self.core.state.read().generation;
         let joined = self.core.hub.join_now(&self.core, self.joining(id, &interest), start);
-        let (slot, revision) = joined.ok_or(WatchRefused::Closed)?;
+        let (slot, revision) = joined.ok_or(WatchRejection::Closed)?;
         if start.0 > 0 {
             // A waiting answer would seem to include this watcher, which has yet to read history.
             self.outbox.drop_stream_progress();
@@ -228,7 +228,7 @@ impl WatchStream {
             watcher.phase = Phase::Behind(Revision(through.0 + 1));
             if through >= revision {
                 let joining = self.joining(id, &watcher.interest);
-                let seen = Seen { through, generation };
+                let seen = HistoryCursor { through, generation };
                 let slot = self.core.hub.join(&self.core, joining, seen);
                 watcher.phase = slot.map_or(watcher.phase, Phase::Synced);
             }
@@ -251,10 +251,10 @@ pub(crate) struct Limits {
 }
 
 impl Control {
-    fn choose_id(&mut self, wanted: Option<WatchId>) -> Result<WatchId, WatchRefused> {
-        if let Some(id) = wanted {
+    fn choose_id(&mut self, requested: Option<WatchId>) -> Result<WatchId, WatchRejection> {
+        if let Some(id) = requested {
             let taken = self.watchers.contains_key(&id);
-            return if taken { Err(WatchRefused::DuplicateId) } else { Ok(id) };
+            return if taken { Err(WatchRejection::DuplicateId) } else { Ok(id) };
         }
         while self.watchers.contains_key(&WatchId(self.next_id)) {
             self.next_id += 1;

@@ -13,9 +13,9 @@ use crate::watch::Event;
 
 const ALL: usize = usize::MAX;
 
-struct Nobody;
+struct NoopNotifier;
 
-impl Notify for Nobody {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
@@ -84,7 +84,7 @@ fn events_until_ended(mut items: Vec<WatchItem>, stream: &WatchStream) -> Vec<Ev
 fn a_watcher_gets_nothing_after_the_end_of_its_state() {
     const ROUNDS: usize = 3_000;
     let engine = engine();
-    let stream = engine.watch_stream(Arc::new(Nobody)).unwrap();
+    let stream = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
     let (begin, end) = (Barrier::new(2), Barrier::new(2));
     let mut late = Vec::new();
     thread::scope(|scope| {
@@ -117,7 +117,7 @@ fn a_watcher_that_is_behind_neither_reads_another_state_nor_joins_its_hub() {
     for round in 0..ROUNDS {
         replace(&engine, state(REVISIONS, "old"), REVISIONS, -1);
         let next = state(REVISIONS / 2, "new");
-        let stream = engine.watch_stream(Arc::new(Nobody)).unwrap();
+        let stream = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
         watch(&stream, 2);
         let begin = Barrier::new(2);
         let first = thread::scope(|scope| {
@@ -128,7 +128,7 @@ fn a_watcher_that_is_behind_neither_reads_another_state_nor_joins_its_hub() {
             begin.wait();
             stream.take(1)
         });
-        let after = engine.watch_stream(Arc::new(Nobody)).unwrap();
+        let after = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
         watch(&after, 0);
         put(&engine, "after");
         engine.core().hub.drain(engine.core());

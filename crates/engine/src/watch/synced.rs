@@ -7,7 +7,7 @@ use slab::Slab;
 use super::api::{WatchId, WatchItem};
 use super::interest::Interest;
 use super::matcher::Matcher;
-use super::outbox::{Outbox, Place};
+use super::outbox::{Outbox, OutboxPosition};
 use super::pass::{self, Share};
 use crate::error::Error;
 use crate::state::Change;
@@ -42,7 +42,7 @@ pub(super) struct Slot {
     /// The first revision that it wants.
     first: Revision,
     /// The position of its last events in the outbox.
-    place: Place,
+    position: OutboxPosition,
 }
 
 /// A watcher that becomes synced.
@@ -96,14 +96,14 @@ impl Synced {
         first: Revision,
     ) -> SlotKey {
         let Watcher { stream, id, interest } = watcher;
-        let place = Place::default();
+        let position = OutboxPosition::default();
         let at = self.slots.insert(Slot {
             stream,
             id,
             interest: Arc::clone(interest),
             start,
             first,
-            place,
+            position,
         });
         self.matcher.insert(&interest.range, at);
         SlotKey(at)
@@ -132,7 +132,7 @@ impl Synced {
             let mut box_of_stream = stream.outbox.fill();
             for (at, share) in std::mem::take(&mut stream.shares) {
                 let Some(slot) = self.slots.get_mut(at) else { continue };
-                if !box_of_stream.push(slot.id, self.cursor, share, &mut slot.place) {
+                if !box_of_stream.push(slot.id, self.cursor, share, &mut slot.position) {
                     left.push(SlotKey(at));
                 }
             }

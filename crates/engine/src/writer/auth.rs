@@ -2,7 +2,7 @@
 //!
 //! Checks happen here because a change of a role and a write of its user are ordered only here.
 
-use super::evaluate::Changed;
+use super::evaluate::ApplyResult;
 use crate::auth::{Access, Auth, AuthCaller, AuthError, AuthRequest};
 use crate::entry::Entry;
 use crate::error::Error;
@@ -15,7 +15,7 @@ use crate::types::{
 };
 
 /// Changes users and roles.
-pub(super) fn change(state: &mut State, request: &AuthRequest) -> Changed {
+pub(super) fn change(state: &mut State, request: &AuthRequest) -> ApplyResult {
     let changes = state.auth.applied().plan(request)?;
     let mut bytes = Vec::new();
     for change in &changes {

@@ -59,7 +59,7 @@ impl Copies {
                 continue;
             }
             if sequence > next {
-                return Applied::Done(Err(Error::FrameGap { wanted: next }));
+                return Applied::Done(Err(Error::FrameGap { expected: next }));
             }
             if let Entry::LeaseGrant { id, .. } = frame.entry()
                 && target.state.leases.is_ending(*id)

@@ -58,8 +58,8 @@ impl Evaluator {
     pub(crate) fn evaluate(&mut self, state: &mut State, work: &Work) -> Evaluated {
         let evaluated = match work {
             Work::Command(command, Some(caller)) => auth::check(state, caller, command)
-                .map_err(|denied| self.refuse(state, command, denied))
-                .map_or_else(|refused| Some(Err(refused)), |()| self.run(state, work)),
+                .map_err(|denied| self.reject(state, command, denied))
+                .map_or_else(|rejected| Some(Err(rejected)), |()| self.run(state, work)),
             _ => self.run(state, work),
         };
         let Some(evaluated) = evaluated else { return Evaluated::Later };
@@ -78,7 +78,7 @@ impl Evaluator {
     }
 
     /// Returns `None` if earlier commands must be published first.
-    fn run(&mut self, state: &mut State, work: &Work) -> Option<Changed> {
+    fn run(&mut self, state: &mut State, work: &Work) -> Option<ApplyResult> {
         Some(match work {
             Work::Expire(id) => self.expire(state, *id),
             Work::Command(command, _) => match command {
@@ -99,7 +99,7 @@ impl Evaluator {
     }
 
     /// The reason to refuse a command that is denied. As in etcd, a full store comes first.
-    fn refuse(&self, state: &State, command: &Command, denied: Error) -> Error {
+    fn reject(&self, state: &State, command: &Command, denied: Error) -> Error {
         let cost = match command {
             Command::Put(put) => sizes::put_cost(put),
             Command::Txn(txn) => sizes::txn_cost(txn),
@@ -108,7 +108,7 @@ impl Evaluator {
         self.check_room(state, cost).err().unwrap_or(denied)
     }
 
-    fn put(&self, state: &mut State, put: &PutRequest) -> Changed {
+    fn put(&self, state: &mut State, put: &PutRequest) -> ApplyResult {
         self.check_room(state, sizes::put_cost(put))?;
         let view = View::applied(state);
         check_put(&view, put)?;
@@ -122,7 +122,7 @@ impl Evaluator {
         Ok((Outcome::Put(result), write(transaction)))
     }
 
-    fn txn(&self, state: &mut State, txn: &TxnRequest) -> Changed {
+    fn txn(&self, state: &mut State, txn: &TxnRequest) -> ApplyResult {
         if !txn.beyond_quota {
             self.check_room(state, sizes::txn_cost(txn))?;
         }
@@ -134,7 +134,7 @@ impl Evaluator {
         write_txn(state, txn, &plan)
     }
 
-    fn grant(&mut self, state: &mut State, id: LeaseId, ttl_s: i64) -> Changed {
+    fn grant(&mut self, state: &mut State, id: LeaseId, ttl_s: i64) -> ApplyResult {
         self.check_room(state, RECORD_BYTES_OVERHEAD)?;
         if ttl_s > TTL_S_MAX {
             return Err(Error::LeaseTtlTooLarge);
@@ -166,7 +166,7 @@ impl Evaluator {
     }
 
     /// Ends a lease if it has expired. If it was renewed or ended in the meantime, nothing happens.
-    fn expire(&self, state: &mut State, id: LeaseId) -> Changed {
+    fn expire(&self, state: &mut State, id: LeaseId) -> ApplyResult {
         match state.leases.live(id) {
             Some(lease) if lease.deadline <= self.lease_time => revoke(state, id),
             _ => Ok((Outcome::LeaseRevoke { revision: state.revision }, None)),
@@ -208,22 +208,22 @@ impl Evaluator {
     }
 }
 
-pub(super) type Changed = Result<(Outcome, Option<Entry>), Error>;
+pub(super) type ApplyResult = Result<(Outcome, Option<Entry>), Error>;
 
 /// Applies writes with exactly this revision, unless it already exists.
-fn copy_revision(state: &mut State, revision: Revision, txn: &TxnRequest) -> Changed {
-    let wanted = Revision(state.revision.0 + 1);
-    if revision < wanted {
+fn copy_revision(state: &mut State, revision: Revision, txn: &TxnRequest) -> ApplyResult {
+    let expected = Revision(state.revision.0 + 1);
+    if revision < expected {
         return Ok((Outcome::AlreadyThere, None));
     }
-    if revision > wanted {
-        return Err(Error::RevisionGap { wanted });
+    if revision > expected {
+        return Err(Error::RevisionGap { expected });
     }
     let plan = Plan::new(&View::applied(state), txn)?;
     write_txn(state, txn, &plan)
 }
 
-fn write_txn(state: &mut State, txn: &TxnRequest, plan: &Plan) -> Changed {
+fn write_txn(state: &mut State, txn: &TxnRequest, plan: &Plan) -> ApplyResult {
     sizes::check_txn(state, txn, plan)?;
     check_values_of_txn(&View::applied(state), txn, plan)?;
     let mut transaction = Transaction::begin(state);
@@ -237,7 +237,7 @@ fn write(transaction: Transaction<'_>) -> Option<Entry> {
     (!records.is_empty()).then_some(Entry::Write { revision, records })
 }
 
-fn delete_range(state: &mut State, delete: &DeleteRangeRequest) -> Changed {
+fn delete_range(state: &mut State, delete: &DeleteRangeRequest) -> ApplyResult {
     sizes::check_delete(state, delete)?;
     check_values_of_delete(&View::applied(state), delete)?;
     let mut transaction = Transaction::begin(state);
@@ -245,7 +245,7 @@ fn delete_range(state: &mut State, delete: &DeleteRangeRequest) -> Changed {
     Ok((Outcome::DeleteRange(result), write(transaction)))
 }
 
-fn compact(state: &mut State, revision: Revision) -> Changed {
+fn compact(state: &mut State, revision: Revision) -> ApplyResult {
     if revision <= state.compact_revision {
         return Err(Error::Compacted { compact_revision: state.compact_revision });
     }
@@ -256,7 +256,7 @@ fn compact(state: &mut State, revision: Revision) -> Changed {
     Ok((Outcome::Compact { revision: state.revision }, Some(Entry::Compact { revision })))
 }
 
-fn revoke(state: &mut State, id: LeaseId) -> Changed {
+fn revoke(state: &mut State, id: LeaseId) -> ApplyResult {
     if state.leases.live(id).is_none() {
         return Err(Error::LeaseNotFound);
     }
@@ -269,6 +269,6 @@ fn set_alarm(state: &mut State, alarm: Alarm, raised: bool) -> (Outcome, Option<
     let was = state.alarms.is_raised(alarm);
     let entry = (was != raised).then_some(Entry::Alarm { alarm, raised });
     state.alarms.set(alarm, raised);
-    let answered = (was || raised).then_some(alarm);
-    (Outcome::Alarm { alarm: answered, revision: state.revision }, entry)
+    let reported = (was || raised).then_some(alarm);
+    (Outcome::Alarm { alarm: reported, revision: state.revision }, entry)
 }

@@ -4,13 +4,13 @@
 //! changes with one write and one `fdatasync`, publishes them, and then answers. An IO error or a
 //! panic latches the store: queued and later commands are refused, but reads continue.
 
-mod answers;
 mod auth;
 mod copies;
 mod effects;
 mod evaluate;
 mod queue;
 mod replace_state;
+mod responses;
 mod sizes;
 mod stopwatch;
 mod tally;
@@ -26,10 +26,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use self::answers::Answers;
 use self::copies::{Applied, Target};
 use self::effects::Effects;
 use self::evaluate::{Evaluated, Evaluator};
+use self::responses::PendingResponses;
 use self::stopwatch::Stopwatch;
 use crate::checkpointer::CheckpointRequest;
 use crate::dump::{Extent, Walk};
@@ -55,7 +55,7 @@ pub(crate) struct Writer {
     evaluator: Evaluator,
     batch_commands_max: usize,
     /// The answers of the group that is being committed.
-    answers: Answers,
+    responses: PendingResponses,
     effects: Effects,
 }
 
@@ -82,7 +82,7 @@ impl Writer {
             log,
             evaluator: Evaluator::new(options, member_id),
             batch_commands_max: options.batch_commands_max.max(1),
-            answers: Answers::default(),
+            responses: PendingResponses::default(),
             effects: Effects::default(),
         }
     }
@@ -136,7 +136,7 @@ impl Writer {
             self.core.lease_clock.exclude_wait(self.evaluator.lease_time);
             self.core.hub.published();
             self.core.followers.wake();
-            self.answers.deliver().map_err(|panic| latched_by(&*panic))?;
+            self.responses.deliver().map_err(|panic| latched_by(&*panic))?;
         }
         self.start_checkpoint_if_due();
         Ok(())
@@ -161,7 +161,7 @@ impl Writer {
         for logged in &logged {
             match logged {
                 Logged::Entry(entry) => {
-                    log.append(entry, self.evaluator.wall).map_err(refused_by_log)?;
+                    log.append(entry, self.evaluator.wall).map_err(rejected_by_log)?;
                 }
                 Logged::Copy(frame) => log.append_copy(frame)?,
             }
@@ -189,7 +189,7 @@ impl Writer {
                 Step::Done(result) => {
                     stopwatch.lap(kind, result.is_ok());
                     let reply = batch.pop_front().and_then(|queued| queued.reply);
-                    self.answers.push(reply, result);
+                    self.responses.push(reply, result);
                     if parts {
                         break;
                     }
@@ -260,7 +260,7 @@ impl Writer {
                 None => Err(Error::NoLog),
             };
             let reply = batch.pop_front().and_then(|queued| queued.reply);
-            self.answers.push(reply, result);
+            self.responses.push(reply, result);
         }
         Ok(())
     }
@@ -296,14 +296,14 @@ impl Writer {
         Some(CheckpointRequest { writer: request.writer.hurry(), ..request })
     }
 
-    /// Begins a checkpoint if `wanted` returns true for the approximate size of the state.
-    fn checkpoint_if(&self, wanted: fn(&Log, u64) -> bool) -> Option<CheckpointRequest> {
+    /// Begins a checkpoint if `predicate` returns true for the approximate size of the state.
+    fn checkpoint_if(&self, predicate: fn(&Log, u64) -> bool) -> Option<CheckpointRequest> {
         let log = self.log.as_ref()?;
         let state = self.core.state.read();
         if state.values.are_in_files() {
             log.note_size(state.size.bytes as u64);
         }
-        if !wanted(log, state.checkpoint_bytes()) {
+        if !predicate(log, state.checkpoint_bytes()) {
             return None;
         }
         // If too many dumps are open, the checkpoint is due again later.
@@ -315,16 +315,16 @@ impl Writer {
 
     /// Refuses all work that is evaluated but unpublished, taken, or queued.
     fn latch(&mut self, error: &Error, batch: &mut VecDeque<Queued>) {
-        self.core.queue.refuse(error.clone());
+        self.core.queue.reject(error.clone());
         let meters = &self.core.meters;
-        meters.fail(self.answers.refuse(error));
+        meters.fail(self.responses.reject(error));
         loop {
             for queued in batch.drain(..) {
                 meters.fail(u64::from(queued.reply.is_some()));
-                self.answers.push(queued.reply, Err(error.clone()));
+                self.responses.push(queued.reply, Err(error.clone()));
             }
             // A panic in a mailbox must not stop the others.
-            drop(self.answers.deliver());
+            drop(self.responses.deliver());
             if self.core.queue.take(batch, usize::MAX).is_err() {
                 return;
             }
@@ -333,7 +333,7 @@ impl Writer {
 }
 
 /// The state already contains the refused change, so the store must stop.
-fn refused_by_log(error: Error) -> Error {
+fn rejected_by_log(error: Error) -> Error {
     match error {
         Error::Latched { .. } => error,
         other => Error::Latched { reason: format!("the log refused an entry: {other}").into() },

@@ -65,7 +65,7 @@ struct Inner {
     bytes: usize,
     taker_sleeps: bool,
     is_nudged: bool,
-    refusal: Option<Error>,
+    rejection: Option<Error>,
 }
 
 impl Queue {
@@ -78,8 +78,8 @@ impl Queue {
     pub(crate) fn put(&self, item: Queued) -> Result<(), Error> {
         let bytes = item.work.bytes();
         let mut inner = self.inner.lock();
-        if let Some(refusal) = &inner.refusal {
-            return Err(refusal.clone());
+        if let Some(rejection) = &inner.rejection {
+            return Err(rejection.clone());
         }
         let too_long = inner.items.len() >= self.length_max;
         let too_large = inner.bytes + bytes > self.bytes_max && inner.bytes > 0;
@@ -104,8 +104,8 @@ impl Queue {
     pub(crate) fn take(&self, taken: &mut VecDeque<Queued>, items_max: usize) -> Result<(), Error> {
         let mut inner = self.inner.lock();
         while inner.items.is_empty() {
-            if let Some(refusal) = &inner.refusal {
-                return Err(refusal.clone());
+            if let Some(rejection) = &inner.rejection {
+                return Err(rejection.clone());
             }
             if std::mem::take(&mut inner.is_nudged) {
                 return Ok(());
@@ -125,15 +125,15 @@ impl Queue {
     }
 
     /// Closes the queue. Queued items can still be taken. The first reason is kept.
-    pub(crate) fn refuse(&self, reason: Error) {
+    pub(crate) fn reject(&self, reason: Error) {
         let mut inner = self.inner.lock();
-        inner.refusal.get_or_insert(reason);
+        inner.rejection.get_or_insert(reason);
         self.wake_taker(inner);
     }
 
     /// Fails with the reason if the queue is closed.
     pub(crate) fn check_open(&self) -> Result<(), Error> {
-        self.inner.lock().refusal.clone().map_or(Ok(()), Err)
+        self.inner.lock().rejection.clone().map_or(Ok(()), Err)
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -26,7 +26,7 @@ impl Writer {
                 Ok(replaced) => (Ok(replaced), Ok(())),
                 // It is unknown whether the dump is valid on disk, so this process must stop
                 // writing.
-                Err(InstallError::Refused(latched @ Error::Latched { .. })) => {
+                Err(InstallError::Rejected(latched @ Error::Latched { .. })) => {
                     (Err(latched.clone().into()), Err(latched))
                 }
                 Err(error) => (Err(error), Ok(())),
@@ -57,7 +57,7 @@ impl Writer {
         let head = plan_head(install.purpose, &install.head, &published, term);
         let head = head.ok_or(InstallError::Moved)?;
         let mut ids = core.ids();
-        let mut before = LogBefore::Kept;
+        let mut before = LogBefore::IndexRecord;
         if let Purpose::Reseed { .. } = install.purpose {
             ids = StoreIds { cluster_id: install.cluster_id, ..ids };
             before = LogBefore::Removed;
@@ -66,7 +66,7 @@ impl Writer {
             let file = install.file.ok_or(Error::Closed)?;
             log.install(file, ids, &head, before).map_err(|error| match error {
                 NotInstalled::Unchanged(failure) => InstallError::Io(failure),
-                NotInstalled::Latched(error) => InstallError::Refused(error),
+                NotInstalled::Latched(error) => InstallError::Rejected(error),
             })?;
         }
         let before = core.replace(install.state, &head, ids);

@@ -65,7 +65,7 @@ impl History {
                 drop(self.checkpoint(&log));
             }
             if dice.roll(4) == 0 {
-                drop(log.upkeep().run());
+                drop(log.maintenance().run());
             }
         }
         if dice.roll(2) == 0 { log.close() } else { Ok(()) }

@@ -144,10 +144,10 @@ pub(crate) fn head(written: &[Entry]) -> DumpHead {
 pub(crate) fn entry(sequence: u64, seed: u64) -> Entry {
     let revision = Revision(i64::try_from(sequence).unwrap() + 1);
     let id = LeaseId(15 - 2 * i64::try_from(seed % 20).unwrap());
-    let moment = Duration::from_nanos(seed);
+    let time = Duration::from_nanos(seed);
     match seed % 11 {
-        0 => Entry::LeaseGrant { id, ttl_s: 60, expires_at: moment },
-        1 => Entry::LeaseKeepAlive { id, expires_at: moment },
+        0 => Entry::LeaseGrant { id, ttl_s: 60, expires_at: time },
+        1 => Entry::LeaseKeepAlive { id, expires_at: time },
         2 => Entry::LeaseEnd { id, revision },
         3 => Entry::Compact { revision },
         4 => Entry::Write { revision, records: records(revision, 5, seed) },

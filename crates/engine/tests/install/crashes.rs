@@ -31,7 +31,7 @@ fn crash_everywhere(mode: InstallMode, open: fn(&Faulty) -> Engine, bytes: &[u8]
                 assert!(now == old || now == new, "{fault:?} at {call}: {now:?}");
                 match &result {
                     Ok(_) => assert_eq!(now, new, "{fault:?} at {call}"),
-                    Err(InstallError::Refused(Error::Latched { .. })) => {}
+                    Err(InstallError::Rejected(Error::Latched { .. })) => {}
                     Err(_) if fault == Fault::Halt => {}
                     Err(error) => assert_eq!(now, old, "{fault:?} at {call}: {error}"),
                 }
@@ -96,7 +96,7 @@ fn a_crash_while_a_long_dump_is_written_leaves_the_old_state_or_the_restored_one
         let found = names(&durable(&disk.crash(Crash::PowerTorn)));
         match result {
             Ok(_) => assert_eq!(found.len(), KEYS, "{fault:?} at {call}"),
-            Err(InstallError::Refused(Error::Latched { .. })) => {}
+            Err(InstallError::Rejected(Error::Latched { .. })) => {}
             Err(_) if *fault == Fault::Halt => assert!(found == ["old"] || found.len() == KEYS),
             Err(_) => assert_eq!(found, ["old"], "{fault:?} at {call}"),
         }
@@ -115,13 +115,13 @@ fn damage_of_a_restored_dump_is_reported_and_no_older_state_is_loaded() {
     engine.close();
     let path = PathBuf::from(format!("/store/data/{:020}.checkpoint", installed.sequence));
     assert!(disk.flip_bit(&path, 8 * 300));
-    let refused = Engine::open(options(&disk)).err().unwrap();
-    let OpenError::Corrupt { path: named, .. } = refused else { panic!("{refused}") };
+    let rejected = Engine::open(options(&disk)).err().unwrap();
+    let OpenError::Corrupt { path: named, .. } = rejected else { panic!("{rejected}") };
     assert_eq!(named, path);
 }
 
 #[test]
-fn a_disk_without_room_refuses_the_restore_and_the_store_goes_on() {
+fn a_disk_without_room_rejects_the_restore_and_the_store_goes_on() {
     let disk = Faulty::new(1);
     let engine = durable(&disk);
     let bytes = with_a_past(&engine);
@@ -137,13 +137,13 @@ fn a_disk_without_room_refuses_the_restore_and_the_store_goes_on() {
 struct Trap {
     clock: ManualClock,
     armed: AtomicBool,
-    answered: Arc<AtomicBool>,
+    responded: Arc<AtomicBool>,
 }
 
 /// The panic's payload. The writer latches the store after dropping it.
-struct Heavy(Arc<AtomicBool>);
+struct SlowPayload(Arc<AtomicBool>);
 
-impl Drop for Heavy {
+impl Drop for SlowPayload {
     /// Gives a waiting caller time to receive a wrong answer.
     fn drop(&mut self) {
         for _ in 0..300 {
@@ -159,7 +159,7 @@ impl Clock for Trap {
     fn monotonic(&self) -> Duration {
         let writer = thread::current().name() == Some("decube-writer");
         if writer && self.armed.load(Ordering::SeqCst) {
-            std::panic::panic_any(Heavy(Arc::clone(&self.answered)));
+            std::panic::panic_any(SlowPayload(Arc::clone(&self.responded)));
         }
         self.clock.monotonic()
     }
@@ -171,17 +171,17 @@ impl Clock for Trap {
 
 #[test]
 fn a_panic_of_the_writer_during_an_installation_is_reported_as_latched() {
-    let answered = Arc::<AtomicBool>::default();
+    let responded = Arc::<AtomicBool>::default();
     let (clock, armed) = (ManualClock::new(), AtomicBool::new(false));
-    let trap = Arc::new(Trap { clock, armed, answered: Arc::clone(&answered) });
+    let trap = Arc::new(Trap { clock, armed, responded: Arc::clone(&responded) });
     let options = Options { clock: Arc::clone(&trap) as _, ..Options::new(Storage::Memory) };
     let engine = Engine::open(options).unwrap();
     let bytes = with_a_past(&engine);
     trap.armed.store(true, Ordering::SeqCst);
-    let refused = install(&engine, InstallMode::Restore, &bytes);
-    answered.store(true, Ordering::SeqCst);
-    let Err(InstallError::Refused(Error::Latched { reason })) = refused else {
-        panic!("got {refused:?}");
+    let rejected = install(&engine, InstallMode::Restore, &bytes);
+    responded.store(true, Ordering::SeqCst);
+    let Err(InstallError::Rejected(Error::Latched { reason })) = rejected else {
+        panic!("got {rejected:?}");
     };
     assert!(reason.contains("the writer panicked"), "{reason}");
 }

@@ -35,10 +35,10 @@ fn what_was_restored_and_written_after_it_is_there_after_a_restart() {
     for round in 0..50 {
         put(&engine, "key-01", &format!("{round}"));
     }
-    let (wanted, sequence) = (hash(&engine), engine.status().log_sequence);
+    let (expected, sequence) = (hash(&engine), engine.status().log_sequence);
     engine.close();
     let engine = durable(&disk.crash(Crash::PowerLost));
-    assert_eq!(hash(&engine), wanted);
+    assert_eq!(hash(&engine), expected);
     assert_eq!(engine.status().log_sequence, sequence);
     assert_eq!(engine.status().cluster_id, ids);
     assert_eq!(value(&engine, "key-01").as_deref(), Some("49"));
@@ -78,20 +78,20 @@ fn a_dump_that_is_damaged_or_cut_short_changes_nothing() {
         files.retain(|(path, _)| !path.display().to_string().contains("spare"));
         files
     };
-    let (wanted, before) = (hash(&engine), files());
-    let refused = |bytes: &[u8]| {
+    let (expected, before) = (hash(&engine), files());
+    let rejected = |bytes: &[u8]| {
         let error = install(&engine, InstallMode::Restore, bytes).unwrap_err();
         assert!(matches!(error, InstallError::Dump(_)), "{error}");
     };
     for at in (0..bytes.len()).step_by(7) {
         let mut damaged = bytes.clone();
         damaged[at] ^= 4;
-        refused(&damaged);
-        refused(&bytes[..at]);
+        rejected(&damaged);
+        rejected(&bytes[..at]);
     }
-    refused(&[&bytes[..], b"more"].concat());
+    rejected(&[&bytes[..], b"more"].concat());
     drop(engine.installer(InstallMode::Restore).unwrap());
-    assert_eq!(hash(&engine), wanted);
+    assert_eq!(hash(&engine), expected);
     assert_eq!(files(), before, "files were left on the disk");
 }
 
@@ -100,9 +100,9 @@ fn a_standby_takes_no_restore_and_a_primary_no_reseed() {
     let disk = Faulty::new(1);
     let bytes = with_a_past(&engine());
     let error = install(&standby(&disk), InstallMode::Restore, &bytes).unwrap_err();
-    assert!(matches!(error, InstallError::Refused(Error::NotPrimary)), "{error}");
+    assert!(matches!(error, InstallError::Rejected(Error::NotPrimary)), "{error}");
     let error = install(&engine(), InstallMode::Reseed, &bytes).unwrap_err();
-    assert!(matches!(error, InstallError::Refused(Error::NotStandby)), "{error}");
+    assert!(matches!(error, InstallError::Rejected(Error::NotStandby)), "{error}");
 }
 
 #[test]
@@ -175,15 +175,15 @@ fn a_compaction_and_a_checkpoint_of_the_state_before_touch_nothing_of_the_one_af
     options.checkpoint_bytes_min = 1;
     let engine = Engine::open(options).unwrap();
     let bytes = with_a_past(&engine);
-    let wanted = names(&restored_twin(&bytes));
+    let expected = names(&restored_twin(&bytes));
     for _ in 0..30 {
         for round in 0..10 {
             put(&engine, &format!("busy-{round}"), &"v".repeat(300));
         }
         engine.execute(Command::Compact(engine.revision())).unwrap();
         restore(&engine, &bytes);
-        assert_eq!(names(&engine), wanted);
+        assert_eq!(names(&engine), expected);
     }
     engine.close();
-    assert_eq!(names(&durable(&disk)), wanted);
+    assert_eq!(names(&durable(&disk)), expected);
 }

@@ -20,9 +20,9 @@ use decube_engine::{
 };
 use support::{delete, engine, get, keys, put, put_request, range_at, range_to};
 
-struct Silent;
+struct NoopNotifier;
 
-impl Notify for Silent {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 

@@ -22,7 +22,7 @@ fn every_watcher_ends_as_compacted_after_all_published_events() {
     let engine = engine();
     let bytes = with_a_past(&engine);
     let last = engine.revision().0;
-    let stream = engine.watch_stream(Arc::new(Silent)).unwrap();
+    let stream = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
     let watch = |start: i64| {
         let range = range_to("\0", "\0").into_range();
         let start_revision = Revision(start);
@@ -71,7 +71,7 @@ fn what_is_published_right_before_a_restore_is_handed_out_before_the_end() {
     let engine = engine();
     let bytes = with_a_past(&engine);
     for _ in 0..200 {
-        let stream = engine.watch_stream(Arc::new(Silent)).unwrap();
+        let stream = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
         let range = range_to("\0", "\0").into_range();
         stream.create(WatchRequest { range, ..WatchRequest::default() }).unwrap();
         put(&engine, "last", "");
@@ -90,7 +90,7 @@ fn a_watch_that_resumes_after_the_last_revision_it_saw_misses_nothing_silently()
     let bytes = with_a_past(&engine);
     let seen = engine.revision().0;
     restore(&engine, &bytes);
-    let stream = engine.watch_stream(Arc::new(Silent)).unwrap();
+    let stream = engine.watch_stream(Arc::new(NoopNotifier)).unwrap();
     let range = range_to("\0", "\0").into_range();
     let start_revision = Revision(seen + 1);
     stream.create(WatchRequest { range, start_revision, ..WatchRequest::default() }).unwrap();

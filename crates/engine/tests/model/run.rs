@@ -11,7 +11,7 @@ use decube_engine::{
     WatchItem, WatchRequest, WatchStream,
 };
 
-use crate::reference::{Happened, Reference, contains};
+use crate::reference::{KeyChange, Reference, contains};
 use crate::steps::{Back, Step};
 
 /// When the store is closed and reopened.
@@ -35,9 +35,9 @@ pub(crate) fn values_on_disk() -> Storage {
     Storage::Disk(location)
 }
 
-struct Quiet;
+struct NoopNotifier;
 
-impl Notify for Quiet {
+impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
@@ -90,7 +90,7 @@ impl Run {
                 let revision = Revision(self.revision(*back));
                 let request = RangeRequest { revision, ..request.clone() };
                 let got = self.engine.range(&request);
-                let got = got.map_or_else(|error| refused(&error), |result| range_text(&result));
+                let got = got.map_or_else(|error| rejected(&error), |result| range_text(&result));
                 assert_eq!(got, self.model.read(&request), "{request:?}");
             }
             Step::Watch(range, back) => self.watch(range, self.revision(*back)),
@@ -113,7 +113,7 @@ impl Run {
 
     fn command(&mut self, command: &Command) {
         let got = self.engine.execute(command.clone());
-        let got = got.map_or_else(|error| refused(&error), |outcome| outcome_text(&outcome));
+        let got = got.map_or_else(|error| rejected(&error), |outcome| outcome_text(&outcome));
         assert_eq!(got, self.model.command(command), "{command:?}");
     }
 
@@ -137,7 +137,7 @@ impl Run {
     }
 
     fn watch(&self, range: &KeyRange, start: i64) {
-        let stream = self.engine.watch_stream(Arc::new(Quiet)).expect("an open store");
+        let stream = self.engine.watch_stream(Arc::new(NoopNotifier)).expect("an open store");
         let start_revision = Revision(start);
         let request = WatchRequest {
             range: range.clone(),
@@ -150,9 +150,9 @@ impl Run {
         if empty {
             return;
         }
-        let of_start = |h: &&Happened| h.at == start;
+        let of_start = |h: &&KeyChange| h.at == start;
         let twice = self.model.happened.iter().filter(of_start).any(|first| {
-            let same = |h: &&Happened| h.key == first.key && h.sub != first.sub;
+            let same = |h: &&KeyChange| h.key == first.key && h.sub != first.sub;
             self.model.happened.iter().filter(of_start).any(|h| same(&h))
         });
         if start == self.model.compacted && twice {
@@ -161,17 +161,17 @@ impl Run {
         let expected = if start < self.model.compacted {
             vec![format!("compacted {}", self.model.compacted)]
         } else {
-            let wanted = |h: &&Happened| h.at >= start && contains(range, &h.key);
-            let changes = self.model.happened.iter().filter(wanted);
+            let predicate = |h: &&KeyChange| h.at >= start && contains(range, &h.key);
+            let changes = self.model.happened.iter().filter(predicate);
             changes.map(|happened| self.event_text(happened)).collect()
         };
         assert_eq!(drain(&stream, expected.len(), true), expected, "{range:?} from {start}");
     }
 
-    fn event_text(&self, happened: &Happened) -> String {
+    fn event_text(&self, happened: &KeyChange) -> String {
         let known = happened.create != happened.at && happened.at > self.model.compacted;
         let before = self.model.at(&happened.key, happened.at - 1).filter(|_| known);
-        format!("{} was {:?}", happened.text(), before.map(Happened::text))
+        format!("{} was {:?}", happened.text(), before.map(KeyChange::text))
     }
 
     /// Waits until no unreachable version is in memory.
@@ -218,7 +218,7 @@ impl Run {
 }
 
 fn watch_all(engine: &Engine, start: i64) -> WatchStream {
-    let stream = engine.watch_stream(Arc::new(Quiet)).expect("an open store");
+    let stream = engine.watch_stream(Arc::new(NoopNotifier)).expect("an open store");
     let range = KeyRange { key: "\0".into(), end: "\0".into() };
     let start_revision = Revision(start);
     let request = WatchRequest { range, start_revision, ..Default::default() };
@@ -251,7 +251,7 @@ fn drain(stream: &WatchStream, expected: usize, prev_kv: bool) -> Vec<String> {
     panic!("only {texts:?} of {expected} events arrived");
 }
 
-fn record(happened: &Happened) -> Record {
+fn record(happened: &KeyChange) -> Record {
     let mod_revision = Revision(happened.at);
     let sub_revision = u32::try_from(happened.sub).expect("few changes");
     let Some(value) = &happened.value else {
@@ -269,7 +269,7 @@ fn record(happened: &Happened) -> Record {
 }
 
 fn record_text(record: &Record) -> String {
-    let happened = Happened {
+    let happened = KeyChange {
         key: record.key().to_vec(),
         at: record.mod_revision().0,
         sub: record.sub_revision() as usize,
@@ -328,7 +328,7 @@ fn outcome_text(outcome: &Outcome) -> String {
     }
 }
 
-fn refused(error: &Error) -> String {
+fn rejected(error: &Error) -> String {
     let name = format!("{error:?}");
     let end = name.find([' ', '(']).unwrap_or(name.len());
     format!("refused {}", &name[..end])

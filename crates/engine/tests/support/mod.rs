@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use decube_engine::{
-    Answer, Command, Compare, DeleteRangeRequest, Engine, KeyRange, Mailbox, Operation, Options,
-    Outcome, PutRequest, RangeRequest, Record, Revision, Storage, TxnRequest,
+    Command, CommandResponse, Compare, DeleteRangeRequest, Engine, KeyRange, Mailbox, Operation,
+    Options, Outcome, PutRequest, RangeRequest, Record, Revision, Storage, TxnRequest,
 };
 use parking_lot::{Condvar, Mutex};
 
@@ -91,7 +91,7 @@ pub(crate) fn keys(engine: &Engine, key: &str, end: &str) -> Vec<String> {
 /// Collects answers. It can block the writer in a delivery.
 #[derive(Default)]
 pub(crate) struct Collector {
-    batches: Mutex<Vec<Vec<Answer>>>,
+    batches: Mutex<Vec<Vec<CommandResponse>>>,
     held: Mutex<bool>,
     released: Condvar,
 }
@@ -109,21 +109,21 @@ impl Collector {
     /// The tickets of each delivery.
     pub(crate) fn tickets(&self) -> Vec<Vec<u64>> {
         let batches = self.batches.lock();
-        batches.iter().map(|batch| batch.iter().map(|answer| answer.ticket).collect()).collect()
+        batches.iter().map(|batch| batch.iter().map(|response| response.ticket).collect()).collect()
     }
 
-    pub(crate) fn answers(self: Arc<Self>) -> Vec<Answer> {
+    pub(crate) fn responses(self: Arc<Self>) -> Vec<CommandResponse> {
         std::mem::take(&mut *self.batches.lock()).into_iter().flatten().collect()
     }
 }
 
 impl Mailbox for Collector {
-    fn deliver(&self, answers: Vec<Answer>) {
+    fn deliver(&self, responses: Vec<CommandResponse>) {
         let mut held = self.held.lock();
         while *held {
             self.released.wait(&mut held);
         }
-        self.batches.lock().push(answers);
+        self.batches.lock().push(responses);
     }
 }
 

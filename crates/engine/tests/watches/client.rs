@@ -6,21 +6,21 @@ use decube_engine::{
     Engine, Event, KeyRange, Notify, Revision, WatchId, WatchItem, WatchRequest, WatchStream,
 };
 
-use crate::bell::Bell;
+use crate::notifier::Notifier;
 
 pub(crate) const ALL: usize = usize::MAX;
 
 pub(crate) struct Client {
     pub(crate) stream: WatchStream,
-    bell: Arc<Bell>,
+    notifier: Arc<Notifier>,
 }
 
 impl Client {
     pub(crate) fn of(engine: &Engine) -> Self {
-        let bell = Arc::new(Bell::default());
-        let stream = engine.watch_stream(Arc::clone(&bell) as Arc<dyn Notify>);
+        let notifier = Arc::new(Notifier::default());
+        let stream = engine.watch_stream(Arc::clone(&notifier) as Arc<dyn Notify>);
         let stream = stream.expect("an open store");
-        Self { stream, bell }
+        Self { stream, notifier }
     }
 
     pub(crate) fn watch(&self, range: KeyRange, start: i64) -> WatchId {
@@ -40,7 +40,7 @@ impl Client {
             if !items.is_empty() {
                 return items;
             }
-            assert!(self.bell.wait(), "no item arrived");
+            assert!(self.notifier.wait(), "no item arrived");
         }
     }
 

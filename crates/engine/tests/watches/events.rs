@@ -1,7 +1,7 @@
 //! What watchers receive, and in which order.
 
 use decube_engine::{
-    Command, KeyRange, Operation, Revision, WatchId, WatchItem, WatchRefused, WatchRequest,
+    Command, KeyRange, Operation, Revision, WatchId, WatchItem, WatchRejection, WatchRequest,
 };
 
 use crate::client::{ALL, Client, shown};
@@ -147,19 +147,19 @@ fn progress_follows_the_events_that_it_covers() {
 }
 
 #[test]
-fn refusals_name_their_reason() {
+fn rejections_name_their_reason() {
     let engine = engine();
     let client = Client::of(&engine);
-    let refused = |range: KeyRange, start: i64, id: Option<i64>| {
+    let rejected = |range: KeyRange, start: i64, id: Option<i64>| {
         let id = id.map(WatchId);
         let request =
             WatchRequest { range, start_revision: Revision(start), id, ..WatchRequest::default() };
         client.stream.create(request).unwrap_err()
     };
-    assert_eq!(refused(range_to("b", "a").into_range(), 0, None), WatchRefused::EmptyRange);
-    assert_eq!(refused(range("a").into_range(), -1, None), WatchRefused::NegativeStart);
+    assert_eq!(rejected(range_to("b", "a").into_range(), 0, None), WatchRejection::EmptyRange);
+    assert_eq!(rejected(range("a").into_range(), -1, None), WatchRejection::NegativeStart);
     assert_eq!(client.watch(range("a").into_range(), 0), WatchId(0));
-    assert_eq!(refused(range("a").into_range(), 0, Some(0)), WatchRefused::DuplicateId);
+    assert_eq!(rejected(range("a").into_range(), 0, Some(0)), WatchRejection::DuplicateId);
 }
 
 #[test]

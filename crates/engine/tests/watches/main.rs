@@ -1,7 +1,7 @@
 //! The events that watchers receive.
 
-#[path = "../support/bell.rs"]
-mod bell;
+#[path = "../support/notifier.rs"]
+mod notifier;
 #[path = "../support/mod.rs"]
 mod support;
 

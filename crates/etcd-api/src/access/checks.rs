@@ -56,12 +56,12 @@ impl Caller {
         }
         let user = store.user.as_deref().cloned().unwrap_or_else(unchecked);
         let user = AuthCaller { premises: protection.premises(&request), ..user };
-        let answer = execute(Arc::new(store.with_user(Arc::new(user))), request.clone()).await;
-        if answer.as_ref().is_err_and(is_outdated) && self.standing(store).0 != protection {
+        let response = execute(Arc::new(store.with_user(Arc::new(user))), request.clone()).await;
+        if response.as_ref().is_err_and(is_outdated) && self.standing(store).0 != protection {
             self.check(store, &request)?;
             return Err(status::protection_changed());
         }
-        answer
+        response
     }
 
     /// Rejects a request that reaches keys which this caller may not use now.
@@ -119,6 +119,6 @@ fn unchecked() -> AuthCaller {
     AuthCaller { is_unchecked: true, ..AuthCaller::default() }
 }
 
-fn is_outdated(refused: &Status) -> bool {
-    refused.message() == status::auth(AuthError::OldRevision).message()
+fn is_outdated(rejected: &Status) -> bool {
+    rejected.message() == status::auth(AuthError::OldRevision).message()
 }

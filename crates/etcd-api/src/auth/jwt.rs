@@ -95,7 +95,7 @@ impl Jwt {
         let claims: Value = serde_json::from_slice(&decode(claims)?).ok()?;
         let now_s = self.clock.wall().as_secs_f64();
         let in_time = |name: &str, holds: fn(f64, f64) -> bool| match claims.get(name) {
-            Some(moment) => moment.as_f64().is_some_and(|moment_s| holds(now_s, moment_s)),
+            Some(time) => time.as_f64().is_some_and(|time_s| holds(now_s, time_s)),
             None => true,
         };
         let lives =

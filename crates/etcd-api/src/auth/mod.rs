@@ -160,7 +160,7 @@ impl Store {
     /// Checks whether the user may read all keys of these leases.
     pub(crate) fn check_leases(&self, leases: &[LeaseId]) -> Result<(), Status> {
         let Some(user) = &self.user else { return Ok(()) };
-        self.engine.check_leases(user, leases).map_err(|error| status::refusal(&error))
+        self.engine.check_leases(user, leases).map_err(|error| status::rejection(&error))
     }
 
     /// Refuses an invalid token.

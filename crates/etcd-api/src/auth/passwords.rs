@@ -58,7 +58,7 @@ impl Passwords {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
-        let _place = self.waiting.try_acquire().map_err(|_full| status::too_many_requests())?;
+        let _permit = self.waiting.try_acquire().map_err(|_full| status::too_many_requests())?;
         let _thread = self.threads.acquire().await.map_err(|_closed| status::stopped())?;
         spawn_blocking(work).await.map_err(|_stopped| status::stopped())
     }

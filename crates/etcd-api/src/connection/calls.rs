@@ -22,12 +22,12 @@ impl OpenCalls {
 }
 
 /// The body of an answer; its call is open until the body is dropped.
-pub(super) struct AnswerBody {
+pub(super) struct ResponseBody {
     pub(super) body: ReplyBody,
     pub(super) _call: OpenCalls,
 }
 
-impl Body for AnswerBody {
+impl Body for ResponseBody {
     type Data = Bytes;
     type Error = Status;
 

@@ -32,9 +32,9 @@ use tokio::time::{sleep, timeout};
 use crate::access::LOCAL_ACCESS;
 use crate::grpc::RequestBody;
 use crate::options::ServeOptions;
-use crate::router::{Answer, Answering, Shared};
+use crate::router::{Handler, ResponseFuture, Shared};
 
-use self::calls::{AnswerBody, OpenCalls};
+use self::calls::{OpenCalls, ResponseBody};
 use self::coalesce::Coalesced;
 use self::headers::HeaderRoom;
 use self::pings::PingWatch;
@@ -65,7 +65,7 @@ pub(crate) struct Connections<Router> {
     header_room: Arc<HeaderRoom>,
 }
 
-impl<Router: Answer> Connections<Router> {
+impl<Router: Handler> Connections<Router> {
     pub(crate) fn new(router: Router, options: Arc<ServeOptions>, shared: Shared) -> Self {
         let header_room = HeaderRoom::new(UNFINISHED_HEADERS_MAX, options.receive_timeout);
         Self {
@@ -124,16 +124,16 @@ impl<Router: Answer> Connections<Router> {
         let stream = Coalesced::new(socket, pings, Arc::clone(&self.header_room));
         let router = Arc::clone(&self.router);
         let service = service_fn(move |request: Request<Incoming>| {
-            let answer: Answering = match &router.options().owner {
+            let reply: ResponseFuture = match &router.options().owner {
                 Some(owner) if request.uri().path() == LOCAL_ACCESS => {
                     Box::pin(ready(Ok(owner.prove(request.uri(), address))))
                 }
-                _ => router.answer(request.map(RequestBody::Received), name.as_ref()),
+                _ => router.handle(request.map(RequestBody::Received), name.as_ref()),
             };
             let call = calls.clone();
             async move {
-                let response = answer.await?;
-                Ok::<_, Infallible>(response.map(|body| AnswerBody { body, _call: call }))
+                let response = reply.await?;
+                Ok::<_, Infallible>(response.map(|body| ResponseBody { body, _call: call }))
             }
         });
         let connection = self.builder.serve_connection(TokioIo::new(stream.clone()), service);

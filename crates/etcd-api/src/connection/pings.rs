@@ -59,7 +59,7 @@ impl PingWatch {
             calls,
             call_arrived: false,
             last_stream: 0,
-            strikes: Strikes { interval_min, last_ping: None, answered: false, count: 0 },
+            strikes: Strikes { interval_min, last_ping: None, has_sent_data: false, count: 0 },
         }
     }
 
@@ -102,7 +102,7 @@ impl PingWatch {
     pub(super) fn send(&mut self, bytes: &[u8]) {
         if matches!(self.preface, Preface::Complete) {
             let Self { sent, strikes, .. } = self;
-            sent.scan(bytes, |head| strikes.answered |= matches!(head.kind, DATA | HEADERS));
+            sent.scan(bytes, |head| strikes.has_sent_data |= matches!(head.kind, DATA | HEADERS));
         }
     }
 
@@ -145,14 +145,14 @@ struct Strikes {
     interval_min: Duration,
     last_ping: Option<Instant>,
     /// The server sent headers or data since the last ping.
-    answered: bool,
+    has_sent_data: bool,
     count: u8,
 }
 
 impl Strikes {
     fn ping(&mut self, now: Instant, has_calls: bool) {
         let last = self.last_ping.replace(now);
-        if std::mem::take(&mut self.answered) {
+        if std::mem::take(&mut self.has_sent_data) {
             self.count = 0;
             return;
         }
@@ -171,7 +171,7 @@ mod tests {
     const PING_FRAME: &[u8] = b"\0\0\x08\x06\0\0\0\0\0abcdefgh";
     const PING_ACK: &[u8] = b"\0\0\x08\x06\x01\0\0\0\0abcdefgh";
     const CALL: &[u8] = b"\0\0\x01\x01\x04\0\0\0\x01x";
-    const ANSWER: &[u8] = b"\0\0\x01\0\x01\0\0\0\x01x";
+    const RESPONSE: &[u8] = b"\0\0\x01\0\x01\0\0\0\x01x";
 
     /// A connection after its preface, and the source of its calls.
     fn after_preface() -> (PingWatch, OpenCalls) {
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_third_early_ping_is_answered_with_a_goaway() {
+    async fn the_third_early_ping_gets_a_goaway() {
         let (mut watch, calls) = after_preface();
         let call = calls.clone();
         assert!(watch.receive(&[CALL, PING_FRAME, PING_FRAME, PING_FRAME].concat()));
@@ -225,11 +225,11 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_answer_clears_the_strikes() {
+    async fn a_response_clears_the_strikes() {
         let (mut watch, _calls) = after_preface();
         for _ in 0..20 {
             assert!(watch.receive(&[PING_FRAME, PING_FRAME].concat()));
-            watch.send(ANSWER);
+            watch.send(RESPONSE);
         }
         watch.send(PING_ACK);
         assert!(watch.receive(&[PING_FRAME, PING_FRAME, PING_FRAME].concat()));
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn answers_to_our_own_pings_are_not_counted() {
+    async fn responses_to_our_own_pings_are_not_counted() {
         let (mut watch, _calls) = after_preface();
         for _ in 0..20 {
             assert!(watch.receive(PING_ACK));
@@ -248,7 +248,7 @@ mod tests {
     async fn a_goaway_waits_for_the_end_of_another_frame() {
         let (mut watch, _calls) = after_preface();
         assert!(!watch.receive(&PING_FRAME.repeat(4)));
-        let (start, rest) = ANSWER.split_at(9);
+        let (start, rest) = RESPONSE.split_at(9);
         watch.send(start);
         assert_eq!(watch.goaway(), None);
         watch.send(rest);

@@ -76,8 +76,8 @@ impl Link {
         }
         request.headers_mut().remove(http::header::HOST);
         match requests.try_send_request(request).await {
-            Ok(answer) => {
-                let (parts, body) = answer.into_parts();
+            Ok(response) => {
+                let (parts, body) = response.into_parts();
                 let body = Relayed::new(&parts.headers, body, status::connection_lost());
                 Response::from_parts(parts, ReplyBody::Tonic(tonic::body::Body::new(body)))
             }

@@ -1,12 +1,12 @@
 //! Unary calls.
 
-use decube_engine::{Command, Compare, Error as Refusal, LeaseId, Outcome, Revision};
+use decube_engine::{Command, Compare, Error as CommandError, LeaseId, Outcome, Revision};
 use decube_front_end::Error;
 use http::Response;
 use tonic::Status;
 
 use super::guard::{Guard, execute_if};
-use super::{FrontRouter, refusal, unsupported};
+use super::{FrontRouter, rejection, unsupported};
 use crate::access::Reach;
 use crate::convert;
 use crate::grpc::{self, Method, ReplyBody, RequestBody};
@@ -119,7 +119,7 @@ impl FrontRouter {
     }
 
     pub(super) async fn execute(&self, command: Command) -> Result<Outcome, Status> {
-        self.front.execute(command).await.map_err(|error| refusal(&error))
+        self.front.execute(command).await.map_err(|error| rejection(&error))
     }
 
     async fn range(
@@ -129,7 +129,7 @@ impl FrontRouter {
     ) -> Result<pb::RangeResponse, Status> {
         let keys = convert::Keys::of(&request);
         let read = convert::range(request.clone())?;
-        let result = self.front.range(&read).await.map_err(|error| refusal(&error))?;
+        let result = self.front.range(&read).await.map_err(|error| rejection(&error))?;
         // After the read, so that it covers everything that the read has seen.
         guard.check(&self.front, &request).await?;
         Ok(convert::range_reply(self.header(result.revision), result, keys))
@@ -166,21 +166,21 @@ impl FrontRouter {
             let result = self.front.read_txn(&txn).await;
             // After the read, so that it covers everything that the read has seen.
             guard.check(&self.front, &request).await?;
-            result.map_err(|error| refusal(&error))
+            result.map_err(|error| rejection(&error))
         } else {
             let premises = self.check(&request, guard).await?;
             match execute_if(&self.front, premises, Command::Txn(txn)).await {
                 Ok(Outcome::Txn(result)) => Ok(result),
                 Ok(outcome) => Err(mismatched(&outcome)),
-                Err(refused) => Err(refused),
+                Err(rejected) => Err(rejected),
             }
         };
         match result {
             Ok(result) => Ok(reply.txn(self.header(result.revision), result)),
-            Err(refused) if empty_means_bad_sort && is_key_not_found(&refused) => {
+            Err(rejected) if empty_means_bad_sort && is_key_not_found(&rejected) => {
                 Err(status::invalid_sort_option())
             }
-            Err(refused) => Err(refused),
+            Err(rejected) => Err(rejected),
         }
     }
 
@@ -192,7 +192,7 @@ impl FrontRouter {
             Outcome::Compact { revision } => {
                 if request.physical {
                     let removed = self.front.wait_until_removed(Revision(request.revision)).await;
-                    removed.map_err(|error| refusal(&error))?;
+                    removed.map_err(|error| rejection(&error))?;
                 }
                 Ok(pb::CompactionResponse { header: self.header(revision) })
             }
@@ -247,20 +247,20 @@ impl FrontRouter {
                 keys: lease.keys.into_iter().map(Into::into).collect(),
                 ..unknown
             }),
-            Err(Error::Refused(Refusal::LeaseNotFound)) => Ok(unknown),
-            Err(error) => Err(refusal(&error)),
+            Err(Error::Rejected(CommandError::LeaseNotFound)) => Ok(unknown),
+            Err(error) => Err(rejection(&error)),
         }
     }
 
     async fn leases(&self) -> Result<pb::LeaseLeasesResponse, Status> {
         let header = self.header(self.revision().await?);
-        let leases = self.front.leases().await.map_err(|error| refusal(&error))?;
+        let leases = self.front.leases().await.map_err(|error| rejection(&error))?;
         let leases = leases.into_iter().map(|id| pb::LeaseStatus { id: id.0 }).collect();
         Ok(pb::LeaseLeasesResponse { header, leases })
     }
 
     pub(super) async fn revision(&self) -> Result<Revision, Status> {
         let position = self.front.position().await;
-        position.map(|position| position.revision).map_err(|error| refusal(&error))
+        position.map(|position| position.revision).map_err(|error| rejection(&error))
     }
 }

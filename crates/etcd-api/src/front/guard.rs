@@ -6,13 +6,15 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use decube_engine::{Command, Compare, Error as Refusal, KeyRange, LeaseId, Outcome, RangeRequest};
+use decube_engine::{
+    Command, Compare, Error as CommandError, KeyRange, LeaseId, Outcome, RangeRequest,
+};
 use decube_front_end::{Error, FrontEnd};
 use decube_tls::ClientName;
 use http::HeaderMap;
 use tonic::Status;
 
-use super::{FrontRouter, refusal};
+use super::{FrontRouter, rejection};
 use crate::access::{Caller, Principal, Protection, Reach, SECRETS, vouch_for};
 use crate::options::GuardMode;
 use crate::status;
@@ -112,11 +114,11 @@ impl Guard {
         let [access, kubernetes, jobs] = &reads;
         let found =
             tokio::try_join!(front.range(access), front.range(kubernetes), front.range(jobs));
-        let found: [_; 3] = found.map_err(|error| refusal(&error))?.into();
+        let found: [_; 3] = found.map_err(|error| rejection(&error))?.into();
         let secrets = found.map(|mut found| found.records.pop());
         let has_job_rows = Protection::depends_on_job_rows(self.mode, &secrets) && {
             let rows = front.range(&Protection::job_rows()).await;
-            rows.map_err(|error| refusal(&error))?.count > 0
+            rows.map_err(|error| rejection(&error))?.count > 0
         };
         Ok(Protection::new(self.mode, &secrets, has_job_rows))
     }
@@ -126,8 +128,8 @@ impl Guard {
 async fn keys_of(front: &FrontEnd, id: LeaseId) -> Result<Vec<Vec<u8>>, Status> {
     match front.lease_status(id, true).await {
         Ok(lease) => Ok(lease.keys),
-        Err(Error::Refused(Refusal::LeaseNotFound)) => Ok(Vec::new()),
-        Err(error) => Err(refusal(&error)),
+        Err(Error::Rejected(CommandError::LeaseNotFound)) => Ok(Vec::new()),
+        Err(error) => Err(rejection(&error)),
     }
 }
 
@@ -137,6 +139,6 @@ pub(super) async fn execute_if(
     premises: Vec<Compare>,
     command: Command,
 ) -> Result<Outcome, Status> {
-    let outcome = front.execute_if(premises, command).await.map_err(|error| refusal(&error))?;
+    let outcome = front.execute_if(premises, command).await.map_err(|error| rejection(&error))?;
     outcome.ok_or_else(status::protection_changed)
 }

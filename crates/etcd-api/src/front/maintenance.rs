@@ -5,7 +5,7 @@ use decube_front_end::Position;
 use tonic::Status;
 
 use super::guard::Guard;
-use super::{FrontRouter, refusal};
+use super::{FrontRouter, rejection};
 use crate::service::{alarm_kind, alarm_member, alarm_text, mismatched};
 use crate::status;
 use crate::wire::etcdserverpb as pb;
@@ -16,7 +16,7 @@ impl FrontRouter {
     /// The server's state. The size is that of the latest versions: only the storage cluster knows
     /// what it uses.
     pub(super) async fn status(&self) -> Result<pb::StatusResponse, Status> {
-        let position = self.front.position().await.map_err(|error| refusal(&error))?;
+        let position = self.front.position().await.map_err(|error| rejection(&error))?;
         Ok(pb::StatusResponse {
             header: self.header(position.revision),
             version: ETCD_VERSION.to_owned(),
@@ -42,9 +42,9 @@ impl FrontRouter {
         let kind = alarm_kind(&request)?;
         let is_raised = match AlarmAction::try_from(request.action) {
             Ok(AlarmAction::Get) => {
-                let position = self.front.position().await.map_err(|error| refusal(&error))?;
-                let wanted = |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind);
-                return Ok(self.alarms(position.revision, raised(&position).filter(wanted)));
+                let position = self.front.position().await.map_err(|error| rejection(&error))?;
+                let predicate = |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind);
+                return Ok(self.alarms(position.revision, raised(&position).filter(predicate)));
             }
             Ok(AlarmAction::Activate) => true,
             Ok(AlarmAction::Deactivate) => false,
@@ -52,7 +52,7 @@ impl FrontRouter {
         };
         guard.check_administration(&self.front).await?;
         if is_raised && kind == Some(AlarmKind::Corrupt) {
-            return Err(status::corrupt_alarm_refused());
+            return Err(status::corrupt_alarm_rejected());
         }
         let Some(kind) = kind else { return Ok(self.alarms(self.revision().await?, None)) };
         let alarm = Alarm { member_id: request.member_id, kind };

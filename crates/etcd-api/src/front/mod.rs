@@ -33,7 +33,7 @@ use crate::gateway;
 use crate::grpc::{self, Method, ReceiveLimits, ReplyBody, RequestBody, deadline};
 use crate::metrics::{Call, Counters, OpenStream};
 use crate::options::ServeOptions;
-use crate::router::{Answer, Answering, code, unsupported_media_type};
+use crate::router::{Handler, ResponseFuture, code, unsupported_media_type};
 use crate::status;
 use crate::wire::etcdserverpb::ResponseHeader;
 use crate::worker::Worker;
@@ -97,7 +97,7 @@ impl FrontRouter {
                     request.headers_mut().insert(&FORWARDED, HeaderValue::from_static("1"));
                     return self.link.send(connection, request).await;
                 }
-                Err(refusal) => return refusal,
+                Err(rejection) => return rejection,
             }
         }
         let body = request.into_body();
@@ -134,7 +134,7 @@ impl FrontRouter {
     }
 }
 
-impl Answer for FrontRouter {
+impl Handler for FrontRouter {
     fn options(&self) -> &ServeOptions {
         &self.options
     }
@@ -143,11 +143,11 @@ impl Answer for FrontRouter {
         &self.limits
     }
 
-    fn answer(
+    fn handle(
         self: &Arc<Self>,
         request: Request<RequestBody>,
         name: Option<&Arc<ClientName>>,
-    ) -> Answering {
+    ) -> ResponseFuture {
         let router = Arc::clone(self);
         let path = request.uri().path();
         let Some(method) = Method::find(path) else {
@@ -155,8 +155,8 @@ impl Answer for FrontRouter {
                 return Box::pin(ready(Ok(grpc::error_response(status::unimplemented(path)))));
             }
             if gateway::has(path) {
-                let answer = gateway::answer(router, request, name.cloned());
-                return Box::pin(async { Ok(answer.await) });
+                let reply = gateway::handle(router, request, name.cloned());
+                return Box::pin(async { Ok(reply.await) });
             }
             let path = path.to_owned();
             return Box::pin(async move { Ok(router.page(&path).await) });
@@ -169,14 +169,14 @@ impl Answer for FrontRouter {
         let name = name.cloned();
         Box::pin(async move {
             let counters = Arc::clone(&router.counters);
-            let answering = router.carry_out(method, request, name);
+            let pending = router.carry_out(method, request, name);
             let response = match limit {
                 Ok(Some(limit)) if method.kind() == "unary" => {
-                    let answer = timeout(limit, answering).await;
-                    answer.unwrap_or_else(|_late| grpc::error_response(deadline::exceeded()))
+                    let reply = timeout(limit, pending).await;
+                    reply.unwrap_or_else(|_late| grpc::error_response(deadline::exceeded()))
                 }
-                Ok(_) => answering.await,
-                Err(refused) => grpc::error_response(refused),
+                Ok(_) => pending.await,
+                Err(rejected) => grpc::error_response(rejected),
             };
             // Streams count themselves.
             if method.kind() == "unary" {
@@ -206,9 +206,9 @@ fn needs_writer(method: Method) -> bool {
 }
 
 /// Converts an error to etcd's. Clients repeat a request only if it was certainly not executed.
-fn refusal(error: &Error) -> Status {
+fn rejection(error: &Error) -> Status {
     match error {
-        Error::Refused(error) => status::refusal(error),
+        Error::Rejected(error) => status::rejection(error),
         Error::NotLeader => status::no_leader(),
         Error::Unavailable { reason } => {
             tracing::warn!(%reason, "a request fails");

@@ -11,7 +11,7 @@ use tokio_stream::StreamExt;
 use tonic::{Code, Status};
 
 use super::guard::Guard;
-use super::{FrontRouter, refusal};
+use super::{FrontRouter, rejection};
 use crate::grpc::{self, MessageStream, Messages, ReplyBody, RequestBody};
 use crate::metrics::OpenStream;
 use crate::service::mismatched;
@@ -46,14 +46,14 @@ pub(super) async fn renew(
         checked: HashSet::new(),
         ended: false,
     };
-    let answers = Box::pin(unfold(renewals, |mut renewals| async move {
-        let answer = renewals.next().await?;
-        Some((answer, renewals))
+    let responses = Box::pin(unfold(renewals, |mut renewals| async move {
+        let response = renewals.next().await?;
+        Some((response, renewals))
     }));
     if has_request {
-        grpc::replies_response_with_first(answers).await
+        grpc::replies_response_with_first(responses).await
     } else {
-        grpc::replies_response(answers)
+        grpc::replies_response(responses)
     }
 }
 
@@ -67,22 +67,22 @@ impl Renewals {
             request = self.requests.next() => request,
             () = self.router.draining.cancelled() => Some(Err(status::stopped())),
         };
-        let answer = match request {
-            Some(Ok(request)) => self.answer(&request).await,
+        let response = match request {
+            Some(Ok(request)) => self.handle(&request).await,
             Some(Err(status)) => Err(status),
             None => {
                 self.open.end(Code::Ok);
                 return None;
             }
         };
-        if let Err(status) = &answer {
+        if let Err(status) = &response {
             self.ended = true;
             self.open.end(status.code());
         }
-        Some(answer)
+        Some(response)
     }
 
-    async fn answer(&mut self, request: &Bytes) -> Result<Bytes, Status> {
+    async fn handle(&mut self, request: &Bytes) -> Result<Bytes, Status> {
         let call = self.open.call();
         call.received(request.len());
         let pb::LeaseKeepAliveRequest { id } = grpc::decode_of_stream(request)?;
@@ -92,7 +92,7 @@ impl Renewals {
         }
         let command = Command::LeaseKeepAlive { id: lease };
         let renewed = self.router.front.execute(command).await;
-        match renewed.map_err(|error| refusal(&error))? {
+        match renewed.map_err(|error| rejection(&error))? {
             Outcome::LeaseKeepAlive { ttl_s, revision, .. } => {
                 if ttl_s > 0 {
                     self.checked.insert(lease)

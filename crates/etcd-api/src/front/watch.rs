@@ -13,12 +13,12 @@ use tokio_stream::StreamExt;
 use tonic::{Code, Status};
 
 use super::guard::Guard;
-use super::{FrontRouter, refusal};
+use super::{FrontRouter, rejection};
 use crate::access::Reach;
 use crate::convert;
 use crate::grpc::{self, MessageStream, Messages, ReplyBody, RequestBody};
 use crate::metrics::OpenStream;
-use crate::service::{Outgoing, ProgressNotices, split, watch_refusal};
+use crate::service::{Outgoing, ProgressNotices, split, watch_rejection};
 use crate::status;
 use crate::wire::etcdserverpb as pb;
 
@@ -50,7 +50,7 @@ pub(super) fn watch(
     let watchers = match router.front.watchers() {
         Ok(watchers) => watchers,
         Err(error) => {
-            let status = refusal(&error);
+            let status = rejection(&error);
             open.end(status.code());
             return grpc::error_response(status);
         }
@@ -118,14 +118,14 @@ impl Stream {
                     // Requests must not interrupt it: they can arrive more often than it ends.
                     let taking = self.router.draining.run_until_cancelled(self.watchers.take());
                     let items = taking.await.ok_or_else(status::stopped)?;
-                    let refused = self.find_refused(&items).await?;
+                    let rejected = self.find_rejected(&items).await?;
                     for item in items {
                         match item {
-                            WatchItem::Events { id, .. } if refused.contains_key(&id) => {}
+                            WatchItem::Events { id, .. } if rejected.contains_key(&id) => {}
                             item => self.send(item)?,
                         }
                     }
-                    refused.into_iter().try_for_each(|(id, why)| self.end(id, why))?;
+                    rejected.into_iter().try_for_each(|(id, why)| self.end(id, why))?;
                 }
                 Next::Due(due) => {
                     for id in due {
@@ -139,23 +139,23 @@ impl Stream {
     }
 
     /// Finds watchers with events that the client may not see any more.
-    async fn find_refused(
+    async fn find_rejected(
         &mut self,
         items: &[WatchItem],
     ) -> Result<BTreeMap<WatchId, String>, Status> {
-        let mut refused = BTreeMap::new();
+        let mut rejected = BTreeMap::new();
         for item in items {
             if let WatchItem::Events { id, .. } = item
                 && let Some(request) = self.reaching.get(id)
-                && let Err(refusal) = self.guard.check(&self.router.front, request).await
+                && let Err(rejection) = self.guard.check(&self.router.front, request).await
             {
-                if refusal.code() != Code::PermissionDenied {
-                    return Err(refusal);
+                if rejection.code() != Code::PermissionDenied {
+                    return Err(rejection);
                 }
-                refused.insert(*id, reason(&refusal));
+                rejected.insert(*id, reason(&rejection));
             }
         }
-        Ok(refused)
+        Ok(rejected)
     }
 
     /// Ends a watcher, with the reason.
@@ -197,9 +197,9 @@ impl Stream {
         let created = match self.guard.check(&self.router.front, &request).await {
             Ok(_no_premises) => {
                 let created = self.watchers.create(convert::watch(request));
-                created.map_err(|refused| watch_refusal(refused).to_owned())
+                created.map_err(|rejected| watch_rejection(rejected).to_owned())
             }
-            Err(refused) => Err(reason(&refused)),
+            Err(rejected) => Err(reason(&rejected)),
         };
         match created {
             Ok((id, revision)) => {
@@ -279,6 +279,6 @@ impl Stream {
 }
 
 /// etcd's form of an error in a message.
-fn reason(refusal: &Status) -> String {
-    format!("rpc error: code = {:?} desc = {}", refusal.code(), refusal.message())
+fn reason(rejection: &Status) -> String {
+    format!("rpc error: code = {:?} desc = {}", rejection.code(), rejection.message())
 }

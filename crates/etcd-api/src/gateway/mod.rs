@@ -4,11 +4,11 @@
 //! forwarding apply to it without code of their own. Its answer is converted back. Streams have one
 //! JSON object per line.
 
-mod answers;
 mod call;
 mod json;
 mod object;
 mod pages;
+mod responses;
 mod routes;
 mod values;
 
@@ -21,18 +21,18 @@ use tonic::{Code, Status};
 
 pub(crate) use self::routes::has;
 use crate::grpc::{ReplyBody, RequestBody};
-use crate::router::Answer;
+use crate::router::Handler;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
 /// Answers a request to the gateway.
-pub(crate) async fn answer(
-    router: Arc<impl Answer>,
+pub(crate) async fn handle(
+    router: Arc<impl Handler>,
     request: Request<RequestBody>,
     name: Option<Arc<ClientName>>,
 ) -> Response<ReplyBody> {
-    if let Err(refused) = pages::check(&request, router.options()) {
-        return refused;
+    if let Err(rejected) = pages::check(&request, router.options()) {
+        return rejected;
     }
     if request.method() == Method::OPTIONS {
         return Response::default();
@@ -48,15 +48,15 @@ pub(crate) async fn answer(
     } else {
         call::unary(&method, request, router.limits()).await
     };
-    let answer = match converted {
-        Ok(call) => match router.answer(call, name.as_ref()).await {
-            Ok(answer) => answer,
+    let response = match converted {
+        Ok(call) => match router.handle(call, name.as_ref()).await {
+            Ok(response) => response,
             Err(never) => match never {},
         },
-        Err(refused) => return error(&refused),
+        Err(rejected) => return error(&rejected),
     };
-    let answers = answers::Answers::new(method.output(), answer);
-    if method.is_server_streaming() { answers.stream().await } else { answers.single().await }
+    let responses = responses::JsonResponses::new(method.output(), response);
+    if method.is_server_streaming() { responses.stream().await } else { responses.single().await }
 }
 
 /// A response with only an error.

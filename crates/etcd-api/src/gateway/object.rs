@@ -125,9 +125,9 @@ fn write_base64(bytes: &[u8], json: &mut Vec<u8>) {
     json.push(b'"');
     let start = json.len();
     json.resize(start + bytes.len().div_ceil(3) * 4, 0);
-    if let Some(place) = json.get_mut(start..) {
+    if let Some(target) = json.get_mut(start..) {
         // The place has the length of the text.
-        let _ = BASE64_STANDARD.encode_slice(bytes, place);
+        let _ = BASE64_STANDARD.encode_slice(bytes, target);
     }
     json.push(b'"');
 }
@@ -140,9 +140,9 @@ mod tests {
     use crate::gateway::routes;
     use crate::wire::etcdserverpb as pb;
 
-    fn written(path: &str, answer: &impl Message) -> String {
+    fn written(path: &str, response: &impl Message) -> String {
         let of = routes::find(path).expect("a route").output();
-        let (message, mut json) = (answer.encode_to_vec(), Vec::new());
+        let (message, mut json) = (response.encode_to_vec(), Vec::new());
         let mut object = Object::default();
         // In two parts, wherever it is split.
         for middle in 0..=message.len() {
@@ -156,8 +156,8 @@ mod tests {
     }
 
     #[test]
-    fn answers_omit_defaults_and_have_numbers_as_text() {
-        let answer = pb::LeaseTimeToLiveResponse {
+    fn responses_omit_defaults_and_have_numbers_as_text() {
+        let response = pb::LeaseTimeToLiveResponse {
             header: Some(pb::ResponseHeader { cluster_id: u64::MAX, ..Default::default() }),
             id: -7,
             keys: vec![vec![0xff, b'?', b'>', 0xff].into(), "a".into()],
@@ -167,22 +167,22 @@ mod tests {
             r#"{"header":{"cluster_id":"18446744073709551615"},"ID":"-7","#,
             r#""keys":["/z8+/w==","YQ=="]}"#
         );
-        assert_eq!(written("/v3/lease/timetolive", &answer), expected);
+        assert_eq!(written("/v3/lease/timetolive", &response), expected);
         assert_eq!(written("/v3/lease/timetolive", &pb::LeaseTimeToLiveResponse::default()), "{}");
         let member = |name: &str| pb::Member { name: name.to_owned(), ..Default::default() };
         let members = vec![pb::Member { is_learner: true, ..member("a\"b") }, member("")];
-        let answer = pb::MemberListResponse { header: None, members };
+        let response = pb::MemberListResponse { header: None, members };
         let expected = r#"{"members":[{"name":"a\"b","isLearner":true},{}]}"#;
-        assert_eq!(written("/v3/cluster/member/list", &answer), expected);
+        assert_eq!(written("/v3/cluster/member/list", &response), expected);
         let alarm = |alarm| pb::AlarmMember { member_id: 0, alarm };
-        let answer = pb::AlarmResponse { header: None, alarms: vec![alarm(1), alarm(9)] };
+        let response = pb::AlarmResponse { header: None, alarms: vec![alarm(1), alarm(9)] };
         let expected = r#"{"alarms":[{"alarm":"NOSPACE"},{"alarm":9}]}"#;
-        assert_eq!(written("/v3/maintenance/alarm", &answer), expected);
+        assert_eq!(written("/v3/maintenance/alarm", &response), expected);
     }
 
     /// Lists of numbers would be packed, and maps and other numbers are not supported.
     #[test]
-    fn all_answers_consist_of_supported_fields() {
+    fn all_responses_consist_of_supported_fields() {
         fn check(of: &MessageDescriptor) {
             for field in of.fields() {
                 let text = matches!(field.kind(), Kind::String | Kind::Bytes);

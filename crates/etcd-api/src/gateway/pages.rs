@@ -29,19 +29,19 @@ pub(super) fn check<B>(
             "host {host:?} is not a name of this server: on loopback, the JSON gateway accepts \
              localhost, loopback addresses and the host in its client URLs (node.advertise_host)"
         );
-        return Err(refusal(StatusCode::MISDIRECTED_REQUEST, reason));
+        return Err(rejection(StatusCode::MISDIRECTED_REQUEST, reason));
     }
     if let Some(origin) = request.headers().get(ORIGIN) {
         let origin = String::from_utf8_lossy(origin.as_bytes());
         if origin.split_once("://").is_none_or(|(_, of)| !of.eq_ignore_ascii_case(host)) {
             let reason = format!("web pages may not call this: origin {origin:?} is another site");
-            return Err(refusal(StatusCode::FORBIDDEN, reason));
+            return Err(rejection(StatusCode::FORBIDDEN, reason));
         }
     }
     Ok(())
 }
 
-fn refusal(status: StatusCode, reason: String) -> Response<ReplyBody> {
+fn rejection(status: StatusCode, reason: String) -> Response<ReplyBody> {
     respond(status, json::error(&Status::permission_denied(reason)).into())
 }
 

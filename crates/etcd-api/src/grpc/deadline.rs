@@ -91,8 +91,8 @@ mod tests {
             (b"+1S", "strconv.ParseUint: parsing \"+1\": invalid syntax"),
             (b"\xff1S", "strconv.ParseUint: parsing \"\\xff1\": invalid syntax"),
         ] {
-            let refused = (Code::Internal, format!("malformed grpc-timeout: {text}"));
-            assert_eq!(timeout_of(timeout), Err(refused));
+            let rejected = (Code::Internal, format!("malformed grpc-timeout: {text}"));
+            assert_eq!(timeout_of(timeout), Err(rejected));
         }
     }
 }

@@ -38,16 +38,16 @@ mod tests {
 
     #[test]
     fn invalid_messages_get_etcds_error() {
-        let refused = decode::<PutRequest>(&Bytes::from_static(b"\x0a\x05k"))
+        let rejected = decode::<PutRequest>(&Bytes::from_static(b"\x0a\x05k"))
             .expect_err("an invalid message");
         let text = "grpc: error unmarshalling request: \
                     proto: cannot parse invalid wire-format data";
-        assert_eq!((refused.code(), refused.message()), (tonic::Code::Internal, text));
-        let refused = decode_of_stream::<PutRequest>(&Bytes::from_static(b"\0"))
+        assert_eq!((rejected.code(), rejected.message()), (tonic::Code::Internal, text));
+        let rejected = decode_of_stream::<PutRequest>(&Bytes::from_static(b"\0"))
             .expect_err("an invalid message");
         let text = "grpc: failed to unmarshal the received message: \
                     proto: cannot parse invalid wire-format data";
-        assert_eq!(refused.message(), text);
+        assert_eq!(rejected.message(), text);
     }
 
     #[test]

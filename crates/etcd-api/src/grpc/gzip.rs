@@ -84,14 +84,14 @@ mod tests {
     }
 
     #[test]
-    fn invalid_gzip_is_refused() {
-        let refused = |bytes: &[u8]| inflate(bytes, 1_000).expect_err("no message").code();
-        assert_eq!(refused(b"a message"), Code::Unimplemented);
-        assert_eq!(refused(b""), Code::Unimplemented);
+    fn invalid_gzip_is_rejected() {
+        let rejected = |bytes: &[u8]| inflate(bytes, 1_000).expect_err("no message").code();
+        assert_eq!(rejected(b"a message"), Code::Unimplemented);
+        assert_eq!(rejected(b""), Code::Unimplemented);
         let whole = deflate(b"a message");
-        assert_eq!(refused(&whole[..whole.len() - 1]), Code::Internal);
+        assert_eq!(rejected(&whole[..whole.len() - 1]), Code::Internal);
         let mut damaged = whole;
         damaged[12] ^= 0x55;
-        assert_eq!(refused(&damaged), Code::Internal);
+        assert_eq!(rejected(&damaged), Code::Internal);
     }
 }

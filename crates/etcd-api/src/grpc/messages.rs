@@ -216,7 +216,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "current_thread")]
-    async fn invalid_and_additional_messages_are_refused() {
+    async fn invalid_and_additional_messages_are_rejected() {
         check(&[], Err(tonic::Code::Internal)).await;
         check(&[b"\0\0\0\0\x02a"], Err(tonic::Code::Internal)).await;
         check(&[b"\0\0\0\0\x01ab"], Err(tonic::Code::Unimplemented)).await;

@@ -42,16 +42,16 @@ impl Replies {
 
 /// A response whose headers are sent immediately, for clients that wait for them before the first
 /// request.
-pub(crate) fn replies_response(answers: ReplyStream) -> Response<ReplyBody> {
-    response(ReplyBody::Replies(Box::new(Replies { first: None, rest: answers })))
+pub(crate) fn replies_response(responses: ReplyStream) -> Response<ReplyBody> {
+    response(ReplyBody::Replies(Box::new(Replies { first: None, rest: responses })))
 }
 
 /// A response whose headers are sent with the first answer, so that a call with one request needs
 /// one write.
-pub(crate) async fn replies_response_with_first(mut answers: ReplyStream) -> Response<ReplyBody> {
-    match answers.next().await {
+pub(crate) async fn replies_response_with_first(mut responses: ReplyStream) -> Response<ReplyBody> {
+    match responses.next().await {
         Some(Ok(first)) => {
-            let replies = Replies { first: Some(first), rest: answers };
+            let replies = Replies { first: Some(first), rest: responses };
             response(ReplyBody::Replies(Box::new(replies)))
         }
         Some(Err(status)) => error_response(status),

@@ -32,7 +32,7 @@ impl Pages {
     }
 
     /// Answers a request that is not gRPC.
-    pub(crate) fn answer(
+    pub(crate) fn handle(
         &self,
         method: &Method,
         uri: &Uri,
@@ -47,10 +47,10 @@ impl Pages {
             _ => return text(StatusCode::NOT_FOUND, PLAIN_TEXT, "404 page not found\n"),
         };
         if method != Method::GET && !(method == Method::HEAD && path == "/metrics") {
-            let mut refused =
+            let mut rejected =
                 text(StatusCode::METHOD_NOT_ALLOWED, PLAIN_TEXT, "Method Not Allowed\n");
-            refused.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
-            return refused;
+            rejected.headers_mut().insert(ALLOW, HeaderValue::from_static("GET"));
+            return rejected;
         }
         page(self, uri, counters)
     }

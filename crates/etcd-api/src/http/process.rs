@@ -81,8 +81,8 @@ fn limit(limits: &str, name: &str) -> Option<f64> {
 /// a line of numbers in the same order.
 fn octets(netstat: &str, name: &str) -> Option<f64> {
     let mut lines = netstat.lines().filter_map(|line| line.strip_prefix("IpExt: "));
-    let place = lines.next()?.split(' ').position(|field| field == name)?;
-    lines.next()?.split(' ').nth(place)?.parse().ok()
+    let index = lines.next()?.split(' ').position(|field| field == name)?;
+    lines.next()?.split(' ').nth(index)?.parse().ok()
 }
 
 fn boot_time_s() -> Option<f64> {

@@ -69,7 +69,7 @@ impl Default for RequestTimes {
 
 impl RequestTimes {
     /// Records a finished request.
-    pub(crate) fn answered(&self, kind: RequestKind, begun: Instant, succeeded: bool) {
+    pub(crate) fn completed(&self, kind: RequestKind, begun: Instant, succeeded: bool) {
         let took = begun.elapsed();
         let outcome = usize::from(succeeded);
         if let Some(times) = self.requests.get(kind.index()).and_then(|times| times.get(outcome)) {

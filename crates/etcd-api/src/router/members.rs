@@ -17,8 +17,8 @@ impl Router {
         let store = &*self.store;
         match method {
             Method::MemberList => {
-                let answer = async |_: pb::MemberListRequest| Ok(service::member_list(store));
-                self.call(method, body, answer).await
+                let response = async |_: pb::MemberListRequest| Ok(service::member_list(store));
+                self.call(method, body, response).await
             }
             Method::MemberAdd => {
                 self.call(method, body, async |r| service::member_add(store, &r)).await

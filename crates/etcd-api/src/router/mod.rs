@@ -33,22 +33,22 @@ use crate::status;
 use crate::store::Store;
 
 /// The answer to one request.
-pub(crate) type Answering =
+pub(crate) type ResponseFuture =
     Pin<Box<dyn Future<Output = Result<Response<ReplyBody>, Infallible>> + Send>>;
 
 /// Answers the requests of a port. There is one implementation for each kind of store.
-pub(crate) trait Answer: Send + Sync + 'static {
+pub(crate) trait Handler: Send + Sync + 'static {
     fn options(&self) -> &ServeOptions;
 
     fn limits(&self) -> &Arc<ReceiveLimits>;
 
     /// Answers any request. `name` is the user in the client's certificate. The future is boxed
     /// here, while it is small, because the transport moves it several times before the first poll.
-    fn answer(
+    fn handle(
         self: &Arc<Self>,
         request: Request<RequestBody>,
         name: Option<&Arc<ClientName>>,
-    ) -> Answering;
+    ) -> ResponseFuture;
 }
 
 /// One worker's services.
@@ -90,25 +90,25 @@ impl Router {
     }
 
     /// Answers a call with a client's time limit. Clients end streams themselves.
-    fn answer_within(
+    fn respond_within(
         self: &Arc<Self>,
         client_timeout: Duration,
         method: Method,
-        answering: Answering,
-    ) -> Answering {
+        pending: ResponseFuture,
+    ) -> ResponseFuture {
         if method.kind() != "unary" {
-            return answering;
+            return pending;
         }
         let router = Arc::clone(self);
         Box::pin(async move {
-            let answer = timeout(client_timeout, answering).await;
-            answer.unwrap_or_else(|_late| Ok(router.refuse(method, deadline::exceeded())))
+            let reply = timeout(client_timeout, pending).await;
+            reply.unwrap_or_else(|_late| Ok(router.reject(method, deadline::exceeded())))
         })
     }
 
-    fn refuse(&self, method: Method, refused: Status) -> Response<ReplyBody> {
-        self.counters.handle(method, refused.code());
-        grpc::error_response(refused)
+    fn reject(&self, method: Method, rejected: Status) -> Response<ReplyBody> {
+        self.counters.handle(method, rejected.code());
+        grpc::error_response(rejected)
     }
 
     fn carry_out(
@@ -116,11 +116,11 @@ impl Router {
         method: Method,
         request: Request<RequestBody>,
         caller: Caller,
-    ) -> Answering {
+    ) -> ResponseFuture {
         let router = Arc::clone(self);
         if !self.store.engine.takes_writes() && forward::may_need_primary(method) {
             return Box::pin(async move {
-                Ok(router.answer_as_standby(method, request, &caller).await)
+                Ok(router.handle_as_standby(method, request, &caller).await)
             });
         }
         if matches!(method, Method::Reflection | Method::ReflectionAlpha) {
@@ -153,14 +153,14 @@ impl Router {
         })
     }
 
-    fn reflect(self: &Arc<Self>, method: Method, request: Request<RequestBody>) -> Answering {
-        let answer = match self.reflection.answer(method, request) {
-            Ok(answer) => answer,
-            Err(refused) => return Box::pin(ready(Ok(self.refuse(method, refused)))),
+    fn reflect(self: &Arc<Self>, method: Method, request: Request<RequestBody>) -> ResponseFuture {
+        let reply = match self.reflection.handle(method, request) {
+            Ok(reply) => reply,
+            Err(rejected) => return Box::pin(ready(Ok(self.reject(method, rejected)))),
         };
         let router = Arc::clone(self);
         Box::pin(async move {
-            let response = answer.await.map(ReplyBody::Tonic);
+            let response = reply.await.map(ReplyBody::Tonic);
             // tonic handles the messages, so only the call is counted.
             router.counters.handle(method, code(response.headers()));
             Ok(response)
@@ -182,7 +182,7 @@ impl Router {
         let open = OpenStream::new(&self.counters, Method::Observe);
         let store = match self.store.for_call(Method::Observe, &caller) {
             Ok(store) => Arc::clone(&store),
-            Err(refused) => return grpc::error_response(refused),
+            Err(rejected) => return grpc::error_response(rejected),
         };
         let draining = self.draining.clone();
         service::coordination::observe(store, body, caller, draining, open).await
@@ -206,7 +206,7 @@ impl Router {
     }
 }
 
-impl Answer for Router {
+impl Handler for Router {
     fn options(&self) -> &ServeOptions {
         &self.store.options
     }
@@ -215,20 +215,20 @@ impl Answer for Router {
         &self.store.limits
     }
 
-    fn answer(
+    fn handle(
         self: &Arc<Self>,
         request: Request<RequestBody>,
         name: Option<&Arc<ClientName>>,
-    ) -> Answering {
+    ) -> ResponseFuture {
         let path = request.uri().path();
         let Some(method) = Method::find(path) else {
             let response = if grpc::is_grpc(request.headers()) {
                 grpc::error_response(status::unimplemented(path))
             } else if gateway::has(path) {
-                let answer = gateway::answer(Arc::clone(self), request, name.cloned());
-                return Box::pin(async { Ok(answer.await) });
+                let reply = gateway::handle(Arc::clone(self), request, name.cloned());
+                return Box::pin(async { Ok(reply.await) });
             } else {
-                self.pages.answer(request.method(), request.uri(), &self.counters)
+                self.pages.handle(request.method(), request.uri(), &self.counters)
             };
             return Box::pin(ready(Ok(response)));
         };
@@ -246,10 +246,10 @@ impl Answer for Router {
         match deadline::timeout(request.headers()) {
             Ok(None) => self.carry_out(method, request, caller),
             Ok(Some(client_timeout)) => {
-                let answering = self.carry_out(method, request, caller);
-                self.answer_within(client_timeout, method, answering)
+                let pending = self.carry_out(method, request, caller);
+                self.respond_within(client_timeout, method, pending)
             }
-            Err(refused) => Box::pin(ready(Ok(self.refuse(method, refused)))),
+            Err(rejected) => Box::pin(ready(Ok(self.reject(method, rejected)))),
         }
     }
 }

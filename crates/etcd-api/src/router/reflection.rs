@@ -25,10 +25,10 @@ const REQUEST_BYTES_MAX: usize = 64 << 10;
 /// Limit for one worker. A client opens one stream, and closes it after its questions.
 const STREAMS_MAX: usize = 256;
 
-type Answer = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
+type TonicFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 
 /// A generated tonic service of any type.
-type TonicService = Arc<dyn Fn(Request<Body>) -> Answer + Send + Sync>;
+type TonicService = Arc<dyn Fn(Request<Body>) -> TonicFuture + Send + Sync>;
 
 /// Both versions of the protocol that clients use.
 pub(super) struct Reflection {
@@ -48,11 +48,11 @@ impl Reflection {
     /// Answers in the protocol version of `method`.
     ///
     /// This worker has too many open reflection streams.
-    pub(super) fn answer(
+    pub(super) fn handle(
         &self,
         method: Method,
         request: Request<RequestBody>,
-    ) -> Result<Answer, Status> {
+    ) -> Result<TonicFuture, Status> {
         let room = Arc::clone(&self.room).try_acquire_owned();
         let room = room.map_err(|_taken| status::too_many_requests())?;
         let request = request.map(|body| Body::new(LimitedBody { body, _room: room }));
@@ -95,9 +95,9 @@ where
 {
     Arc::new(move |request| {
         // A generated service is always ready.
-        let answer = service.clone().call(request);
+        let reply = service.clone().call(request);
         Box::pin(async move {
-            match answer.await {
+            match reply.await {
                 Ok(response) => response,
                 Err(never) => match never {},
             }

@@ -19,7 +19,7 @@ const HEADER_BYTES: usize = 96;
 
 impl Router {
     /// Answers a call that may need the primary.
-    pub(super) async fn answer_as_standby(
+    pub(super) async fn handle_as_standby(
         &self,
         method: Method,
         request: Request<RequestBody>,
@@ -29,7 +29,7 @@ impl Router {
         // them much smaller on the wire.
         let _room = match self.store.limits.reserve(kept_bytes(request.headers())) {
             Ok(room) => room,
-            Err(shed) => return self.refuse(method, shed),
+            Err(shed) => return self.reject(method, shed),
         };
         let response = match method {
             Method::Range | Method::RangeStream => {
@@ -48,7 +48,7 @@ impl Router {
                     return self.observe(request.into_body(), caller.clone()).await;
                 }
                 Ok(Target::Local) => self.unary(method, request.into_body(), caller).await,
-                Err(refusal) => refusal,
+                Err(rejection) => rejection,
             },
         };
         self.count(method, &response);
@@ -87,7 +87,7 @@ impl Router {
                 self.forwarder.forward(connection, request, caller).await
             }
             Ok(Target::Local) => self.range(method, body, caller).await,
-            Err(refusal) => refusal,
+            Err(rejection) => rejection,
         }
     }
 }

@@ -37,7 +37,7 @@ impl Router {
     ) -> Response<ReplyBody> {
         let store = match self.store.for_call(method, caller) {
             Ok(store) => store,
-            Err(refused) => return grpc::error_response(refused),
+            Err(rejected) => return grpc::error_response(rejected),
         };
         let store = &*store;
         match method {
@@ -70,7 +70,7 @@ impl Router {
     {
         match self.store.for_call(method, caller) {
             Ok(store) => self.range_from(&store, method, body, caller).await,
-            Err(refused) => grpc::error_response(refused),
+            Err(rejected) => grpc::error_response(rejected),
         }
     }
 
@@ -133,15 +133,15 @@ impl Router {
                 self.call(method, body, describe).await
             }
             Method::LeaseLeases => {
-                let answer = async |_: pb::LeaseLeasesRequest| service::lease_leases(store);
-                self.call(method, body, answer).await
+                let handler = async |_: pb::LeaseLeasesRequest| service::lease_leases(store);
+                self.call(method, body, handler).await
             }
             Method::Alarm => {
                 self.call(method, body, async |r| service::alarm(store, caller, r).await).await
             }
             Method::Status => {
-                let answer = async |_: pb::StatusRequest| Ok(service::member_status(store));
-                let mut response = self.call(method, body, answer).await;
+                let handler = async |_: pb::StatusRequest| Ok(service::member_status(store));
+                let mut response = self.call(method, body, handler).await;
                 name_product(&mut response, &store.options.product_version);
                 response
             }
@@ -157,8 +157,8 @@ impl Router {
                 self.call(method, body, async |r| service::health_check(&r)).await
             }
             Method::HealthList => {
-                let answer = async |_: health::HealthListRequest| Ok(service::health_list());
-                self.call(method, body, answer).await
+                let handler = async |_: health::HealthListRequest| Ok(service::health_list());
+                self.call(method, body, handler).await
             }
             _ if method.is_about_users() => self.auth(method, body, store).await,
             _ => self.coordinate(store, method, body, caller).await,

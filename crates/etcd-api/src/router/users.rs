@@ -34,8 +34,8 @@ impl Router {
                 self.call(method, body, disable).await
             }
             Method::AuthStatus => {
-                let answer = async |_: pb::AuthStatusRequest| service::auth_status(store);
-                self.call(method, body, answer).await
+                let response = async |_: pb::AuthStatusRequest| service::auth_status(store);
+                self.call(method, body, response).await
             }
             Method::Authenticate => {
                 let authenticate = async |r| service::authenticate(store, r).await;
@@ -55,8 +55,8 @@ impl Router {
                 self.call(method, body, async |r| service::user_get(store, &r)).await
             }
             Method::UserList => {
-                let answer = async |_: pb::AuthUserListRequest| service::user_list(store);
-                self.call(method, body, answer).await
+                let response = async |_: pb::AuthUserListRequest| service::user_list(store);
+                self.call(method, body, response).await
             }
             Method::UserDelete => {
                 let delete = async |r: pb::AuthUserDeleteRequest| {
@@ -102,8 +102,8 @@ impl Router {
                 self.call(method, body, async |r| service::role_get(store, &r)).await
             }
             Method::RoleList => {
-                let answer = async |_: pb::AuthRoleListRequest| service::role_list(store);
-                self.call(method, body, answer).await
+                let response = async |_: pb::AuthRoleListRequest| service::role_list(store);
+                self.call(method, body, response).await
             }
             Method::RoleDelete => {
                 let delete = async |r: pb::AuthRoleDeleteRequest| {

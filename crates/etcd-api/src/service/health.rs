@@ -51,9 +51,9 @@ pub(crate) async fn health_watch(
         }
         Err(status) => Err(status),
     };
-    if let Err(refused) = first {
-        open.end(refused.code());
-        return grpc::error_response(refused);
+    if let Err(rejected) = first {
+        open.end(rejected.code());
+        return grpc::error_response(rejected);
     }
     let end = unfold(Some((draining, open)), |left| async move {
         let (draining, mut open) = left?;

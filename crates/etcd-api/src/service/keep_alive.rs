@@ -42,17 +42,17 @@ impl Renewals {
     /// The response, which ends when the client or the server ends it.
     pub(crate) async fn respond(mut self) -> Response<ReplyBody> {
         if self.requests.is_under_way() {
-            grpc::replies_response_with_first(self.answers()).await
+            grpc::replies_response_with_first(self.responses()).await
         } else {
-            grpc::replies_response(self.answers())
+            grpc::replies_response(self.responses())
         }
     }
 
     /// Answers until the client sends no more or the server stops.
-    fn answers(self) -> grpc::ReplyStream {
+    fn responses(self) -> grpc::ReplyStream {
         Box::pin(unfold(self, |mut renewals| async move {
-            let answer = renewals.next().await?;
-            Some((answer, renewals))
+            let response = renewals.next().await?;
+            Some((response, renewals))
         }))
     }
 
@@ -69,22 +69,22 @@ impl Renewals {
                 () = self.draining.cancelled() => Err(status::stopped()),
             }
         };
-        let answer = match request {
-            Ok(Some(request)) => self.answer(request).await,
+        let response = match request {
+            Ok(Some(request)) => self.handle(request).await,
             Ok(None) => {
                 self.open.end(Code::Ok);
                 return None;
             }
             Err(status) => Err(status),
         };
-        if let Err(status) = &answer {
+        if let Err(status) = &response {
             self.ended = true;
             self.open.end(status.code());
         }
-        Some(answer)
+        Some(response)
     }
 
-    async fn answer(&mut self, request: Bytes) -> Result<Bytes, Status> {
+    async fn handle(&mut self, request: Bytes) -> Result<Bytes, Status> {
         let call = self.open.call();
         call.received(request.len());
         let request = grpc::decode_of_stream(&request)?;

@@ -57,10 +57,10 @@ pub(crate) async fn txn(store: &Store, request: pb::TxnRequest) -> Result<pb::Tx
     };
     match result {
         Ok(result) => Ok(reply.txn(store.header(result.revision), result)),
-        Err(refusal) if empty_means_bad_sort && is_key_not_found(&refusal) => {
+        Err(rejection) if empty_means_bad_sort && is_key_not_found(&rejection) => {
             Err(status::invalid_sort_option())
         }
-        Err(refusal) => Err(refusal),
+        Err(rejection) => Err(rejection),
     }
 }
 
@@ -71,9 +71,9 @@ async fn write_txn(store: &Store, request: TxnRequest) -> Result<TxnResult, Stat
     }
 }
 
-pub(crate) fn is_key_not_found(refusal: &Status) -> bool {
-    refusal.code() == Code::InvalidArgument
-        && refusal.message() == status::refusal(&Error::KeyNotFound).message()
+pub(crate) fn is_key_not_found(rejection: &Status) -> bool {
+    rejection.code() == Code::InvalidArgument
+        && rejection.message() == status::rejection(&Error::KeyNotFound).message()
 }
 
 /// Removes old versions. With `physical`, the answer waits until their memory is freed.

@@ -61,7 +61,7 @@ pub(crate) fn lease_time_to_live(
             ttl: -1,
             ..Default::default()
         }),
-        Err(error) => Err(status::refusal(&error)),
+        Err(error) => Err(status::rejection(&error)),
     }
 }
 

@@ -65,7 +65,7 @@ pub(crate) async fn alarm(
     caller.check_administration(store)?;
     store.check_root()?;
     if raised && kind == Some(AlarmKind::Corrupt) {
-        return Err(status::corrupt_alarm_refused());
+        return Err(status::corrupt_alarm_rejected());
     }
     // As in etcd, an alarm without a type has no effect.
     let Some(alarm) = alarm else { return Ok(alarm_reply(store, store.engine.revision(), [])) };
@@ -88,8 +88,8 @@ pub(crate) fn alarm_kind(request: &pb::AlarmRequest) -> Result<Option<AlarmKind>
 /// As in etcd, the answer has the alarms of all members, whichever member the request names.
 fn alarms(store: &Store, kind: Option<AlarmKind>) -> pb::AlarmResponse {
     let status = store.engine.status();
-    let wanted = |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind);
-    alarm_reply(store, status.revision, status.alarms.into_iter().filter(wanted))
+    let predicate = |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind);
+    alarm_reply(store, status.revision, status.alarms.into_iter().filter(predicate))
 }
 
 fn alarm_reply(
@@ -134,7 +134,7 @@ pub(crate) fn defragment() -> pb::DefragmentResponse {
 /// A checksum over the history of the keys; not equal to etcd's, which covers more.
 pub(crate) fn hash(store: &Store) -> Result<pb::HashResponse, Status> {
     let begun = Instant::now();
-    let hash = store.engine.hash_kv(Revision(0)).map_err(|error| status::refusal(&error))?;
+    let hash = store.engine.hash_kv(Revision(0)).map_err(|error| status::rejection(&error))?;
     store.counters.times.hash.observe_time(begun.elapsed());
     Ok(pb::HashResponse { header: store.header(hash.revision), hash: hash.hash })
 }
@@ -146,7 +146,7 @@ pub(crate) fn hash_kv(
 ) -> Result<pb::HashKvResponse, Status> {
     let begun = Instant::now();
     let hash = store.engine.hash_kv(Revision(request.revision));
-    let hash = hash.map_err(|error| status::refusal(&error))?;
+    let hash = hash.map_err(|error| status::rejection(&error))?;
     store.counters.times.hash_kv.observe_time(begun.elapsed());
     Ok(pb::HashKvResponse {
         header: store.header(hash.revision),

@@ -33,7 +33,7 @@ pub(crate) use maintenance::{
 };
 pub(crate) use range_stream::{check_stream, in_chunks, range_stream};
 pub(crate) use snapshot::snapshot;
-pub(crate) use watch::{Outgoing, ProgressNotices, refusal as watch_refusal, split, watch};
+pub(crate) use watch::{Outgoing, ProgressNotices, rejection as watch_rejection, split, watch};
 
 /// The engine's answer belongs to another command, which is a bug.
 pub(crate) fn mismatched(outcome: &Outcome) -> Status {

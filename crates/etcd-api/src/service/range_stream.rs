@@ -42,9 +42,9 @@ pub(crate) fn range_stream(
     let RangeRequest { range, revision, limit, .. } = translated;
     store.check_read(&range)?;
     let chunks = store.engine.range_chunks(range, revision);
-    let mut reading = Reading {
+    let mut reading = RangeSender {
         store: Arc::clone(store),
-        chunks: chunks.map_err(refused)?,
+        chunks: chunks.map_err(rejected)?,
         keys,
         next_keys: FIRST_KEYS,
         left: usize::try_from(limit).ok().filter(|&limit| limit > 0).unwrap_or(usize::MAX),
@@ -83,7 +83,7 @@ pub(crate) fn in_chunks(whole: pb::RangeResponse, bytes_target: usize) -> Chunks
 /// Refuses what etcd refuses, in the same order.
 fn check(request: &RangeRequest, filtered: bool) -> Result<(), Status> {
     if request.range.key.is_empty() {
-        return Err(status::refusal(&Error::KeyEmpty));
+        return Err(status::rejection(&Error::KeyEmpty));
     }
     match (request.sort_order, request.sort_target) {
         (SortOrder::None, _) | (SortOrder::Ascend, SortTarget::Key) => {}
@@ -99,7 +99,7 @@ fn is_filtered(request: &pb::RangeRequest) -> bool {
 }
 
 /// A range that is being sent.
-struct Reading {
+struct RangeSender {
     store: Arc<Store>,
     chunks: RangeChunks,
     keys: Keys,
@@ -111,7 +111,7 @@ struct Reading {
     ended: bool,
 }
 
-impl Reading {
+impl RangeSender {
     fn chunk(&mut self) -> Result<pb::RangeResponse, Status> {
         let bytes_target = self.store.options.request_bytes_max;
         let keys_max = self.next_keys.min(self.left);
@@ -119,7 +119,7 @@ impl Reading {
             Keys::Whole => bytes_target.saturating_mul(LONGEST_CHUNK),
             Keys::Metadata { .. } => usize::MAX,
         };
-        let chunk = self.chunks.next(keys_max, bytes_max).map_err(refused)?;
+        let chunk = self.chunks.next(keys_max, bytes_max).map_err(rejected)?;
         let RangeChunk { records, more } = chunk;
         self.left -= records.len();
         let keys_read = i64::try_from(records.len()).unwrap_or(i64::MAX);
@@ -130,7 +130,7 @@ impl Reading {
         if self.ended {
             let header = self.store.header(self.chunks.store_revision());
             let count =
-                self.read + if more { self.chunks.count_rest().map_err(refused)? } else { 0 };
+                self.read + if more { self.chunks.count_rest().map_err(rejected)? } else { 0 };
             return Ok(pb::RangeResponse { header, more, count, ..chunk });
         }
         let bytes = chunk.encoded_len() + unsent_bytes(&self.chunks, keys_read);
@@ -139,7 +139,7 @@ impl Reading {
     }
 }
 
-impl Iterator for Reading {
+impl Iterator for RangeSender {
     type Item = Result<pb::RangeResponse, Status>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -153,8 +153,8 @@ impl Iterator for Reading {
 }
 
 #[expect(clippy::needless_pass_by_value, reason = "errors are mapped by value")]
-fn refused(error: Error) -> Status {
-    status::refusal(&error)
+fn rejected(error: Error) -> Status {
+    status::rejection(&error)
 }
 
 /// The size of the read's header and count, which etcd adds to a chunk's size but does not send.

@@ -54,9 +54,9 @@ pub(crate) async fn snapshot(
         let has_data = store.engine.takes_writes() || store.engine.revision() > EMPTY_STORE;
         if has_data { Ok(()) } else { Err(status::no_leader()) }
     });
-    if let Err(refused) = allowed {
-        open.end(refused.code());
-        return grpc::error_response(refused);
+    if let Err(rejected) = allowed {
+        open.end(rejected.code());
+        return grpc::error_response(rejected);
     }
     let (sender, messages) = mpsc::channel(1);
     tokio::spawn(produce(Arc::clone(store), caller, sender));
@@ -138,9 +138,9 @@ async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Status> {
     let done = spawn_blocking(work).await.map_err(|_panicked| interrupted())?;
-    done.map_err(|error| status::refusal(&error))
+    done.map_err(|error| status::rejection(&error))
 }
 
 fn interrupted() -> Status {
-    status::refusal(&Error::DumpLost { reason: "it was not read for too long" })
+    status::rejection(&Error::DumpLost { reason: "it was not read for too long" })
 }

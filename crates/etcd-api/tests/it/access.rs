@@ -9,7 +9,7 @@ use decube_etcd_api::wire::etcdserverpb::{
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
-use crate::authority::{Authority, LOCALHOST, trusting};
+use crate::ca::{LOCALHOST, TestCa, trusting};
 use crate::served::{Served, owned, serve, serve_with};
 use crate::standby::pair;
 use crate::tls::Connector;
@@ -38,8 +38,8 @@ fn nested(operation: Request) -> TxnRequest {
 }
 
 #[track_caller]
-fn check_protected<T>(answer: Result<T, Status>) {
-    let status = answer.err().expect("a refusal");
+fn check_protected<T>(response: Result<T, Status>) {
+    let status = response.err().expect("a refusal");
     assert_eq!(status.code(), Code::PermissionDenied, "{status}");
     assert!(status.message().starts_with("etcdserver: permission denied: access control is on"));
 }
@@ -79,7 +79,7 @@ async fn no_request_reaches_the_keys_of_objects() {
     let renewal = |id| tokio_stream::iter([LeaseKeepAliveRequest { id }]);
     let renewed = lease.lease_keep_alive(renewal(7)).await;
     check_protected(match renewed {
-        Ok(answers) => answers.into_inner().message().await,
+        Ok(responses) => responses.into_inner().message().await,
         Err(status) => Err(status),
     });
 
@@ -97,11 +97,11 @@ async fn nobody_writes_jobs_on_this_port_without_access_control() {
     let served = serve();
     let mut kv = served.kv();
     for key in ["/decube/jobs/a", "/decube/runs/1", "/decube/schedules/a"] {
-        for refused in [
+        for rejected in [
             kv.put(put(key, 0)).await.map(drop),
             kv.txn(nested(Request::RequestPut(put(key, 0)))).await.map(drop),
         ] {
-            let status = refused.expect_err("a refusal");
+            let status = rejected.expect_err("a refusal");
             assert_eq!(status.code(), Code::PermissionDenied, "{status}");
         }
         kv.range(read(key, "")).await.expect("a read");
@@ -129,28 +129,28 @@ async fn watchers_of_protected_keys_end_when_access_control_is_turned_on() {
     assert_eq!((ended.watch_id, ended.canceled), (0, true));
     let reason = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
     assert!(ended.cancel_reason.starts_with(reason), "{}", ended.cancel_reason);
-    let refused = watching.create(watch(("/", "0"))).await;
-    assert_eq!((refused.canceled, refused.cancel_reason), (true, ended.cancel_reason));
+    let rejected = watching.create(watch(("/", "0"))).await;
+    assert_eq!((rejected.canceled, rejected.cancel_reason), (true, ended.cancel_reason));
 
     served.put("/other/a", "1").await;
     assert_eq!(watching.next().await.watch_id, 1);
 }
 
 /// A server that requests client certificates, while access control is on.
-fn protected(authority: &Authority) -> Served {
-    let files = trusting(authority.issue("server", &LOCALHOST), &authority.ca_file());
+fn protected(ca: &TestCa) -> Served {
+    let files = trusting(ca.issue("server", &LOCALHOST), &ca.ca_file());
     let files = decube_etcd_api::tls::TlsFiles { client_auth: ClientAuth::Request, ..files };
     let mut served = serve_with(|options| options.tls = Some(files));
     let address = served.server.local_address();
-    served.channel = Connector::of_group(authority, address, "system:masters").channel();
+    served.channel = Connector::of_group(ca, address, "system:masters").channel();
     served.put_directly(SECRET_KEY, SECRET);
     served
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn administrators_with_a_certificate_use_all_keys() {
-    let authority = Authority::new("ours");
-    let mut served = protected(&authority);
+    let ca = TestCa::new("ours");
+    let mut served = protected(&ca);
     served.put("/decube/pods/a", "1").await;
     let mut watching = Watching::open(&served).await;
     let key = owned("/decube/pods/a");
@@ -159,7 +159,7 @@ async fn administrators_with_a_certificate_use_all_keys() {
     assert_eq!(watching.next().await.events.len(), 1);
 
     let address = served.server.local_address();
-    served.channel = Connector::of_group(&authority, address, "developers").channel();
+    served.channel = Connector::of_group(&ca, address, "developers").channel();
     check_protected(served.kv().range(read(PODS.0, PODS.1)).await);
     served.put("/other/a", "1").await;
 }

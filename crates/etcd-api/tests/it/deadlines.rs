@@ -34,14 +34,14 @@ async fn half_a_call(served: &Served, method: &str, timeout: &str) -> (Code, Str
         .header("grpc-timeout", timeout)
         .body(body)
         .expect("a request");
-    let answer = within("an answer", calls.send_request(request)).await.expect("an answer");
+    let response = within("an answer", calls.send_request(request)).await.expect("an answer");
     connection.abort();
-    let status = Status::from_header_map(answer.headers()).expect("an error at once");
+    let status = Status::from_header_map(response.headers()).expect("an error at once");
     (status.code(), status.message().to_owned())
 }
 
 #[tokio::test]
-async fn a_call_with_an_expired_timeout_is_refused() {
+async fn a_call_with_an_expired_timeout_is_rejected() {
     let served = serve();
     for method in ["KV/Put", "KV/Range", "Watch/Watch", "Lease/LeaseKeepAlive"] {
         let (code, text) = half_a_call(&served, method, "0n").await;
@@ -50,7 +50,7 @@ async fn a_call_with_an_expired_timeout_is_refused() {
 }
 
 #[tokio::test]
-async fn an_invalid_timeout_is_refused_and_a_long_one_is_accepted() {
+async fn an_invalid_timeout_is_rejected_and_a_long_one_is_accepted() {
     let served = serve();
     let (code, text) = half_a_call(&served, "KV/Put", "1x").await;
     assert_eq!(code, Code::Internal);
@@ -61,7 +61,7 @@ async fn an_invalid_timeout_is_refused_and_a_long_one_is_accepted() {
 }
 
 #[tokio::test]
-async fn a_waiting_call_is_answered_when_its_timeout_expires() {
+async fn a_waiting_call_ends_when_its_timeout_expires() {
     let served = serve();
     let began = Instant::now();
     let (code, text) = half_a_call(&served, "KV/Put", "200m").await;

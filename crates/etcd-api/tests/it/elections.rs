@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 
 use crate::locks::{serve_leases, waiting};
-use crate::served::{Served, check_refused, owned, revision, within};
+use crate::served::{Served, check_rejected, owned, revision, within};
 
 fn client(served: &Served) -> ElectionClient<Channel> {
     ElectionClient::new(served.channel.clone())
@@ -29,10 +29,10 @@ fn of_election() -> LeaderRequest {
 }
 
 /// The leader's key and value, and the revision of the answer.
-fn shown(answer: &LeaderResponse) -> (String, i64) {
-    let leader = answer.kv.as_ref().expect("a leader");
+fn shown(response: &LeaderResponse) -> (String, i64) {
+    let leader = response.kv.as_ref().expect("a leader");
     let [key, value] = [leader.key(), leader.value()].map(String::from_utf8_lossy);
-    (format!("{key}={value}"), revision(answer.header.as_ref()))
+    (format!("{key}={value}"), revision(response.header.as_ref()))
 }
 
 async fn observed(leaders: &mut Streaming<LeaderResponse>) -> (String, i64) {
@@ -62,7 +62,7 @@ async fn leaders_follow_each_other_and_are_observed() {
     assert_eq!(won.into_inner().leader.expect("a key").rev, 3);
     assert_eq!(observed(&mut leaders).await, ("e/2=b".to_owned(), 5));
     let late = election.proclaim(proclaim).await;
-    check_refused(late, Code::Unknown, "election: not leader");
+    check_rejected(late, Code::Unknown, "election: not leader");
     let again = election.resign(ResignRequest { leader: first }).await.expect("no error");
     assert_eq!(revision(again.into_inner().header.as_ref()), 5, "nothing to delete");
 }
@@ -82,8 +82,8 @@ async fn requests_without_a_leader_get_etcds_errors() {
     let served = serve_leases([]).await;
     let mut election = client(&served);
     let none = election.leader(of_election()).await;
-    check_refused(none, Code::Unknown, "election: no leader");
+    check_rejected(none, Code::Unknown, "election: no leader");
     let missing = "\"leader\" field must be provided";
-    check_refused(election.resign(ResignRequest::default()).await, Code::Unknown, missing);
-    check_refused(election.proclaim(ProclaimRequest::default()).await, Code::Unknown, missing);
+    check_rejected(election.resign(ResignRequest::default()).await, Code::Unknown, missing);
+    check_rejected(election.proclaim(ProclaimRequest::default()).await, Code::Unknown, missing);
 }

@@ -24,21 +24,21 @@ fn send(served: &Served, path: &str, headers: &str, body: &str) -> BufReader<Tcp
 
 /// The status and body of the answer to a request.
 fn post(served: &Served, path: &str, headers: &str, body: &str) -> (u16, String) {
-    let mut answer = String::new();
-    send(served, path, headers, body).read_to_string(&mut answer).expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+    let mut response = String::new();
+    send(served, path, headers, body).read_to_string(&mut response).expect("an answer");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
     let status = head.get(9..12).and_then(|status| status.parse().ok()).expect("a status");
     (status, body.to_owned())
 }
 
 /// The next line of a stream that contains this text.
-fn line_with(answer: &mut BufReader<TcpStream>, text: &str) -> String {
-    let lines = answer.lines().map(|line| line.expect("the stream is open"));
+fn line_with(response: &mut BufReader<TcpStream>, text: &str) -> String {
+    let lines = response.lines().map(|line| line.expect("the stream is open"));
     lines.into_iter().find(|line| line.contains(text)).expect("a line")
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_are_answered_in_json() {
+async fn calls_get_json_responses() {
     let served = serve();
     let (status, body) = post(&served, "/v3/kv/put", "", r#"{"key":"Zm9v","value":"YmFy"}"#);
     assert!(status == 200 && body.contains(r#""revision":"2""#), "{body}");
@@ -59,8 +59,8 @@ async fn calls_are_answered_in_json() {
         ("election/leader", "{}", 500, r#"{"code":2,"message":"election: no leader"}"#),
         ("nothing", "{}", 404, r#"{"code":5,"message":"Not Found"}"#),
     ] {
-        let answer = post(&served, &format!("/v3/{path}"), "", request);
-        assert_eq!(answer, (status, error.to_owned()), "{path}");
+        let response = post(&served, &format!("/v3/{path}"), "", request);
+        assert_eq!(response, (status, error.to_owned()), "{path}");
     }
     for invalid in ["{", "x", r#"{"key":1}"#, "[]"] {
         assert_eq!(post(&served, "/v3/kv/range", "", invalid).0, 400, "{invalid}");
@@ -104,7 +104,7 @@ async fn a_stream_ends_with_its_requests() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn web_pages_of_other_sites_are_refused() {
+async fn web_pages_of_other_sites_are_rejected() {
     let served = serve();
     let address = served.server.local_address();
     for (headers, status) in [
@@ -115,8 +115,8 @@ async fn web_pages_of_other_sites_are_refused() {
         ("Origin: null\r\n".to_owned(), 403),
         (format!("Host: {address}\r\nOrigin: http://{address}\r\n"), 200),
     ] {
-        let answer = post(&served, "/v3/kv/range", &headers, r#"{"key":"a2V5"}"#);
-        assert_eq!(answer.0, status, "{headers} {}", answer.1);
+        let response = post(&served, "/v3/kv/range", &headers, r#"{"key":"a2V5"}"#);
+        assert_eq!(response.0, status, "{headers} {}", response.1);
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use decube_engine::{Alarm, AlarmKind, Answer, Command, Error, Mailbox};
+use decube_engine::{Alarm, AlarmKind, Command, CommandResponse, Error, Mailbox};
 
 use crate::served::{Served, serve};
 
@@ -15,20 +15,20 @@ pub(crate) fn request(served: &Served, method: &str, path: &str) -> (String, Str
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
     write!(stream, "{method} {path} HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n")
         .expect("a request");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("an answer");
-    let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
+    let mut response = String::new();
+    stream.read_to_string(&mut response).expect("an answer");
+    let (head, body) = response.split_once("\r\n\r\n").expect("a head and a body");
     (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
 }
 
 fn check(served: &Served, path: &str, status: u16, body: &str) {
-    let (line, answered) = request(served, "GET", path);
+    let (line, received) = request(served, "GET", path);
     assert!(line.starts_with(&format!("HTTP/1.1 {status} ")), "{path}: {line}");
-    assert_eq!(answered, body, "{path}");
+    assert_eq!(received, body, "{path}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn health_endpoints_answer_like_etcds() {
+async fn health_endpoints_respond_like_etcds() {
     let served = serve();
     check(&served, "/health", 200, r#"{"health":"true","reason":""}"#);
     check(&served, "/livez", 200, "ok\n");
@@ -69,7 +69,7 @@ async fn an_alarm_is_unhealthy_unless_it_is_excluded() {
 struct Panics;
 
 impl Mailbox for Panics {
-    fn deliver(&self, _: Vec<Answer>) {
+    fn deliver(&self, _: Vec<CommandResponse>) {
         panic!("this test stops the writer");
     }
 }
@@ -82,8 +82,8 @@ async fn a_store_that_no_longer_takes_writes_is_live_but_not_ready() {
     served.engine.submit(Command::Put(put.clone()), &mailbox, 0).expect("a place in the queue");
     // The next write may be in the same group commit, which is durable; the one after it fails.
     drop(served.engine.execute(Command::Put(put.clone())));
-    let refused = served.engine.execute(Command::Put(put));
-    assert!(matches!(refused, Err(Error::Latched { .. })));
+    let rejected = served.engine.execute(Command::Put(put));
+    assert!(matches!(rejected, Err(Error::Latched { .. })));
     check(&served, "/livez", 200, "ok\n");
     check(&served, "/health?serializable=true", 200, r#"{"health":"true","reason":""}"#);
     for path in ["/readyz", "/health"] {

@@ -6,7 +6,7 @@ use decube_etcd_api::wire::etcdserverpb::{
 };
 use tonic::Code;
 
-use crate::served::{check_refused, owned, revision, serve, within};
+use crate::served::{check_rejected, owned, revision, serve, within};
 
 const COMPACTED: &str = "etcdserver: mvcc: required revision has been compacted";
 const FUTURE: &str = "etcdserver: mvcc: required revision is a future revision";
@@ -124,14 +124,14 @@ async fn invalid_reads_get_etcds_errors() {
     let served = serve();
     let mut kv = served.kv();
     let empty = RangeRequest::default();
-    check_refused(kv.range(empty).await, Code::InvalidArgument, "etcdserver: key is not provided");
+    check_rejected(kv.range(empty).await, Code::InvalidArgument, "etcdserver: key is not provided");
     let future = RangeRequest { revision: 9, ..all_keys() };
-    check_refused(kv.range(future).await, Code::OutOfRange, FUTURE);
+    check_rejected(kv.range(future).await, Code::OutOfRange, FUTURE);
     let bad_sort = RangeRequest { sort_order: 3, ..all_keys() };
     let text = "etcdserver: invalid sort option";
-    check_refused(kv.range(bad_sort).await, Code::InvalidArgument, text);
+    check_rejected(kv.range(bad_sort).await, Code::InvalidArgument, text);
     let bad_target = RangeRequest { sort_target: -1, ..all_keys() };
-    check_refused(kv.range(bad_target).await, Code::InvalidArgument, text);
+    check_rejected(kv.range(bad_target).await, Code::InvalidArgument, text);
 }
 
 #[tokio::test]
@@ -139,7 +139,7 @@ async fn invalid_writes_get_etcds_errors_and_change_nothing() {
     let served = serve();
     let mut kv = served.kv();
     let mut check = async |put: PutRequest, code: Code, text: &str| {
-        check_refused(kv.put(put).await, code, text);
+        check_rejected(kv.put(put).await, code, text);
     };
     let key = owned("k");
     let text = "etcdserver: key is not provided";
@@ -158,8 +158,8 @@ async fn invalid_writes_get_etcds_errors_and_change_nothing() {
     let put = PutRequest { key, lease: 5, ignore_lease: true, ..Default::default() };
     check(put, Code::InvalidArgument, "etcdserver: lease is provided").await;
     let text = "etcdserver: key is not provided";
-    let answer = served.kv().delete_range(DeleteRangeRequest::default()).await;
-    check_refused(answer, Code::InvalidArgument, text);
+    let response = served.kv().delete_range(DeleteRangeRequest::default()).await;
+    check_rejected(response, Code::InvalidArgument, text);
     assert_eq!(revision(served.get("k").await.header.as_ref()), 1);
 }
 
@@ -172,10 +172,10 @@ async fn compacted_revisions_can_neither_be_read_nor_compacted_again() {
     let compact = |revision| CompactionRequest { revision, physical: true };
     let done = kv.compact(compact(3)).await.expect("a compaction").into_inner();
     assert_eq!(revision(done.header.as_ref()), 3);
-    check_refused(kv.compact(compact(3)).await, Code::OutOfRange, COMPACTED);
-    check_refused(kv.compact(compact(9)).await, Code::OutOfRange, FUTURE);
+    check_rejected(kv.compact(compact(3)).await, Code::OutOfRange, COMPACTED);
+    check_rejected(kv.compact(compact(9)).await, Code::OutOfRange, FUTURE);
     let at = |revision| RangeRequest { key: owned("a"), revision, ..Default::default() };
-    check_refused(kv.range(at(2)).await, Code::OutOfRange, COMPACTED);
+    check_rejected(kv.range(at(2)).await, Code::OutOfRange, COMPACTED);
     let read = kv.range(at(3)).await.expect("the compacted revision itself can be read");
     assert_eq!(read.into_inner().kvs[0].value(), b"2");
 }
@@ -198,7 +198,7 @@ async fn a_physical_compaction_waits_until_memory_is_freed() {
     })
     .await;
     let logical = CompactionRequest { revision: 1_000, physical: false };
-    check_refused(served.kv().compact(logical).await, Code::OutOfRange, COMPACTED);
+    check_rejected(served.kv().compact(logical).await, Code::OutOfRange, COMPACTED);
     assert!(kept() > 100_000, "an open dump keeps its unread data");
     assert!(!compacting.is_finished());
     drop(dump);

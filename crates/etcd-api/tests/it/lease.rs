@@ -6,7 +6,7 @@ use decube_etcd_api::wire::etcdserverpb::{
 };
 use tonic::Code;
 
-use crate::served::{check_refused, owned, revision, serve, within};
+use crate::served::{check_rejected, owned, revision, serve, within};
 
 fn grant(id: i64, ttl: i64) -> LeaseGrantRequest {
     LeaseGrantRequest { id, ttl }
@@ -40,11 +40,11 @@ async fn invalid_grants_and_revocations_get_etcds_errors() {
     let mut lease = served.lease();
     lease.lease_grant(grant(-5, 60)).await.expect("a negative id is allowed");
     let again = lease.lease_grant(grant(-5, 60)).await;
-    check_refused(again, Code::FailedPrecondition, "etcdserver: lease already exists");
+    check_rejected(again, Code::FailedPrecondition, "etcdserver: lease already exists");
     let too_long = lease.lease_grant(grant(-5, 9_000_000_001)).await;
-    check_refused(too_long, Code::OutOfRange, "etcdserver: too large lease TTL");
+    check_rejected(too_long, Code::OutOfRange, "etcdserver: too large lease TTL");
     let unknown = lease.lease_revoke(LeaseRevokeRequest { id: 9 }).await;
-    check_refused(unknown, Code::NotFound, "etcdserver: requested lease not found");
+    check_rejected(unknown, Code::NotFound, "etcdserver: requested lease not found");
     let short = lease.lease_grant(grant(0, -3)).await.expect("a short lease").into_inner();
     assert_eq!(short.ttl, 2, "raised to the minimum");
 }
@@ -61,10 +61,10 @@ async fn status_and_renewal_of_an_unknown_lease_succeed() {
     let renewed = lease.lease_keep_alive(tokio_stream::iter(requests)).await;
     let mut renewed = renewed.expect("a stream").into_inner();
     for expected in [(9, 0), (5, 60)] {
-        let answer = within("a renewal", renewed.message()).await.expect("the stream is open");
-        let answer = answer.expect("one answer for each request");
-        assert_eq!((answer.id, answer.ttl), expected);
-        assert_eq!(revision(answer.header.as_ref()), 1);
+        let response = within("a renewal", renewed.message()).await.expect("the stream is open");
+        let response = response.expect("one answer for each request");
+        assert_eq!((response.id, response.ttl), expected);
+        assert_eq!(revision(response.header.as_ref()), 1);
     }
     let end = within("the end", renewed.message()).await.expect("a clean end");
     assert!(end.is_none());

@@ -11,7 +11,7 @@ use decube_etcd_api::wire::etcdserverpb::{
 use decube_etcd_api::{EtcdServer, ServeError, ServeOptions};
 use tonic::Code;
 
-use crate::served::{check_refused, connect, owned, serve, serve_with, within};
+use crate::served::{check_rejected, connect, owned, serve, serve_with, within};
 
 fn put_of(value_bytes: usize) -> PutRequest {
     PutRequest { key: owned("k"), value: vec![b'v'; value_bytes].into(), ..Default::default() }
@@ -23,10 +23,10 @@ async fn a_slightly_too_large_request_gets_etcds_error_and_a_huge_one_grpcs() {
     let mut kv = served.kv();
     kv.put(put_of(1536 * 1024 - 64)).await.expect("just below the limit");
     let text = "etcdserver: request is too large";
-    check_refused(kv.put(put_of(1536 * 1024)).await, Code::InvalidArgument, text);
-    let answer = kv.put(put_of(2 << 20)).await;
+    check_rejected(kv.put(put_of(1536 * 1024)).await, Code::InvalidArgument, text);
+    let response = kv.put(put_of(2 << 20)).await;
     let text = "grpc: received message larger than max (2097160 vs. 2097152)";
-    check_refused(answer, Code::ResourceExhausted, text);
+    check_rejected(response, Code::ResourceExhausted, text);
 }
 
 #[tokio::test]
@@ -35,7 +35,7 @@ async fn the_request_limit_can_be_set() {
     let mut kv = served.kv();
     kv.put(put_of(900)).await.expect("below the limit");
     let text = "etcdserver: request is too large";
-    check_refused(kv.put(put_of(1000)).await, Code::InvalidArgument, text);
+    check_rejected(kv.put(put_of(1000)).await, Code::InvalidArgument, text);
 }
 
 #[tokio::test]
@@ -53,10 +53,10 @@ async fn a_port_in_use_is_a_separate_error() {
 async fn connections_above_the_limit_are_closed_until_another_one_ends() {
     let served = serve_with(|options| options.connections_max = 1);
     served.get("k").await;
-    let refused = connect(served.server.local_address());
+    let rejected = connect(served.server.local_address());
     let request = RangeRequest { key: owned("k"), ..Default::default() };
-    let answer = within("a refusal", KvClient::new(refused).range(request.clone())).await;
-    answer.expect_err("the limit is reached");
+    let response = within("a refusal", KvClient::new(rejected).range(request.clone())).await;
+    response.expect_err("the limit is reached");
     let address = served.server.local_address();
     drop(served.channel);
     let admitted = async {
@@ -84,22 +84,22 @@ async fn headers_above_the_limit_fail_the_call_and_not_the_connection() {
     for bytes in [20 << 10, 250 << 10] {
         within("an answer", served.kv().range(request_with(bytes))).await.expect("below the limit");
     }
-    let answer = within("a refusal", served.kv().range(request_with(270 << 10))).await;
-    let refusal = answer.expect_err("headers are too large");
-    assert!(refusal.message().contains("431"), "{refusal}");
+    let response = within("a refusal", served.kv().range(request_with(270 << 10))).await;
+    let rejection = response.expect_err("headers are too large");
+    assert!(rejection.message().contains("431"), "{rejection}");
     served.get("k").await;
 }
 
 #[tokio::test]
-async fn a_transaction_that_is_nested_too_deeply_is_refused() {
+async fn a_transaction_that_is_nested_too_deeply_is_rejected() {
     let served = serve();
     let mut txn = TxnRequest::default();
     for _ in 0..2_000 {
         let request = Some(request_op::Request::RequestTxn(txn));
         txn = TxnRequest { success: vec![RequestOp { request }], ..Default::default() };
     }
-    let answer = within("a refusal", served.kv().txn(txn)).await;
-    assert_eq!(answer.expect_err("too deep").code(), Code::Internal);
+    let response = within("a refusal", served.kv().txn(txn)).await;
+    assert_eq!(response.expect_err("too deep").code(), Code::Internal);
     served.get("k").await;
 }
 

@@ -6,7 +6,7 @@ use decube_etcd_api::wire::v3lockpb::{LockRequest, LockResponse, UnlockRequest};
 use tokio::task::JoinHandle;
 use tonic::{Code, Response, Status};
 
-use crate::served::{Served, check_refused, owned, revision, serve, within};
+use crate::served::{Served, check_rejected, owned, revision, serve, within};
 
 type Locked = Result<Response<LockResponse>, Status>;
 
@@ -79,10 +79,10 @@ async fn a_lease_that_ended_during_the_wait_is_an_error() {
     let second = waiting(&served, "m/2", lock(&served, 2)).await;
     served.lease().lease_revoke(LeaseRevokeRequest { id: 2 }).await.expect("a revocation");
     unlock(&served, "m/1").await;
-    let refused = within("an answer", second).await.expect("a call");
-    check_refused(refused, Code::Unknown, "mutex: session is expired");
+    let rejected = within("an answer", second).await.expect("a call");
+    check_rejected(rejected, Code::Unknown, "mutex: session is expired");
     let unknown = lock(&served, 2).await;
-    check_refused(unknown, Code::Unknown, "etcdserver: requested lease not found");
+    check_rejected(unknown, Code::Unknown, "etcdserver: requested lease not found");
 }
 
 #[tokio::test]
@@ -93,8 +93,8 @@ async fn a_stopping_server_ends_waiting_calls() {
     let Served { server, engine, .. } = served;
     let stopped =
         tokio::task::spawn_blocking(move || server.stop(std::time::Duration::from_secs(20)));
-    let refused = within("an answer", second).await.expect("a call");
-    check_refused(refused, Code::Unavailable, "etcdserver: server stopped");
+    let rejected = within("an answer", second).await.expect("a call");
+    check_rejected(rejected, Code::Unavailable, "etcdserver: server stopped");
     assert!(stopped.await.expect("the server stops"), "all calls were answered");
     drop(engine);
 }

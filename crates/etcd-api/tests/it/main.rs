@@ -1,8 +1,8 @@
 //! Tests of the protocol with real clients and a real server over loopback; the store is in memory.
 
 mod access;
-#[path = "../../../tls/tests/it/authority.rs"]
-mod authority;
+#[path = "../../../tls/tests/it/ca.rs"]
+mod ca;
 mod deadlines;
 mod drain;
 mod elections;

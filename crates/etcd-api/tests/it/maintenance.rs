@@ -14,7 +14,7 @@ use decube_etcd_api::wire::health::{HealthCheckRequest, HealthListRequest};
 use tonic::Code;
 
 use crate::served::{
-    Served, check_refused, owned, revision, serve, serve_quota, serve_with, within,
+    Served, check_rejected, owned, revision, serve, serve_quota, serve_with, within,
 };
 
 #[tokio::test]
@@ -111,7 +111,7 @@ async fn alarms_are_raised_listed_and_cleared_like_etcds() {
     assert_eq!(status.into_inner().errors, ["alarm:NOSPACE", "memberID:7  alarm:NOSPACE"]);
     let put = PutRequest { key: owned("k"), value: owned("2"), ..Default::default() };
     let text = "etcdserver: mvcc: database space exceeded";
-    check_refused(served.kv().put(put).await, Code::ResourceExhausted, text);
+    check_rejected(served.kv().put(put).await, Code::ResourceExhausted, text);
     assert_eq!((served.get("k").await.count, served.delete("k").await), (1, 1));
     assert_eq!(alarm(&served, Deactivate, 0, None).await, []);
     assert_eq!(alarm(&served, Deactivate, 7, Nospace).await, [(7, Nospace)]);
@@ -121,11 +121,11 @@ async fn alarms_are_raised_listed_and_cleared_like_etcds() {
 }
 
 #[tokio::test]
-async fn unknown_alarm_types_and_actions_are_refused() {
+async fn unknown_alarm_types_and_actions_are_rejected() {
     let served = serve();
     let mut maintenance = served.maintenance();
     let mut check = async |request, code, text| {
-        check_refused(maintenance.alarm(request).await, code, text);
+        check_rejected(maintenance.alarm(request).await, code, text);
     };
     let unknown = AlarmRequest { alarm: 9, ..Default::default() };
     check(unknown, Code::InvalidArgument, "etcdserver: unknown alarm type 9").await;
@@ -147,13 +147,13 @@ async fn writes_above_the_quota_get_etcds_error_until_compaction_and_disarming()
         value: owned(&"v".repeat(50_000)),
         ..Default::default()
     };
-    let refused = loop {
-        if let Err(refused) = served.kv().put(large()).await {
-            break refused;
+    let rejected = loop {
+        if let Err(rejected) = served.kv().put(large()).await {
+            break rejected;
         }
     };
     let text = "etcdserver: mvcc: database space exceeded";
-    assert_eq!((refused.code(), refused.message()), (Code::ResourceExhausted, text));
+    assert_eq!((rejected.code(), rejected.message()), (Code::ResourceExhausted, text));
     let raised = alarm(&served, AlarmAction::Get, 0, AlarmType::None).await;
     let member = status.header.expect("a header").member_id;
     assert_eq!(raised, [(member, AlarmType::Nospace)]);
@@ -182,8 +182,8 @@ async fn defragmenting_does_nothing() {
 async fn a_snapshot_ends_with_its_digest() {
     let served = serve();
     served.put("a", &"v".repeat(100_000)).await;
-    let answer = served.maintenance().snapshot(SnapshotRequest {}).await.expect("a stream");
-    let mut stream = answer.into_inner();
+    let response = served.maintenance().snapshot(SnapshotRequest {}).await.expect("a stream");
+    let mut stream = response.into_inner();
     let (mut file, mut remaining) = (Vec::new(), u64::MAX);
     while let Some(message) = within("a message", stream.message()).await.expect("no error") {
         assert!(message.remaining_bytes <= remaining && message.version == "3.7.0");
@@ -198,13 +198,13 @@ async fn a_snapshot_ends_with_its_digest() {
 }
 
 #[tokio::test]
-async fn health_checks_answer_like_gos_library() {
+async fn health_checks_respond_like_gos_library() {
     let served = serve();
     let mut health = HealthClient::new(served.channel.clone());
     let of = |service: &str| HealthCheckRequest { service: service.to_owned() };
-    let answer = health.check(of("")).await.expect("an answer");
-    assert_eq!(answer.into_inner().status(), ServingStatus::Serving);
-    check_refused(health.check(of("unknown")).await, Code::NotFound, "unknown service");
+    let response = health.check(of("")).await.expect("an answer");
+    assert_eq!(response.into_inner().status(), ServingStatus::Serving);
+    check_rejected(health.check(of("unknown")).await, Code::NotFound, "unknown service");
     let list = health.list(HealthListRequest {}).await.expect("a list").into_inner();
     let statuses: Vec<_> =
         list.statuses.iter().map(|(name, health)| (&name[..], health.status())).collect();
@@ -213,14 +213,14 @@ async fn health_checks_answer_like_gos_library() {
     for (service, expected) in
         [("", ServingStatus::Serving), ("unknown", ServingStatus::ServiceUnknown)]
     {
-        let mut answers = health.watch(of(service)).await.expect("a stream").into_inner();
-        let first = answers.message().await.expect("an answer").expect("an immediate answer");
+        let mut responses = health.watch(of(service)).await.expect("a stream").into_inner();
+        let first = responses.message().await.expect("an answer").expect("an immediate answer");
         assert_eq!(first.status(), expected, "{service}");
-        watched.push(answers);
+        watched.push(responses);
     }
     let served = tokio::task::spawn_blocking(move || served.server.stop(Duration::from_secs(20)));
-    for mut answers in watched {
-        let end = within("the end", answers.message()).await.expect_err("the server stops");
+    for mut responses in watched {
+        let end = within("the end", responses.message()).await.expect_err("the server stops");
         assert_eq!(end.code(), Code::Unavailable);
     }
     assert!(served.await.expect("no panic"), "drained");

@@ -48,8 +48,8 @@ async fn requests_are_counted() {
     let served = serve();
     served.put("a", "1").await;
     served.get("a").await;
-    let refused = served.kv().put(PutRequest::default()).await;
-    refused.expect_err("an empty key is refused");
+    let rejected = served.kv().put(PutRequest::default()).await;
+    rejected.expect_err("an empty key is refused");
     check(
         &served,
         &[
@@ -109,8 +109,8 @@ async fn each_message_of_a_stream_is_counted() {
     let grant = LeaseGrantRequest { id: 7, ttl: 60 };
     served.lease().lease_grant(grant).await.expect("a lease");
     let renewals = tokio_stream::iter([7, 7, 8].map(|id| LeaseKeepAliveRequest { id }));
-    let mut answers = served.lease().lease_keep_alive(renewals).await.expect("a stream");
-    while answers.get_mut().message().await.expect("an answer").is_some() {}
+    let mut responses = served.lease().lease_keep_alive(renewals).await.expect("a stream");
+    while responses.get_mut().message().await.expect("an answer").is_some() {}
     for number in 0..25 {
         served.put(&format!("{number:02}"), "1").await;
     }

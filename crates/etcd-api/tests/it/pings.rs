@@ -72,8 +72,8 @@ async fn frequent_pings_without_calls_disconnect_only_this_client() {
 async fn frequent_pings_during_a_call_disconnect_the_client() {
     let served = serve();
     let mut client = RawConnection::open(&served).await;
-    let (answer, _open) = client.renew_leases();
-    within("headers", answer).await.expect("the call is taken");
+    let (response, _open) = client.renew_leases();
+    within("headers", response).await.expect("the call is taken");
     for _ in 0..3 {
         assert!(client.ping().await, "one after the headers, and two strikes");
     }
@@ -84,13 +84,13 @@ async fn frequent_pings_during_a_call_disconnect_the_client() {
 async fn pings_at_the_minimum_interval_are_allowed_during_a_call() {
     let served = serve_with(|options| options.client_ping_interval_min = Duration::ZERO);
     let mut client = RawConnection::open(&served).await;
-    let (answer, mut open) = client.renew_leases();
-    let answer = within("headers", answer).await.expect("the call is taken");
+    let (response, mut open) = client.renew_leases();
+    let response = within("headers", response).await.expect("the call is taken");
     for _ in 0..20 {
         assert!(client.ping().await, "allowed while the call is open");
     }
     open.send_data(Bytes::new(), true).expect("the end of the call");
-    let mut body = answer.into_body();
+    let mut body = response.into_body();
     assert!(body.data().await.is_none(), "there was no request");
     within("trailers", body.trailers()).await.expect("trailers");
     for _ in 0..3 {
@@ -100,13 +100,13 @@ async fn pings_at_the_minimum_interval_are_allowed_during_a_call() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_ping_after_each_answer_is_allowed() {
+async fn a_ping_after_each_response_is_allowed() {
     let served = serve();
     let mut client = RawConnection::open(&served).await;
     for _ in 0..20 {
         assert!(client.ping().await, "a measurement");
-        let (answer, _) = client.call("/no.Service/Method", true);
-        within("an answer", answer).await.expect("headers");
+        let (response, _) = client.call("/no.Service/Method", true);
+        within("an answer", response).await.expect("headers");
     }
 }
 
@@ -120,8 +120,8 @@ async fn a_client_that_sends_many_pings_at_once_receives_the_reason() {
     let ping = b"\0\0\x08\x06\0\0\0\0\0abcdefgh";
     stream.write_all(&[greeting, &ping.repeat(20_000)].concat()).expect("data is sent");
     stream.shutdown(std::net::Shutdown::Write).expect("half closed");
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).expect("a connection without reset");
+    let mut response = Vec::new();
+    stream.read_to_end(&mut response).expect("a connection without reset");
     let reason = b"\0\0\x16\x07\0\0\0\0\0\0\0\0\0\0\0\0\x0btoo_many_pings";
-    assert!(answer.ends_with(reason), "{answer:x?}");
+    assert!(response.ends_with(reason), "{response:x?}");
 }

@@ -4,7 +4,7 @@ use decube_etcd_api::wire::etcdserverpb::range_request::{SortOrder, SortTarget};
 use decube_etcd_api::wire::etcdserverpb::{CompactionRequest, RangeRequest, RangeResponse};
 use tonic::{Code, Status};
 
-use crate::served::{Served, check_refused, owned, revision, serve, serve_with, within};
+use crate::served::{Served, check_rejected, owned, revision, serve, serve_with, within};
 
 fn all_keys() -> RangeRequest {
     RangeRequest { key: owned("\0"), range_end: owned("\0"), ..RangeRequest::default() }
@@ -30,10 +30,10 @@ fn merged(chunks: Vec<RangeResponse>) -> RangeResponse {
     let last = chunks.last().expect("at least one chunk").clone();
     let mut kvs = Vec::new();
     let before = chunks.len() - 1;
-    for (place, chunk) in chunks.into_iter().enumerate() {
-        if place < before {
-            assert_eq!((chunk.header, chunk.more, chunk.count), (None, false, 0), "chunk {place}");
-            assert!(!chunk.kvs.is_empty(), "chunk {place}");
+    for (index, chunk) in chunks.into_iter().enumerate() {
+        if index < before {
+            assert_eq!((chunk.header, chunk.more, chunk.count), (None, false, 0), "chunk {index}");
+            assert!(!chunk.kvs.is_empty(), "chunk {index}");
         }
         kvs.extend(chunk.kvs);
     }
@@ -48,7 +48,7 @@ async fn check_same_as_range(served: &Served, request: RangeRequest) {
 }
 
 #[tokio::test]
-async fn the_chunks_together_are_the_answer_of_range() {
+async fn the_chunks_together_are_the_response_of_range() {
     let served = serve();
     fill(&served, 300, 10).await;
     for limit in [0, 1, 10, 11, 150, 300, 301, -1] {
@@ -132,7 +132,7 @@ async fn unsupported_streams_get_etcds_errors() {
     fill(&served, 3, 10).await;
     let mut kv = served.kv();
     let mut check = async |request, code, text| {
-        check_refused(kv.range_stream(request).await, code, text);
+        check_rejected(kv.range_stream(request).await, code, text);
     };
     let text = "etcdserver: key is not provided";
     check(RangeRequest { sort_order: 2, ..Default::default() }, Code::InvalidArgument, text).await;

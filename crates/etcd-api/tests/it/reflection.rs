@@ -29,9 +29,9 @@ fn list_services(host: String) -> ServerReflectionRequest {
 async fn reflection_lists_etcds_services() {
     let served = serve();
     let asked = tokio_stream::once(list_services(String::new()));
-    let answer = reflect(&served, asked).await.expect("a stream").message().await;
-    let answer = answer.expect("an answer");
-    let services = match answer.and_then(|answer| answer.message_response) {
+    let response = reflect(&served, asked).await.expect("a stream").message().await;
+    let response = response.expect("an answer");
+    let services = match response.and_then(|response| response.message_response) {
         Some(MessageResponse::ListServicesResponse(list)) => list.service,
         other => panic!("not a list: {other:?}"),
     };
@@ -45,24 +45,24 @@ async fn reflection_lists_etcds_services() {
 async fn open_reflection_requests_are_limited() {
     let served = serve();
     let long = tokio_stream::once(list_services("h".repeat(64 << 10)));
-    let answer = reflect(&served, long).await.expect("a stream").message().await;
-    assert!(answer.expect("the end of the stream").is_none(), "the request is too long");
+    let response = reflect(&served, long).await.expect("a stream").message().await;
+    assert!(response.expect("the end of the stream").is_none(), "the request is too long");
 
     // Opens a stream that stays open until its sender is dropped.
     let open = || {
         let (asking, asked) = mpsc::channel(1);
-        let answers = reflect(&served, ReceiverStream::new(asked));
-        async { within("an answer", answers).await.map(|answers| (asking, answers)) }
+        let responses = reflect(&served, ReceiverStream::new(asked));
+        async { within("an answer", responses).await.map(|responses| (asking, responses)) }
     };
     let mut streams = Vec::new();
-    let refused = loop {
+    let rejected = loop {
         assert!(streams.len() < 1_000, "the number of streams is not limited");
         match open().await {
             Ok(stream) => streams.push(stream),
-            Err(refused) => break refused,
+            Err(rejected) => break rejected,
         }
     };
-    let error = (refused.code(), refused.message());
+    let error = (rejected.code(), rejected.message());
     assert_eq!(error, (Code::ResourceExhausted, "etcdserver: too many requests"));
     drop(streams);
     let ended = async {

@@ -22,8 +22,8 @@ pub(crate) const SECRET_KEYS: [&str; 3] = [
 ];
 
 #[track_caller]
-pub(crate) fn check_unwritten<T>(answer: Result<T, Status>) {
-    let status = answer.err().expect("a refusal");
+pub(crate) fn check_unwritten<T>(response: Result<T, Status>) {
+    let status = response.err().expect("a refusal");
     assert_eq!(status.code(), Code::PermissionDenied, "{status}");
     assert!(status.message().ends_with("only DeCube itself writes the secrets of its servers"));
 }
@@ -53,15 +53,15 @@ async fn no_client_writes_the_secrets_of_servers() {
         check_unwritten(served.kv().txn(txn).await);
         let leader = LeaderKey { key: owned(key), ..Default::default() };
         let proclaim = ProclaimRequest { leader: Some(leader), value: owned("known") };
-        let refused = ElectionClient::new(served.channel.clone()).proclaim(proclaim).await;
-        assert!(refused.expect_err("a refusal").message().contains("permission denied"));
+        let rejected = ElectionClient::new(served.channel.clone()).proclaim(proclaim).await;
+        assert!(rejected.expect_err("a refusal").message().contains("permission denied"));
         assert!(!exists(&primary, key));
     }
 }
 
 /// Its check saw a store without protection, but it was executed after the protection began.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_that_meets_the_begin_of_the_protection_is_refused() {
+async fn a_write_that_meets_the_begin_of_the_protection_is_rejected() {
     let served = serve();
     let ends = AtomicBool::new(false);
     let deleting = async {

@@ -108,12 +108,12 @@ pub(crate) fn revision(header: Option<&ResponseHeader>) -> i64 {
 }
 
 /// Checks that the answer is exactly this error.
-pub(crate) fn check_refused<T: std::fmt::Debug>(
-    answer: Result<Response<T>, Status>,
+pub(crate) fn check_rejected<T: std::fmt::Debug>(
+    response: Result<Response<T>, Status>,
     code: Code,
     text: &str,
 ) {
-    let status = answer.expect_err("the request is refused");
+    let status = response.expect_err("the request is refused");
     assert_eq!((status.code(), status.message()), (code, text));
 }
 

@@ -32,7 +32,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
 use tonic::Code;
 
-use crate::served::{Served, check_refused, owned, serve, serve_store};
+use crate::served::{Served, check_rejected, owned, serve, serve_store};
 
 /// A standby store on a separate disk.
 fn standby_store() -> Options {
@@ -70,7 +70,7 @@ pub(crate) async fn pair() -> (Served, Served) {
 }
 
 #[tokio::test]
-async fn the_primary_answers_writes_and_linearizable_reads_of_a_standby() {
+async fn the_primary_serves_writes_and_linearizable_reads_of_a_standby() {
     let (primary, standby) = pair().await;
     let put = standby.put("a", "1").await;
     let header = put.header.expect("a header");
@@ -87,7 +87,7 @@ async fn the_primary_answers_writes_and_linearizable_reads_of_a_standby() {
 }
 
 #[tokio::test]
-async fn the_primary_answers_range_streams_unless_they_are_serializable() {
+async fn the_primary_serves_range_streams_unless_they_are_serializable() {
     let (_primary, standby) = pair().await;
     for number in 0..25 {
         standby.put(&format!("{number:02}"), "1").await;
@@ -125,18 +125,18 @@ async fn a_compressed_read_is_forwarded_uncompressed() {
         client::handshake(TokioExecutor::new(), TokioIo::new(socket)).await.expect("HTTP/2");
     tokio::spawn(connection);
     let response = client.send_request(request).await.expect("an answer");
-    let answer = response.into_body().collect().await.expect("a complete answer");
-    let code = answer.trailers().and_then(|trailers| trailers.get("grpc-status"));
+    let reply = response.into_body().collect().await.expect("a complete answer");
+    let code = reply.trailers().and_then(|trailers| trailers.get("grpc-status"));
     assert_eq!(code.map(HeaderValue::as_bytes), Some(&b"0"[..]));
-    let answer = RangeResponse::decode(answer.to_bytes().slice(5..)).expect("a message");
-    assert_eq!(answer.kvs.len(), 1);
+    let reply = RangeResponse::decode(reply.to_bytes().slice(5..)).expect("a message");
+    assert_eq!(reply.kvs.len(), 1);
 }
 
 #[tokio::test]
 async fn errors_of_the_primary_are_returned_unchanged() {
     let (_primary, standby) = pair().await;
-    let refused = standby.kv().put(PutRequest::default()).await;
-    check_refused(refused, Code::InvalidArgument, "etcdserver: key is not provided");
+    let rejected = standby.kv().put(PutRequest::default()).await;
+    check_rejected(rejected, Code::InvalidArgument, "etcdserver: key is not provided");
 }
 
 #[tokio::test]
@@ -146,11 +146,11 @@ async fn leases_are_kept_alive_through_a_standby() {
     standby.lease().lease_grant(grant).await.expect("a lease");
     assert_eq!(primary.engine.leases().len(), 1);
     let renewals = tokio_stream::iter([LeaseKeepAliveRequest { id: 7 }]);
-    let mut answers =
+    let mut responses =
         standby.lease().lease_keep_alive(renewals).await.expect("a stream").into_inner();
-    let answer = answers.message().await.expect("an answer").expect("an answer");
-    assert_eq!((answer.id, answer.ttl), (7, 60));
-    assert!(answers.message().await.expect("an end").is_none());
+    let reply = responses.message().await.expect("an answer").expect("an answer");
+    assert_eq!((reply.id, reply.ttl), (7, 60));
+    assert!(responses.message().await.expect("an end").is_none());
 }
 
 /// It answered like an empty store.
@@ -161,12 +161,12 @@ async fn a_standby_without_data_forwards_serializable_reads() {
     let found = Arc::new(Mutex::new(None));
     let standby = empty_standby(&found, Role::Standby);
     let read = RangeRequest { key: owned("a"), serializable: true, ..RangeRequest::default() };
-    let refused = standby.kv().range(read.clone()).await;
-    check_refused(refused, Code::Unavailable, "etcdserver: no leader");
+    let rejected = standby.kv().range(read.clone()).await;
+    check_rejected(rejected, Code::Unavailable, "etcdserver: no leader");
     let etcd_address = primary.server.local_address().to_string();
     *found.lock() = Some(Primary { member_id: 9, etcd_address });
-    let answer = standby.kv().range(read).await.expect("a read").into_inner();
-    assert_eq!(answer.kvs.len(), 1);
+    let reply = standby.kv().range(read).await.expect("a read").into_inner();
+    assert_eq!(reply.kvs.len(), 1);
 }
 
 #[tokio::test]
@@ -174,17 +174,17 @@ async fn without_a_primary_only_serializable_reads_succeed() {
     let primary = Arc::new(Mutex::new(None));
     let standby = standby(&primary).await;
     let put = || PutRequest { key: owned("a"), ..PutRequest::default() };
-    check_refused(standby.kv().put(put()).await, Code::Unavailable, "etcdserver: no leader");
+    check_rejected(standby.kv().put(put()).await, Code::Unavailable, "etcdserver: no leader");
     let latest = RangeRequest { key: owned("a"), ..RangeRequest::default() };
-    let refused = standby.kv().range(latest.clone()).await;
-    check_refused(refused, Code::Unavailable, "etcdserver: no leader");
+    let rejected = standby.kv().range(latest.clone()).await;
+    check_rejected(rejected, Code::Unavailable, "etcdserver: no leader");
     let here = RangeRequest { serializable: true, ..latest };
     standby.kv().range(here).await.expect("a serializable read");
     // First a closed port, then the standby itself: a forwarded call is not forwarded again.
     let own = standby.server.local_address().to_string();
     for etcd_address in ["127.0.0.1:1".to_owned(), own] {
         *primary.lock() = Some(Primary { member_id: 9, etcd_address });
-        check_refused(standby.kv().put(put()).await, Code::Unavailable, "etcdserver: no leader");
+        check_rejected(standby.kv().put(put()).await, Code::Unavailable, "etcdserver: no leader");
     }
     let status = standby.maintenance().status(StatusRequest::default()).await;
     assert_eq!(status.expect("a status").into_inner().leader, 9);
@@ -239,11 +239,11 @@ async fn broken_primary(
 }
 
 #[tokio::test]
-async fn a_write_with_an_unknown_outcome_is_not_reported_as_refused() {
+async fn a_write_with_an_unknown_outcome_is_not_reported_as_rejected() {
     for disconnects in [true, false] {
         let (standby, _serving) = broken_primary("the-key", disconnects).await;
         let put = PutRequest { key: owned("the-key"), ..PutRequest::default() };
-        check_refused(
+        check_rejected(
             standby.kv().put(put).await,
             Code::Unavailable,
             "etcdserver: request timed out, possibly due to connection lost",
@@ -252,10 +252,10 @@ async fn a_write_with_an_unknown_outcome_is_not_reported_as_refused() {
 }
 
 /// A primary whose answers have headers and these bytes, but no end.
-async fn primary_with_incomplete_answers(bytes: &'static [u8], resets: bool) -> Served {
+async fn primary_with_incomplete_responses(bytes: &'static [u8], resets: bool) -> Served {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let etcd_address = listener.local_addr().expect("its address").to_string();
-    let answer = move |_request: Request<Incoming>| async move {
+    let reply = move |_request: Request<Incoming>| async move {
         let frame = Ok(Frame::data(Bytes::from_static(bytes)));
         let reset = resets.then(|| Err(io::Error::other("the primary stops")));
         let body = StreamBody::new(tokio_stream::iter([frame].into_iter().chain(reset)));
@@ -264,7 +264,7 @@ async fn primary_with_incomplete_answers(bytes: &'static [u8], resets: bool) -> 
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let serving = http2::Builder::new(TokioExecutor::new())
-                .serve_connection(TokioIo::new(stream), service_fn(answer));
+                .serve_connection(TokioIo::new(stream), service_fn(reply));
             tokio::spawn(serving);
         }
     });
@@ -272,11 +272,11 @@ async fn primary_with_incomplete_answers(bytes: &'static [u8], resets: bool) -> 
 }
 
 #[tokio::test]
-async fn an_incomplete_answer_of_the_primary_ends_with_a_status() {
+async fn an_incomplete_response_of_the_primary_ends_with_a_status() {
     for (bytes, resets) in [(b"" as &[u8], true), (b"\0\0\0\0\x09abc", true), (b"", false)] {
-        let standby = primary_with_incomplete_answers(bytes, resets).await;
+        let standby = primary_with_incomplete_responses(bytes, resets).await;
         let put = PutRequest { key: owned("a"), ..PutRequest::default() };
-        check_refused(
+        check_rejected(
             standby.kv().put(put).await,
             Code::Unavailable,
             "etcdserver: request timed out, possibly due to connection lost",
@@ -285,7 +285,7 @@ async fn an_incomplete_answer_of_the_primary_ends_with_a_status() {
 }
 
 #[tokio::test]
-async fn a_promoted_standby_answers_itself() {
+async fn a_promoted_standby_serves_calls_itself() {
     let (primary, standby) = pair().await;
     standby.put("a", "there").await;
     standby.engine.promote().expect("a promotion");
@@ -308,8 +308,8 @@ async fn promote_during<T>(call: impl AsyncFnOnce(&Served) -> T) -> (Served, T) 
         looks.recv().await.expect("a call that waits");
         standby.engine.promote().expect("a promotion");
     };
-    let (answer, ()) = tokio::join!(call(&standby), promoting);
-    (standby, answer)
+    let (reply, ()) = tokio::join!(call(&standby), promoting);
+    (standby, reply)
 }
 
 #[tokio::test]
@@ -322,15 +322,11 @@ async fn a_promoted_standby_executes_waiting_calls() {
     assert!(read.kvs.is_empty());
     let renewing = async |standby: &Served| {
         let renewals = tokio_stream::iter([LeaseKeepAliveRequest { id: 7 }]);
-        let answers = standby.lease().lease_keep_alive(renewals).await.expect("a stream");
-        answers.into_inner().message().await.expect("an answer")
+        let responses = standby.lease().lease_keep_alive(renewals).await.expect("a stream");
+        responses.into_inner().message().await.expect("an answer")
     };
-    let (_standby, answer) = promote_during(renewing).await;
-    assert_eq!(
-        answer.map(|answer| (answer.id, answer.ttl)),
-        Some((7, 0)),
-        "there is no such lease"
-    );
+    let (_standby, reply) = promote_during(renewing).await;
+    assert_eq!(reply.map(|reply| (reply.id, reply.ttl)), Some((7, 0)), "there is no such lease");
 }
 
 /// Encodes a message with its prefix.
@@ -355,9 +351,9 @@ async fn call_with_trailers(
         .body(body.boxed_unsync())
         .expect("a request");
     request.headers_mut().extend(headers.clone());
-    let answer = client.send_request(request).await.expect("an answer");
-    let status = answer.headers().get("grpc-status").cloned();
-    let rest = answer.into_body().collect().await.expect("a complete answer");
+    let reply = client.send_request(request).await.expect("an answer");
+    let status = reply.headers().get("grpc-status").cloned();
+    let rest = reply.into_body().collect().await.expect("a complete answer");
     status.or_else(|| rest.trailers().and_then(|trailers| trailers.get("grpc-status").cloned()))
 }
 
@@ -369,9 +365,9 @@ async fn trailers_of_one_client_do_not_break_calls_of_others() {
     let (renew, renewals) = tokio::sync::mpsc::channel(1);
     renew.send(LeaseKeepAliveRequest { id: 7 }).await.expect("a stream");
     let renewals = tokio_stream::wrappers::ReceiverStream::new(renewals);
-    let mut answers =
+    let mut responses =
         standby.lease().lease_keep_alive(renewals).await.expect("a stream").into_inner();
-    answers.message().await.expect("an answer").expect("an answer");
+    responses.message().await.expect("an answer").expect("an answer");
 
     let socket = TcpStream::connect(standby.server.local_address()).await.expect("it listens");
     let (mut client, connection) =
@@ -387,6 +383,6 @@ async fn trailers_of_one_client_do_not_break_calls_of_others() {
     let put = framed(&PutRequest { key: owned("a"), ..PutRequest::default() });
     let code = call_with_trailers(&mut client, "KV/Put", &HeaderMap::new(), put, Some(long)).await;
     renew.send(LeaseKeepAliveRequest { id: 7 }).await.expect("the stream is open");
-    answers.message().await.expect("an answer").expect("an answer");
+    responses.message().await.expect("an answer").expect("an answer");
     assert_eq!(code.as_ref().map(HeaderValue::as_bytes), Some(&b"0"[..]));
 }

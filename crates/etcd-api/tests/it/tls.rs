@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower_service::Service;
 
-use crate::authority::{Authority, LOCALHOST, Leaf, trusting};
+use crate::ca::{LOCALHOST, Leaf, TestCa, trusting};
 use crate::served::{Served, any_port, owned, serve, serve_with, within};
 
 /// Connects channels with TLS.
@@ -28,18 +28,14 @@ pub(crate) struct Connector {
 
 impl Connector {
     /// A client with a certificate of this authority.
-    fn new(authority: &Authority, address: SocketAddr) -> Self {
-        Self::of_group(authority, address, "")
+    fn new(ca: &TestCa, address: SocketAddr) -> Self {
+        Self::of_group(ca, address, "")
     }
 
     /// A client whose certificate names a group.
-    pub(crate) fn of_group(
-        authority: &Authority,
-        address: SocketAddr,
-        group: &'static str,
-    ) -> Self {
-        let own = authority.issue("client", &Leaf { group, ..LOCALHOST });
-        let files = trusting(own, &authority.ca_file());
+    pub(crate) fn of_group(ca: &TestCa, address: SocketAddr, group: &'static str) -> Self {
+        let own = ca.issue("client", &Leaf { group, ..LOCALHOST });
+        let files = trusting(own, &ca.ca_file());
         Self { tls: ClientTls::open(files).expect("good files"), address }
     }
 
@@ -69,20 +65,20 @@ impl Service<Uri> for Connector {
 }
 
 /// A server with a certificate of the authority, and a client that trusts it.
-fn serve_tls(authority: &Authority) -> (Served, TlsFiles) {
-    let files = authority.issue("server", &LOCALHOST);
+fn serve_tls(ca: &TestCa) -> (Served, TlsFiles) {
+    let files = ca.issue("server", &LOCALHOST);
     let mut served = serve_with(|options| {
         options.tls = Some(files.clone());
         options.tls_reload_interval = Duration::from_millis(50);
     });
-    served.channel = Connector::new(authority, served.server.local_address()).channel();
+    served.channel = Connector::new(ca, served.server.local_address()).channel();
     (served, files)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_of_any_length_work_with_tls_and_member_urls_are_https() {
-    let authority = Authority::new("ours");
-    let (served, _files) = serve_tls(&authority);
+async fn responses_of_any_length_work_with_tls_and_member_urls_are_https() {
+    let ca = TestCa::new("ours");
+    let (served, _files) = serve_tls(&ca);
     for key in 0..300 {
         served.put(&format!("{key:03}"), &"v".repeat(1000)).await;
     }
@@ -97,16 +93,16 @@ async fn answers_of_any_length_work_with_tls_and_member_urls_are_https() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pages_and_a_goaway_work_with_tls() {
-    let authority = Authority::new("ours");
-    let (served, _files) = serve_tls(&authority);
-    let connector = Connector::new(&authority, served.server.local_address());
+    let ca = TestCa::new("ours");
+    let (served, _files) = serve_tls(&ca);
+    let connector = Connector::new(&ca, served.server.local_address());
     let talk = async |request: &[u8]| {
         let mut socket = connector.connect().await.expect("a connection");
         socket.write_all(request).await.expect("data is sent");
         socket.flush().await.expect("data is sent");
-        let mut answer = Vec::new();
-        within("the end", socket.read_to_end(&mut answer)).await.expect("a clean end");
-        answer
+        let mut response = Vec::new();
+        within("the end", socket.read_to_end(&mut response)).await.expect("a clean end");
+        response
     };
     let page = talk(b"GET /metrics HTTP/1.1\r\nHost: test\r\nConnection: close\r\n\r\n").await;
     let page = String::from_utf8(page).expect("text");
@@ -115,13 +111,13 @@ async fn pages_and_a_goaway_work_with_tls() {
     assert!(page.lines().any(|found| found == line), "{page}");
     let greeting: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
     let pings = b"\0\0\x08\x06\0\0\0\0\0abcdefgh".repeat(4);
-    let answer = talk(&[greeting, &pings].concat()).await;
-    assert!(answer.ends_with(b"\x0btoo_many_pings"), "{answer:x?}");
+    let response = talk(&[greeting, &pings].concat()).await;
+    assert!(response.ends_with(b"\x0btoo_many_pings"), "{response:x?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reload_serves_the_new_certificate_and_keeps_connections() {
-    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let (old, new) = (TestCa::new("old"), TestCa::new("new"));
     let (served, files) = serve_tls(&old);
     served.put("k", "1").await;
     let replacement = new.issue("server", &Leaf { ends: 2200, ..LOCALHOST });
@@ -142,44 +138,45 @@ async fn a_reload_serves_the_new_certificate_and_keeps_connections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_client_that_is_silent_after_its_handshake_is_disconnected() {
-    let authority = Authority::new("ours");
-    let files = authority.issue("server", &LOCALHOST);
+    let ca = TestCa::new("ours");
+    let files = ca.issue("server", &LOCALHOST);
     let served = serve_with(|options| {
         options.tls = Some(files);
         options.first_byte_timeout = Duration::from_millis(100);
     });
-    let connector = Connector::new(&authority, served.server.local_address());
+    let connector = Connector::new(&ca, served.server.local_address());
     let mut socket = connector.connect().await.expect("a handshake");
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The connection may end with or without a TLS alert.
-    let _ = within("the end", socket.read_to_end(&mut answer)).await;
-    assert_eq!(answer, b"");
+    let _ = within("the end", socket.read_to_end(&mut response)).await;
+    assert_eq!(response, b"");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mixing_plain_and_tls_only_ends_that_connection() {
-    let authority = Authority::new("ours");
-    let (with_tls, _files) = serve_tls(&authority);
+    let ca = TestCa::new("ours");
+    let (with_tls, _files) = serve_tls(&ca);
     let mut plain = TcpStream::connect(with_tls.server.local_address()).await.expect("a port");
     plain.write_all(b"GET /health HTTP/1.1\r\nHost: test\r\n\r\n").await.expect("bytes");
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // The server closes the connection with an alert or a reset.
-    let _ = within("the end", plain.read_to_end(&mut answer)).await;
-    assert!(!answer.starts_with(b"HTTP/"), "{answer:x?}");
+    let _ = within("the end", plain.read_to_end(&mut response)).await;
+    assert!(!response.starts_with(b"HTTP/"), "{response:x?}");
     assert_eq!(with_tls.put("k", "1").await.prev_kv, None);
     let without = serve();
-    let connector = Connector::new(&authority, without.server.local_address());
+    let connector = Connector::new(&ca, without.server.local_address());
     assert!(within("a refusal", connector.connect()).await.is_err());
     without.put("k", "1").await;
 }
 
 #[tokio::test]
 async fn a_port_with_bad_certificates_does_not_open() {
-    let authority = Authority::new("ours");
+    let ca = TestCa::new("ours");
     let engine = serve().engine;
-    let files = authority.issue("server", &LOCALHOST);
-    let key_file = authority.issue("other", &LOCALHOST).key_file;
+    let files = ca.issue("server", &LOCALHOST);
+    let key_file = ca.issue("other", &LOCALHOST).key_file;
     let tls = Some(TlsFiles { key_file, ..files });
-    let refused = EtcdServer::start(&engine, ServeOptions { tls, ..ServeOptions::new(any_port()) });
-    assert!(matches!(refused.err(), Some(ServeError::Tls(_))));
+    let rejected =
+        EtcdServer::start(&engine, ServeOptions { tls, ..ServeOptions::new(any_port()) });
+    assert!(matches!(rejected.err(), Some(ServeError::Tls(_))));
 }

@@ -9,7 +9,7 @@ use decube_etcd_api::wire::etcdserverpb::{
 };
 use tonic::Code;
 
-use crate::served::{Served, check_refused, owned, revision, serve};
+use crate::served::{Served, check_rejected, owned, revision, serve};
 
 fn put(key: &str, value: &str) -> RequestOp {
     let put = PutRequest { key: owned(key), value: owned(value), ..Default::default() };
@@ -118,7 +118,7 @@ async fn the_first_error_of_a_transaction_is_reported_as_in_etcd() {
     let mut kv = served.kv();
     let mut check = async |success: Vec<RequestOp>, text: &str| {
         let txn = TxnRequest { success, ..Default::default() };
-        check_refused(kv.txn(txn).await, Code::InvalidArgument, text);
+        check_rejected(kv.txn(txn).await, Code::InvalidArgument, text);
     };
     let range = RangeRequest { key: owned("k"), sort_order: 9, ..Default::default() };
     let bad_sort = RequestOp { request: Some(Request::RequestRange(range)) };

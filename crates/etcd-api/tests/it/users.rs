@@ -18,7 +18,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
 use crate::secrets::{SECRET_KEYS, check_unwritten};
-use crate::served::{Served, check_refused, owned, serve_with, within};
+use crate::served::{Served, check_rejected, owned, serve_with, within};
 use crate::watch::Watching;
 
 fn auth(served: &Served) -> AuthClient<Channel> {
@@ -97,8 +97,8 @@ async fn the_secrets_of_servers_do_not_replace_a_user() {
         let mut read = Request::new(RangeRequest { key: owned("a"), ..Default::default() });
         let secret = MetadataValue::from_static("known");
         read.metadata_mut().insert("decube-server-secret", secret);
-        let refused = served.kv().range(read).await;
-        check_refused(refused, Code::InvalidArgument, "etcdserver: user name is empty");
+        let rejected = served.kv().range(read).await;
+        check_rejected(rejected, Code::InvalidArgument, "etcdserver: user name is empty");
     }
 }
 
@@ -156,8 +156,8 @@ async fn a_watch_without_a_user_ends_when_users_are_required() {
     assert_eq!(ended.code(), Code::Unavailable, "clients watch again: {ended}");
 
     let mut watching = Watching::open(&served).await;
-    let refused = watching.create(WatchCreateRequest { key: owned("a"), ..Default::default() });
-    assert!(refused.await.cancel_reason.ends_with("etcdserver: user name is empty"));
+    let rejected = watching.create(WatchCreateRequest { key: owned("a"), ..Default::default() });
+    assert!(rejected.await.cancel_reason.ends_with("etcdserver: user name is empty"));
 }
 
 #[tokio::test]

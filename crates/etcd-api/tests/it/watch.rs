@@ -128,9 +128,15 @@ async fn invalid_watchers_get_etcds_errors() {
     let served = serve();
     let mut watching = Watching::open(&served).await;
     let mut check = async |request: WatchCreateRequest, text: &str| {
-        let refused = watching.create(request).await;
-        assert_eq!((refused.watch_id, refused.canceled, refused.compact_revision), (-1, true, 0));
-        assert_eq!((refused.cancel_reason.as_str(), revision(refused.header.as_ref())), (text, 1));
+        let rejected = watching.create(request).await;
+        assert_eq!(
+            (rejected.watch_id, rejected.canceled, rejected.compact_revision),
+            (-1, true, 0)
+        );
+        assert_eq!(
+            (rejected.cancel_reason.as_str(), revision(rejected.header.as_ref())),
+            (text, 1)
+        );
     };
     check(prefix("b", "a"), "mvcc: watcher range is empty").await;
     let negative = WatchCreateRequest { start_revision: -1, ..key("a") };

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use decube_engine::{
-    Command, DeleteRangeRequest, Error as Refusal, KeyRange, RangeRequest, Revision, SortTarget,
+    Command, DeleteRangeRequest, Error as Rejection, KeyRange, RangeRequest, Revision, SortTarget,
 };
 use decube_front_end::Error;
 use decube_front_end::key_value::{KeyValue, Memory, Scan};
@@ -26,7 +26,10 @@ async fn old_revisions_are_read_until_they_are_compacted() {
     server.front.execute(Command::Compact(Revision(third))).await.unwrap();
     server.front.wait_until_removed(Revision(third)).await.unwrap();
     let compacted = server.values(first).await;
-    assert!(matches!(compacted, Err(Error::Refused(Refusal::Compacted { .. }))), "{compacted:?}");
+    assert!(
+        matches!(compacted, Err(Error::Rejected(Rejection::Compacted { .. }))),
+        "{compacted:?}"
+    );
     assert_eq!(server.values(third).await.unwrap(), ["a=2", "b=1"]);
     // One version of each key remains, and the change of the compacted revision.
     let at = engine.timestamp().await.unwrap();
@@ -105,13 +108,16 @@ async fn counts_follow_the_changes_and_pages_of_a_list() {
 }
 
 #[tokio::test]
-async fn a_key_that_a_cluster_could_refuse_is_refused_before_its_batch() {
+async fn a_key_that_a_cluster_could_reject_is_rejected_before_its_batch() {
     let server = Server::start(&Arc::default(), "one").await;
     server.lead().await;
     server.put(&"k".repeat(4_000), "1").await.unwrap();
     for key in ["k".repeat(4_001), "\0".repeat(2_001)] {
-        let refused = server.put(&key, "1").await;
-        assert!(matches!(refused, Err(Error::Refused(Refusal::RequestTooLarge))), "{refused:?}");
+        let rejected = server.put(&key, "1").await;
+        assert!(
+            matches!(rejected, Err(Error::Rejected(Rejection::RequestTooLarge))),
+            "{rejected:?}"
+        );
     }
     server.end().await;
 }

@@ -50,7 +50,7 @@ async fn a_paused_writer_cannot_write_after_another_took_over() {
 }
 
 #[tokio::test]
-async fn a_batch_whose_answer_is_lost_is_found_and_answered() {
+async fn a_batch_whose_response_is_lost_is_found_and_acknowledged() {
     let engine = Arc::default();
     let server = Server::start(&engine, "one").await;
     server.lead().await;

@@ -117,10 +117,11 @@ pub(super) async fn call<Reply: Message + Default + 'static>(
     request: impl Message + 'static,
     limit: Duration,
 ) -> Result<Reply, Status> {
-    let answer = timeout(limit, async {
+    let response = timeout(limit, async {
         let path = PathAndQuery::from_static(path);
         client(channel).await?.unary(Request::new(request), path, ProstCodec::default()).await
     });
-    let answer = answer.await.map_err(|_late| Status::deadline_exceeded("no answer in time"))?;
-    Ok(answer?.into_inner())
+    let response =
+        response.await.map_err(|_late| Status::deadline_exceeded("no answer in time"))?;
+    Ok(response?.into_inner())
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::attempts::Attempts;
 use super::locks::{is_conflict, sort_errors, unexpected};
-use super::regions::{Located, Refusal};
+use super::regions::{Located, RegionFailure};
 use super::wire::tikvpb::{
     BatchRollbackRequest, CommitRequest, Mutation, PrewriteRequest, PrewriteResponse,
 };
@@ -136,7 +136,7 @@ impl Tikv {
             let mut groups = groups.into_iter();
             let Some((region, first)) = groups.next() else { return Ok(Vec::new()) };
             let request = commit_request(prepared, committed, &first);
-            let refusal = match self.regions.send(&region, request, attempts).await {
+            let failure = match self.regions.send(&region, request, attempts).await {
                 Ok(reply) => match reply.error {
                     None => return Ok(groups.flat_map(|(_, keys)| keys).collect()),
                     // Another client has undone it.
@@ -145,12 +145,12 @@ impl Tikv {
                         return Err(Error::Conflict);
                     }
                 },
-                Err(refusal) => refusal,
+                Err(failure) => failure,
             };
-            if let Refusal::Lost(reason) = &refusal {
+            if let RegionFailure::Lost(reason) = &failure {
                 lost = Some(reason.as_str().into());
             }
-            let pause = attempts.pause(refusal).await;
+            let pause = attempts.pause(failure).await;
             pause.map_err(|error| or_unknown(error, lost.as_ref()))?;
         }
     }

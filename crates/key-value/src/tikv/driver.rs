@@ -89,14 +89,14 @@ impl Driver {
     /// Announces the next safe point. Returns the oldest timestamp that any service still needs.
     pub(super) async fn announce_safe_point(
         &self,
-        wanted: Timestamp,
+        requested: Timestamp,
         attempts: &mut Attempts,
     ) -> Result<Timestamp, Error> {
         let request = |leader: &Leader| pdpb::ServiceSafePointRequest {
             header: Some(leader.header()),
             service_id: COLLECTOR.into(),
             ttl_s: i64::MAX,
-            safe_point: wanted.0,
+            safe_point: requested.0,
         };
         let reply: pdpb::ServiceSafePointResponse =
             self.call("/pdpb.PD/UpdateServiceGCSafePoint", request, attempts).await?;
@@ -127,14 +127,14 @@ impl Driver {
         attempts: &mut Attempts,
     ) -> Result<Reply, Error> {
         loop {
-            let answer = match self.leader().await {
+            let response = match self.leader().await {
                 Ok(leader) => {
                     let limit = CALL_TIMEOUT.min(attempts.left());
                     channels::call(leader.channel.clone(), path, request(&leader), limit).await
                 }
                 Err(error) => Err(error),
             };
-            match answer {
+            match response {
                 Ok(reply) => return Ok(reply),
                 Err(status) => {
                     self.forget_leader();

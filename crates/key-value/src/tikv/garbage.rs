@@ -45,11 +45,11 @@ impl Tikv {
             }
             return self.resolve_range(&prefix, prefix.clone(), end, old).await.map(drop);
         }
-        let wanted = earlier(now, SAFE_POINT_AGE_MS);
-        let allowed = self.driver.announce_safe_point(wanted, &mut self.attempts()).await?;
+        let target = earlier(now, SAFE_POINT_AGE_MS);
+        let allowed = self.driver.announce_safe_point(target, &mut self.attempts()).await?;
         let oldest_lock = self.resolve_range(&prefix, Bytes::new(), Bytes::new(), old).await?;
-        let before_locks = oldest_lock.map_or(wanted, |lock| Timestamp(lock.0.saturating_sub(1)));
-        let safe_point = wanted.min(allowed).min(before_locks);
+        let before_locks = oldest_lock.map_or(target, |lock| Timestamp(lock.0.saturating_sub(1)));
+        let safe_point = target.min(allowed).min(before_locks);
         self.driver.advance_safe_point(safe_point, &mut self.attempts()).await
     }
 

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::Tikv;
 use super::attempts::Attempts;
-use super::regions::Refusal;
+use super::regions::RegionFailure;
 use super::timestamps::milliseconds;
 use super::wire::tikvpb::{CheckTxnStatusRequest, KeyError, Lock, ResolveLockRequest};
 use crate::{Error, Timestamp};
@@ -127,11 +127,11 @@ pub(super) fn unexpected(error: &KeyError) -> Error {
     Error::Unavailable { reason: reason.into() }
 }
 
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Self {
-        match refusal {
-            Refusal::TooLarge => Self::TooLarge,
-            refusal => Self::Unavailable { reason: refusal.to_string().into() },
+impl From<RegionFailure> for Error {
+    fn from(failure: RegionFailure) -> Self {
+        match failure {
+            RegionFailure::TooLarge => Self::TooLarge,
+            failure => Self::Unavailable { reason: failure.to_string().into() },
         }
     }
 }

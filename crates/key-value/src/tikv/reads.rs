@@ -52,14 +52,14 @@ impl Tikv {
         let mut attempts = self.attempts();
         let mut found: Vec<(Bytes, Bytes)> = Vec::new();
         while end.is_empty() || start < end {
-            let wanted = limit - u32::try_from(found.len()).unwrap_or(limit);
-            if wanted == 0 {
+            let remaining = limit - u32::try_from(found.len()).unwrap_or(limit);
+            if remaining == 0 {
                 break;
             }
             let request = |start_key, end_key| ScanRequest {
                 start_key,
                 end_key,
-                limit: wanted,
+                limit: remaining,
                 version: at.0,
                 key_only: keys_only,
                 ..ScanRequest::default()

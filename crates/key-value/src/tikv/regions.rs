@@ -60,7 +60,7 @@ impl Region {
 
 /// Why a region did not answer.
 #[derive(Debug)]
-pub(super) enum Refusal {
+pub(super) enum RegionFailure {
     /// It executed nothing.
     Nothing(String),
     /// The answer was lost, so the request may have been executed.
@@ -69,7 +69,7 @@ pub(super) enum Refusal {
     TooLarge,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for RegionFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Nothing(reason) | Self::Lost(reason) => f.write_str(reason),
@@ -108,13 +108,13 @@ impl Located for Write {
 pub(super) struct Regions {
     driver: Arc<Driver>,
     channels: Arc<Channels>,
-    known: Mutex<BTreeMap<Vec<u8>, Arc<Region>>>,
+    cached: Mutex<BTreeMap<Vec<u8>, Arc<Region>>>,
     addresses: Mutex<HashMap<u64, String>>,
 }
 
 impl Regions {
     pub(super) fn new(driver: Arc<Driver>, channels: Arc<Channels>) -> Self {
-        Self { driver, channels, known: Mutex::default(), addresses: Mutex::default() }
+        Self { driver, channels, cached: Mutex::default(), addresses: Mutex::default() }
     }
 
     /// The region of a key.
@@ -124,12 +124,12 @@ impl Regions {
         attempts: &mut Attempts,
     ) -> Result<Arc<Region>, Error> {
         let encoded = encode(key);
-        let known = {
-            let known = self.known.lock();
+        let cached = {
+            let cached = self.cached.lock();
             let up_to = (Bound::Unbounded, Bound::Included(&*encoded));
-            known.range::<[u8], _>(up_to).next_back().map(|(_, region)| Arc::clone(region))
+            cached.range::<[u8], _>(up_to).next_back().map(|(_, region)| Arc::clone(region))
         };
-        if let Some(region) = known.filter(|region| region.contains(&encoded)) {
+        if let Some(region) = cached.filter(|region| region.contains(&encoded)) {
             return Ok(region);
         }
         let (found, leader) = self.driver.region(&encoded, attempts).await?;
@@ -141,7 +141,7 @@ impl Regions {
             address: self.address(leader.store_id, attempts).await?,
             leader,
         });
-        self.known.lock().insert(region.start.clone(), Arc::clone(&region));
+        self.cached.lock().insert(region.start.clone(), Arc::clone(&region));
         Ok(region)
     }
 
@@ -156,7 +156,7 @@ impl Regions {
 
     /// Forgets a region, and the address of its leader, which may have moved to another machine.
     fn forget(&self, region: &Region) {
-        self.known.lock().remove(&region.start);
+        self.cached.lock().remove(&region.start);
         self.addresses.lock().remove(&region.leader.store_id);
     }
 
@@ -166,26 +166,26 @@ impl Regions {
         region: &Region,
         request: Request,
         attempts: &Attempts,
-    ) -> Result<Request::Reply, Refusal> {
+    ) -> Result<Request::Reply, RegionFailure> {
         let context =
             Context { region_id: region.id, region_epoch: region.epoch, peer: Some(region.leader) };
         let channel = self.channels.to(&region.address);
-        let channel = channel.map_err(|error| Refusal::Nothing(error.to_string()))?;
+        let channel = channel.map_err(|error| RegionFailure::Nothing(error.to_string()))?;
         let limit = CALL_TIMEOUT.min(attempts.left());
         let request = request.for_region(context);
-        let answer = channels::call(channel, Request::PATH, request, limit).await;
-        let mut reply: Request::Reply = answer.map_err(|status| {
+        let response = channels::call(channel, Request::PATH, request, limit).await;
+        let mut reply: Request::Reply = response.map_err(|status| {
             self.forget(region);
             match status.code() {
-                Code::ResourceExhausted => Refusal::TooLarge,
-                _ => Refusal::Lost(describe(&status)),
+                Code::ResourceExhausted => RegionFailure::TooLarge,
+                _ => RegionFailure::Lost(describe(&status)),
             }
         })?;
-        match reply.take_refusal() {
+        match reply.take_failure() {
             None => Ok(reply),
-            Some(refused) => {
+            Some(rejected) => {
                 self.forget(region);
-                Err(refusal(refused))
+                Err(failure(rejected))
             }
         }
     }
@@ -206,8 +206,8 @@ impl Regions {
             let part = request(start.clone(), rest.clone().unwrap_or_else(|| end.clone()));
             match self.send(&region, part, attempts).await {
                 Ok(reply) => return Ok((reply, rest)),
-                Err(Refusal::TooLarge) => return Err(Error::TooLarge),
-                Err(refusal) => attempts.pause(refusal).await?,
+                Err(RegionFailure::TooLarge) => return Err(Error::TooLarge),
+                Err(failure) => attempts.pause(failure).await?,
             }
         }
     }
@@ -227,22 +227,22 @@ impl Regions {
                 .iter()
                 .map(|(region, items)| self.send(region, request(items), attempts))
                 .collect::<Vec<_>>();
-            let answers: Vec<_> = stream::iter(calls).buffered(CALLS_MAX).collect().await;
+            let responses: Vec<_> = stream::iter(calls).buffered(CALLS_MAX).collect().await;
             waiting = Vec::new();
-            let mut refused = None;
-            for ((_, items), answer) in groups.into_iter().zip(answers) {
-                match answer {
+            let mut rejected = None;
+            for ((_, items), response) in groups.into_iter().zip(responses) {
+                match response {
                     Ok(reply) => replies.push(reply),
-                    Err(Refusal::TooLarge) => return Err(Error::TooLarge),
-                    Err(refusal) => {
-                        refused = Some(refusal);
+                    Err(RegionFailure::TooLarge) => return Err(Error::TooLarge),
+                    Err(failure) => {
+                        rejected = Some(failure);
                         waiting.extend(items);
                     }
                 }
             }
-            match refused {
+            match rejected {
                 None => return Ok(replies),
-                Some(refusal) => attempts.pause(refusal).await?,
+                Some(failure) => attempts.pause(failure).await?,
             }
         }
     }
@@ -274,12 +274,12 @@ impl Regions {
     }
 }
 
-fn refusal(error: RegionError) -> Refusal {
+fn failure(error: RegionError) -> RegionFailure {
     if error.raft_entry_too_large.is_some() {
-        Refusal::TooLarge
+        RegionFailure::TooLarge
     } else if error.undetermined_result.is_some() {
-        Refusal::Lost(error.message)
+        RegionFailure::Lost(error.message)
     } else {
-        Refusal::Nothing(error.message)
+        RegionFailure::Nothing(error.message)
     }
 }

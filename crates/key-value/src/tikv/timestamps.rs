@@ -22,7 +22,7 @@ use crate::{Error, Timestamp};
 const WAITING_MAX: usize = 10_000;
 
 /// Time limit of one answer.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of bits of the logical part.
 const LOGICAL_BITS: u32 = 18;
@@ -52,11 +52,11 @@ impl Timestamps {
 
     pub(super) async fn next(&self, attempts: &mut Attempts) -> Result<Timestamp, Error> {
         loop {
-            let (answer, answered) = oneshot::channel();
+            let (reply, receiver) = oneshot::channel();
             // Both fail only if the runtime ends.
-            let queued = self.queue.send(answer).await.is_ok();
-            let answer = if queued { answered.await.ok() } else { None };
-            match answer {
+            let queued = self.queue.send(reply).await.is_ok();
+            let reply = if queued { receiver.await.ok() } else { None };
+            match reply {
                 Some(Ok(timestamp)) => {
                     let mut newest = self.newest.lock();
                     *newest = (*newest).max((timestamp, Instant::now()));
@@ -74,7 +74,7 @@ async fn serve(driver: Arc<Driver>, mut waiting: mpsc::Receiver<Waiting>) {
     let mut callers = Vec::new();
     while waiting.recv_many(&mut callers, WAITING_MAX).await > 0 {
         let count = u32::try_from(callers.len()).unwrap_or(u32::MAX);
-        let fetched = timeout(ANSWER_TIMEOUT, fetch(&driver, &mut stream, count)).await;
+        let fetched = timeout(RESPONSE_TIMEOUT, fetch(&driver, &mut stream, count)).await;
         let fetched = fetched.unwrap_or_else(|_late| Err(Status::deadline_exceeded("no answer")));
         match fetched {
             Ok(last) => {
@@ -99,7 +99,7 @@ async fn serve(driver: Arc<Driver>, mut waiting: mpsc::Receiver<Waiting>) {
 struct Stream {
     leader: Leader,
     requests: mpsc::Sender<TsoRequest>,
-    answers: Streaming<TsoResponse>,
+    responses: Streaming<TsoResponse>,
 }
 
 /// Returns the last of `count` new timestamps.
@@ -113,9 +113,9 @@ async fn fetch(driver: &Driver, stream: &mut Option<Stream>, count: u32) -> Resu
         }
         None => stream.insert(open(driver, count).await?),
     };
-    let answer = open.answers.next().await.ok_or_else(ended)??;
-    let timestamp = answer.timestamp.ok_or_else(|| Status::internal("an empty answer"))?;
-    if answer.count != count {
+    let reply = open.responses.next().await.ok_or_else(ended)??;
+    let timestamp = reply.timestamp.ok_or_else(|| Status::internal("an empty answer"))?;
+    if reply.count != count {
         return Err(Status::internal("the number of timestamps is wrong"));
     }
     let physical = u64::try_from(timestamp.physical).unwrap_or_default();
@@ -131,8 +131,8 @@ async fn open(driver: &Driver, count: u32) -> Result<Stream, Status> {
     let mut client = channels::client(leader.channel.clone()).await?;
     let path = PathAndQuery::from_static("/pdpb.PD/Tso");
     let request = Request::new(ReceiverStream::new(receiver));
-    let answers = client.streaming(request, path, ProstCodec::default()).await?.into_inner();
-    Ok(Stream { leader, requests, answers })
+    let responses = client.streaming(request, path, ProstCodec::default()).await?.into_inner();
+    Ok(Stream { leader, requests, responses })
 }
 
 /// The timestamp this long before another one.

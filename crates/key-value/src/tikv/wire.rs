@@ -29,7 +29,7 @@ pub(super) trait ToRegion: Message + 'static {
 
 /// A store's answer.
 pub(super) trait FromRegion: Message + Default + 'static {
-    fn take_refusal(&mut self) -> Option<RegionError>;
+    fn take_failure(&mut self) -> Option<RegionError>;
 }
 
 macro_rules! requests {
@@ -44,7 +44,7 @@ macro_rules! requests {
         }
 
         impl FromRegion for tikvpb::$reply {
-            fn take_refusal(&mut self) -> Option<RegionError> {
+            fn take_failure(&mut self) -> Option<RegionError> {
                 self.region_error.take()
             }
         }

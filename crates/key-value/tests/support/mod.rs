@@ -48,10 +48,10 @@ impl StandIn {
     pub(crate) fn control(&self, command: &str) -> String {
         let (input, output) = &mut *self.control.lock().expect("no test panicked here");
         writeln!(input, "{command}").expect("it takes commands");
-        let mut answer = String::new();
-        output.read_line(&mut answer).expect("it answers");
-        assert!(!answer.starts_with("error") && !answer.is_empty(), "{command}: {answer}");
-        answer.trim().to_owned()
+        let mut response = String::new();
+        output.read_line(&mut response).expect("it answers");
+        assert!(!response.starts_with("error") && !response.is_empty(), "{command}: {response}");
+        response.trim().to_owned()
     }
 }
 

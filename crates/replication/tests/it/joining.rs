@@ -40,7 +40,7 @@ fn a_standby_that_is_too_far_behind_gets_a_dump() {
     let seen = standby.sequence();
     standby.stop();
     let too_old = |primary: &Member| {
-        let (notify, _) = crate::member::bell();
+        let (notify, _) = crate::member::notifier();
         primary.engine().follow(seen + 1, notify).is_err()
     };
     while !too_old(&primary) {
@@ -99,12 +99,12 @@ fn replication_does_not_start_without_authentication() {
     member.start(Role::Primary);
     let mut options = member.options_for_another();
     options.token = None;
-    let refused = decube_replication::Replication::start(member.engine().clone(), options);
-    assert!(matches!(refused.err(), Some(StartError::NoProof)));
+    let rejected = decube_replication::Replication::start(member.engine().clone(), options);
+    assert!(matches!(rejected.err(), Some(StartError::NoProof)));
 }
 
 #[test]
-fn a_standby_of_another_cluster_is_refused_by_name() {
+fn a_standby_of_another_cluster_is_rejected_by_name() {
     let (mut primary, mut standby) = pair(24);
     primary.start(Role::Primary);
     primary.put_many("a", 10);

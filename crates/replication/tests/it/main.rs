@@ -1,8 +1,8 @@
 //! Engines that replicate over loopback, through a proxy that can break connections.
 
-#[path = "../../../tls/tests/it/authority.rs"]
+#[path = "../../../tls/tests/it/ca.rs"]
 #[allow(dead_code, reason = "it is for the tests of TLS")]
-mod authority;
+mod ca;
 mod held;
 mod joining;
 mod link;

@@ -88,7 +88,7 @@ impl Member {
         options.role = role;
         (self.settings)(&mut options);
         let engine = Engine::open(options).expect("the store opens");
-        let (notify, _) = bell();
+        let (notify, _) = notifier();
         let replication = Replication::open(engine.clone(), self.options(notify));
         let replication = replication.expect("replication starts");
         self.link.leads_to(Some(replication.local_address()));
@@ -117,7 +117,7 @@ impl Member {
     }
 
     pub(crate) fn options_for_another(&self) -> ReplicationOptions {
-        self.options(bell().0)
+        self.options(notifier().0)
     }
 
     pub(crate) fn is_running(&self) -> bool {
@@ -173,9 +173,9 @@ impl Member {
     }
 }
 
-pub(crate) fn bell() -> (Arc<dyn Notify>, Receiver<()>) {
-    let (sender, rung) = channel();
-    (Arc::new(Notices(Mutex::new(sender))), rung)
+pub(crate) fn notifier() -> (Arc<dyn Notify>, Receiver<()>) {
+    let (sender, notifications) = channel();
+    (Arc::new(Notices(Mutex::new(sender))), notifications)
 }
 
 /// Two members that dial each other.
@@ -198,13 +198,13 @@ pub(crate) fn running_pair(seed: u64) -> (Member, Member) {
 
 /// Waits until a condition holds.
 pub(crate) fn wait_until(what: &str, members: &[&Member], mut so: impl FnMut() -> bool) {
-    let (_never_rung, rung) = channel::<()>();
+    let (_sender, notifications) = channel::<()>();
     let looks = PATIENCE.as_millis() / LOOK_AGAIN.as_millis();
     for _ in 0..looks {
         if so() {
             return;
         }
-        let _ = rung.recv_timeout(LOOK_AGAIN);
+        let _ = notifications.recv_timeout(LOOK_AGAIN);
     }
     let states: Vec<_> = members.iter().map(|member| (member.name, member.status())).collect();
     panic!("never: {what}; {states:#?}");

@@ -73,7 +73,7 @@ fn an_old_primary_asks_its_peers_before_it_accepts_writes() {
 }
 
 #[test]
-fn two_members_that_start_at_once_answer_each_other() {
+fn two_members_that_start_at_once_respond_to_each_other() {
     let (mut old, mut new) = running_pair(60);
     old.kill();
     new.replication().promote(false).unwrap();
@@ -102,7 +102,7 @@ fn an_old_primary_waits_for_peers_that_are_starting_too() {
 }
 
 #[test]
-fn a_primary_does_not_wait_for_peers_that_do_not_answer() {
+fn a_primary_does_not_wait_for_peers_that_do_not_respond() {
     let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
     let (link, absent) = (Link::new(), Link::new());
     let mut primary = Member::new("alone", 61, &link, &[&absent]);
@@ -235,7 +235,7 @@ fn a_demoted_primary_hands_over_all_writes() {
 }
 
 #[test]
-fn two_primaries_of_one_term_refuse_each_other_and_a_third_promotion_settles_it() {
+fn two_primaries_of_one_term_reject_each_other_and_a_third_promotion_settles_it() {
     let links = [Link::new(), Link::new(), Link::new()];
     let [a, b, c] = &links;
     let mut first = Member::new("a", 42, a, &[b, c]);

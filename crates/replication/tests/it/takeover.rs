@@ -11,10 +11,10 @@ use crate::link::Link;
 use crate::member::{Member, pair, running_pair, wait_until, wait_until_equal};
 
 /// Why a promotion is refused.
-fn refusal(standby: &Member) -> String {
+fn rejection(standby: &Member) -> String {
     let missing = standby.status().missing.expect("the status says so before");
     match standby.replication().promote(false) {
-        Err(PromoteError::NoCopy { missing: refused }) => assert_eq!(refused, missing),
+        Err(PromoteError::NoCopy { missing: rejected }) => assert_eq!(rejected, missing),
         other => panic!("the promotion came to {other:?}"),
     }
     assert_eq!(standby.status().role, Role::Standby, "nothing changed");
@@ -31,7 +31,7 @@ fn a_standby_without_a_copy_is_promoted_only_by_force_and_then_both_primaries_re
     old.stop();
     new.start(Role::Standby);
     wait_until("the primary was dialed", &[&new], || new.status().peers[0].failures > 0);
-    let missing = refusal(&new);
+    let missing = rejection(&new);
     assert!(missing.contains("never received a copy"), "{missing}");
     assert!(missing.contains(&new.peers[0]), "{missing}");
     new.replication().promote(true).unwrap();
@@ -63,7 +63,7 @@ fn a_standby_that_is_still_receiving_its_first_copy_is_not_promoted() {
     primary.put_many("a", 10);
     standby.start(Role::Standby);
     wait_until("the copy has begun", &[&primary, &standby], || held.holds());
-    let missing = refusal(&standby);
+    let missing = rejection(&standby);
     assert!(missing.contains("first copy"), "{missing}");
     held.let_go();
     wait_until_equal(&primary, &standby);
@@ -80,7 +80,7 @@ fn an_old_primary_is_not_promoted_before_it_has_the_data_of_the_new_term() {
     old.detour = Some(Arc::new(held.clone()));
     old.start(Role::Primary);
     wait_until("the copy has begun", &[&old, &new], || held.holds());
-    let missing = refusal(&old);
+    let missing = rejection(&old);
     assert!(missing.contains("since term 2 began"), "{missing}");
     held.let_go();
     wait_until_equal(&new, &old);
@@ -99,14 +99,14 @@ fn a_standby_with_the_data_of_another_cluster_is_not_promoted() {
     primary.start(Role::Primary);
     primary.put_many("a", 10);
     wait_until("they met", &[&primary, &standby], || standby.status().missing.is_some());
-    let missing = refusal(&standby);
+    let missing = rejection(&standby);
     assert!(missing.contains("other data than its primary"), "{missing}");
     assert!(missing.contains("choose the data to keep"), "{missing}");
     primary.replication().demote().unwrap();
     wait_until("the primary is a standby", &[&primary, &standby], || {
         standby.status().conflict.is_none()
     });
-    assert_eq!(refusal(&standby), missing);
+    assert_eq!(rejection(&standby), missing);
 }
 
 /// The only copy of the data counted as missing, and the reason suggested to delete it.

@@ -3,12 +3,12 @@
 use decube_engine::Role;
 use decube_tls::{ClientAuth, TlsFiles};
 
-use crate::authority::{Authority, LOCALHOST, trusting};
+use crate::ca::{LOCALHOST, TestCa, trusting};
 use crate::member::{Member, pair, wait_until, wait_until_equal};
 
 /// A certificate of an authority that also requires one from peers.
-fn mutual(authority: &Authority, name: &str) -> TlsFiles {
-    let files = trusting(authority.issue(name, &LOCALHOST), &authority.ca_file());
+fn mutual(ca: &TestCa, name: &str) -> TlsFiles {
+    let files = trusting(ca.issue(name, &LOCALHOST), &ca.ca_file());
     TlsFiles { client_auth: ClientAuth::Require, ..files }
 }
 
@@ -22,9 +22,9 @@ fn certified(seed: u64, first: TlsFiles, second: TlsFiles) -> (Member, Member) {
 }
 
 #[test]
-fn certificates_of_one_authority_are_sufficient() {
-    let authority = Authority::new("the cluster's");
-    let (first, second) = (mutual(&authority, "first"), mutual(&authority, "second"));
+fn certificates_of_one_ca_are_sufficient() {
+    let ca = TestCa::new("the cluster's");
+    let (first, second) = (mutual(&ca, "first"), mutual(&ca, "second"));
     let (mut primary, mut standby) = certified(80, first, second);
     primary.start(Role::Primary);
     primary.put_many("a", 50);
@@ -38,11 +38,11 @@ fn certificates_of_one_authority_are_sufficient() {
 }
 
 #[test]
-fn a_peer_with_a_certificate_of_another_authority_receives_no_data() {
-    let (authority, other) = (Authority::new("the cluster's"), Authority::new("another"));
+fn a_peer_with_a_certificate_of_another_ca_receives_no_data() {
+    let (ca, other) = (TestCa::new("the cluster's"), TestCa::new("another"));
     // It trusts the members, but they do not trust it.
-    let stranger = trusting(other.issue("stranger", &LOCALHOST), &authority.ca_file());
-    let (mut primary, mut standby) = certified(81, mutual(&authority, "first"), stranger);
+    let stranger = trusting(other.issue("stranger", &LOCALHOST), &ca.ca_file());
+    let (mut primary, mut standby) = certified(81, mutual(&ca, "first"), stranger);
     primary.start(Role::Primary);
     primary.put_many("a", 10);
     standby.start(Role::Standby);
@@ -51,10 +51,10 @@ fn a_peer_with_a_certificate_of_another_authority_receives_no_data() {
 }
 
 #[test]
-fn a_port_that_requires_no_certificate_refuses_peers_without_a_token() {
-    let authority = Authority::new("the cluster's");
-    let lax = trusting(authority.issue("first", &LOCALHOST), &authority.ca_file());
-    let (mut primary, mut standby) = certified(82, lax, mutual(&authority, "second"));
+fn a_port_that_requires_no_certificate_rejects_peers_without_a_token() {
+    let ca = TestCa::new("the cluster's");
+    let lax = trusting(ca.issue("first", &LOCALHOST), &ca.ca_file());
+    let (mut primary, mut standby) = certified(82, lax, mutual(&ca, "second"));
     primary.start(Role::Primary);
     primary.put_many("a", 10);
     standby.start(Role::Standby);

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
 
-use crate::authority::{Authority, LOCALHOST, Leaf, trusting};
+use crate::ca::{LOCALHOST, Leaf, TestCa, trusting};
 
 /// A connection's two ends.
 async fn connected() -> (TcpStream, TcpStream) {
@@ -57,19 +57,19 @@ fn server(files: TlsFiles) -> ServerTls {
 }
 
 /// A client of one authority that trusts another.
-fn client(own: &Authority, trusted: &Authority) -> ClientTls {
+fn client(own: &TestCa, trusted: &TestCa) -> ClientTls {
     let files = trusting(own.issue("client", &LOCALHOST), &trusted.ca_file());
     ClientTls::open(files).expect("good files")
 }
 
-fn requiring(files: TlsFiles, authority: &Authority, client_auth: ClientAuth) -> TlsFiles {
-    TlsFiles { client_auth, ..trusting(files, &authority.ca_file()) }
+fn requiring(files: TlsFiles, ca: &TestCa, client_auth: ClientAuth) -> TlsFiles {
+    TlsFiles { client_auth, ..trusting(files, &ca.ca_file()) }
 }
 
-async fn check_refused_by_client(leaf: &Leaf, trusted: Option<&Authority>) {
-    let authority = Authority::new("ours");
-    let server = server(authority.issue("server", leaf));
-    let client = client(&authority, trusted.unwrap_or(&authority));
+async fn check_rejected_by_client(leaf: &Leaf, trusted: Option<&TestCa>) {
+    let ca = TestCa::new("ours");
+    let server = server(ca.issue("server", leaf));
+    let client = client(&ca, trusted.unwrap_or(&ca));
     let (accepted, connected) = talk(&server, &client).await;
     assert!(connected.is_err(), "the client is warned of {} until {}", leaf.host, leaf.ends);
     assert!(accepted.is_err(), "the server accepts the connection");
@@ -78,24 +78,24 @@ async fn check_refused_by_client(leaf: &Leaf, trusted: Option<&Authority>) {
 
 #[tokio::test]
 async fn a_trusted_certificate_serves() {
-    let authority = Authority::new("ours");
-    let server = server(authority.issue("server", &LOCALHOST));
-    let (accepted, connected) = talk(&server, &client(&authority, &authority)).await;
+    let ca = TestCa::new("ours");
+    let server = server(ca.issue("server", &LOCALHOST));
+    let (accepted, connected) = talk(&server, &client(&ca, &ca)).await;
     connected.expect("the client trusts it");
     assert!(!accepted.expect("served").is_authenticated(), "the server requested no certificate");
     assert_eq!(server.handshake_failures(), 0);
 }
 
 #[tokio::test]
-async fn clients_refuse_a_server_that_is_untrusted_expired_or_has_another_name() {
-    check_refused_by_client(&LOCALHOST, Some(&Authority::new("another"))).await;
-    check_refused_by_client(&Leaf { ends: 2001, ..LOCALHOST }, None).await;
-    check_refused_by_client(&Leaf { host: "another", ..LOCALHOST }, None).await;
+async fn clients_reject_a_server_that_is_untrusted_expired_or_has_another_name() {
+    check_rejected_by_client(&LOCALHOST, Some(&TestCa::new("another"))).await;
+    check_rejected_by_client(&Leaf { ends: 2001, ..LOCALHOST }, None).await;
+    check_rejected_by_client(&Leaf { host: "another", ..LOCALHOST }, None).await;
 }
 
 #[tokio::test]
 async fn a_required_certificate_is_checked() {
-    let (ours, others) = (Authority::new("ours"), Authority::new("others"));
+    let (ours, others) = (TestCa::new("ours"), TestCa::new("others"));
     let files = requiring(ours.issue("server", &LOCALHOST), &ours, ClientAuth::Require);
     let server = server(files);
     let (accepted, connected) = talk(&server, &client(&ours, &ours)).await;
@@ -106,15 +106,15 @@ async fn a_required_certificate_is_checked() {
 }
 
 /// An authority's own certificate, used by a client or a server.
-fn own_certificate(authority: &Authority) -> TlsFiles {
-    let (cert_file, key_file) = (authority.ca_file(), authority.path("ca.key"));
+fn own_certificate(ca: &TestCa) -> TlsFiles {
+    let (cert_file, key_file) = (ca.ca_file(), ca.path("ca.key"));
     TlsFiles { cert_file, key_file, ca_file: None, client_auth: ClientAuth::None }
 }
 
 /// Uses an authority's own certificate for a client and for a server. The other side trusts `trusted`.
 /// Returns whether the client and the server were accepted.
-async fn shown_by(shown: &Authority, trusted: &Authority) -> (bool, bool) {
-    let others = Authority::new("others");
+async fn shown_by(shown: &TestCa, trusted: &TestCa) -> (bool, bool) {
+    let others = TestCa::new("others");
     let files = others.issue("server", &LOCALHOST);
     let strict = server(requiring(files, trusted, ClientAuth::Require));
     let with_it = ClientTls::open(trusting(own_certificate(shown), &others.ca_file()));
@@ -124,25 +124,25 @@ async fn shown_by(shown: &Authority, trusted: &Authority) -> (bool, bool) {
 }
 
 #[tokio::test]
-async fn an_authoritys_own_certificate_is_accepted_where_it_is_listed() {
-    let (ours, same_name) = (Authority::new("ours"), Authority::new("ours"));
+async fn a_ca_certificate_is_accepted_where_it_is_listed() {
+    let (ours, same_name) = (TestCa::new("ours"), TestCa::new("ours"));
     assert_eq!(shown_by(&ours, &ours).await, (true, true));
     assert_eq!(shown_by(&ours, &same_name).await, (false, false), "another of the same name");
 }
 
 #[tokio::test]
-async fn an_authoritys_own_certificate_is_accepted_only_within_its_dates_and_purposes() {
-    let expired = Authority::with("ours", |params| params.not_after = date_time_ymd(2001, 1, 1));
+async fn a_ca_certificate_is_accepted_only_within_its_dates_and_purposes() {
+    let expired = TestCa::with("ours", |params| params.not_after = date_time_ymd(2001, 1, 1));
     assert_eq!(shown_by(&expired, &expired).await, (false, false));
-    let for_servers = Authority::with("ours", |params| {
+    let for_servers = TestCa::with("ours", |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     });
     assert_eq!(shown_by(&for_servers, &for_servers).await, (false, true));
-    let for_all = Authority::with("ours", |params| {
+    let for_all = TestCa::with("ours", |params| {
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any];
     });
     assert_eq!(shown_by(&for_all, &for_all).await, (true, true));
-    let elsewhere = Authority::with("ours", |params| {
+    let elsewhere = TestCa::with("ours", |params| {
         params.subject_alt_names = vec![SanType::DnsName("another".try_into().expect("a name"))];
     });
     assert_eq!(shown_by(&elsewhere, &elsewhere).await, (true, false));
@@ -150,42 +150,42 @@ async fn an_authoritys_own_certificate_is_accepted_only_within_its_dates_and_pur
 
 /// Issues certificates for a client and a server. The other side trusts `authority`. Returns whether
 /// the client and the server were accepted.
-async fn issued_by(authority: &Authority) -> (bool, bool) {
-    let others = Authority::new("others");
+async fn issued_by(ca: &TestCa) -> (bool, bool) {
+    let others = TestCa::new("others");
     let files = others.issue("server", &LOCALHOST);
-    let strict = server(requiring(files, authority, ClientAuth::Require));
-    let (accepted, _) = talk(&strict, &client(authority, &others)).await;
-    let theirs = server(authority.issue("server", &LOCALHOST));
-    let (_, connected) = talk(&theirs, &client(&others, authority)).await;
+    let strict = server(requiring(files, ca, ClientAuth::Require));
+    let (accepted, _) = talk(&strict, &client(ca, &others)).await;
+    let theirs = server(ca.issue("server", &LOCALHOST));
+    let (_, connected) = talk(&theirs, &client(&others, ca)).await;
     (accepted.is_ok_and(|socket| socket.is_authenticated()), connected.is_ok())
 }
 
 #[tokio::test]
 async fn a_listed_certificate_without_the_ca_flag_cannot_issue_others() {
     for is_ca in [IsCa::ExplicitNoCa, IsCa::NoCa] {
-        let leaf = Authority::with("ours", |params| params.is_ca = is_ca);
+        let leaf = TestCa::with("ours", |params| params.is_ca = is_ca);
         assert_eq!(shown_by(&leaf, &leaf).await, (true, true));
         assert_eq!(issued_by(&leaf).await, (false, false));
     }
-    let usages = |usage| Authority::with("ours", |params| params.key_usages = vec![usage]);
-    let no_authority = usages(KeyUsagePurpose::DigitalSignature);
-    assert_eq!(issued_by(&no_authority).await, (false, false));
-    let authority = usages(KeyUsagePurpose::KeyCertSign);
-    assert_eq!(issued_by(&authority).await, (true, true));
+    let usages = |usage| TestCa::with("ours", |params| params.key_usages = vec![usage]);
+    let no_ca = usages(KeyUsagePurpose::DigitalSignature);
+    assert_eq!(issued_by(&no_ca).await, (false, false));
+    let ca = usages(KeyUsagePurpose::KeyCertSign);
+    assert_eq!(issued_by(&ca).await, (true, true));
 }
 
 #[tokio::test]
-async fn only_valid_authorities_count_among_several() {
-    let expired = Authority::with("ours", |params| params.not_after = date_time_ymd(2001, 1, 1));
-    let early = Authority::with("ours", |params| params.not_before = date_time_ymd(2200, 1, 1));
-    let valid = Authority::new("ours");
+async fn only_valid_cas_count_among_several() {
+    let expired = TestCa::with("ours", |params| params.not_after = date_time_ymd(2001, 1, 1));
+    let early = TestCa::with("ours", |params| params.not_before = date_time_ymd(2200, 1, 1));
+    let valid = TestCa::new("ours");
     assert_eq!(issued_by(&expired).await, (false, false));
     assert_eq!(issued_by(&early).await, (false, false));
     // All three have the same name, and now share one file.
-    let read = |authority: &Authority| fs::read_to_string(authority.ca_file()).expect("a file");
+    let read = |ca: &TestCa| fs::read_to_string(ca.ca_file()).expect("a file");
     let all = [read(&expired), read(&early), read(&valid)].concat();
-    for authority in [&expired, &early, &valid] {
-        fs::write(authority.ca_file(), &all).expect("a file");
+    for ca in [&expired, &early, &valid] {
+        fs::write(ca.ca_file(), &all).expect("a file");
     }
     assert_eq!(issued_by(&expired).await, (false, false));
     assert_eq!(issued_by(&valid).await, (true, true));
@@ -193,10 +193,10 @@ async fn only_valid_authorities_count_among_several() {
 
 #[tokio::test]
 async fn a_listed_certificate_is_trusted_whatever_its_issuer() {
-    let unknown = Authority::new("unknown");
+    let unknown = TestCa::new("unknown");
     for (ends, trusted) in [(2300, true), (2001, false)] {
         let leaf = unknown.issue("leaf", &Leaf { ends, ..LOCALHOST });
-        let others = Authority::new("others");
+        let others = TestCa::new("others");
         let strict = TlsFiles {
             client_auth: ClientAuth::Require,
             ..trusting(others.issue("server", &LOCALHOST), &leaf.cert_file)
@@ -211,7 +211,7 @@ async fn a_listed_certificate_is_trusted_whatever_its_issuer() {
 }
 
 /// A client with the certificate of `shown` and the key of `own`.
-fn thief(shown: &Authority, own: &Authority, trusted: &Authority) -> ClientConfig {
+fn thief(shown: &TestCa, own: &TestCa, trusted: &TestCa) -> ClientConfig {
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let read = |path| CertificateDer::from_pem_file(path).expect("a certificate");
     let key = PrivateKeyDer::from_pem_file(own_certificate(own).key_file).expect("a key");
@@ -227,11 +227,11 @@ fn thief(shown: &Authority, own: &Authority, trusted: &Authority) -> ClientConfi
 }
 
 #[tokio::test]
-async fn a_client_with_an_authoritys_certificate_must_have_its_key() {
-    let (ours, others) = (Authority::new("ours"), Authority::new("others"));
+async fn a_client_with_a_ca_certificate_must_have_its_key() {
+    let (ours, others) = (TestCa::new("ours"), TestCa::new("others"));
     let files = others.issue("server", &LOCALHOST);
     let strict = server(requiring(files, &ours, ClientAuth::Require));
-    let accepted_of = async |own: &Authority| {
+    let accepted_of = async |own: &TestCa| {
         let connector = TlsConnector::from(Arc::new(thief(&ours, own, &others)));
         let (client_stream, server_stream) = connected().await;
         let name = ServerName::try_from("localhost").expect("a name");
@@ -245,9 +245,9 @@ async fn a_client_with_an_authoritys_certificate_must_have_its_key() {
 
 #[tokio::test]
 async fn a_silent_client_is_closed_after_the_timeout_and_one_beyond_the_limit_waits() {
-    let authority = Authority::new("ours");
+    let ca = TestCa::new("ours");
     let limits = ServerLimits { handshake_timeout: Duration::from_millis(100), handshakes_max: 1 };
-    let files = authority.issue("server", &LOCALHOST);
+    let files = ca.issue("server", &LOCALHOST);
     let server = ServerTls::open(files, limits).expect("good files");
     let ((_silent, first), (_quiet, second)) = (connected().await, connected().await);
     let (first, second) = tokio::join!(server.accept(first), server.accept(second));
@@ -258,15 +258,15 @@ async fn a_silent_client_is_closed_after_the_timeout_and_one_beyond_the_limit_wa
 }
 
 #[test]
-fn bad_files_are_refused_by_name() {
-    let authority = Authority::new("ours");
-    let good = authority.issue("good", &LOCALHOST);
-    let other = authority.issue("other", &LOCALHOST);
+fn bad_files_are_rejected_by_name() {
+    let ca = TestCa::new("ours");
+    let good = ca.issue("good", &LOCALHOST);
+    let other = ca.issue("other", &LOCALHOST);
     let check = |files: TlsFiles, expected: &str| {
         let error = ServerTls::open(files, ServerLimits::default()).err().expect("refused");
         assert!(error.to_string().contains(expected), "{error}");
     };
-    let absent = authority.path("absent.pem");
+    let absent = ca.path("absent.pem");
     check(TlsFiles { cert_file: absent, ..good.clone() }, "absent.pem: No such file");
     let mismatched = TlsFiles { key_file: other.key_file, ..good.clone() };
     check(mismatched, "good.pem: keys may not be consistent");
@@ -274,8 +274,8 @@ fn bad_files_are_refused_by_name() {
     check(no_key, "good.pem does not contain a valid private key: the file contains none");
     let no_certificate = TlsFiles { cert_file: good.key_file.clone(), ..good.clone() };
     check(no_certificate, "good.key does not contain a valid certificate: the file contains none");
-    let no_authorities = TlsFiles { client_auth: ClientAuth::Require, ..good.clone() };
-    check(no_authorities, "set ca_file");
+    let no_cas = TlsFiles { client_auth: ClientAuth::Require, ..good.clone() };
+    check(no_cas, "set ca_file");
     let error = ClientTls::open(good).err().expect("a client needs authorities");
-    assert!(matches!(error, TlsError::NoAuthorities { .. }));
+    assert!(matches!(error, TlsError::NoCa { .. }));
 }

@@ -1,5 +1,5 @@
 //! Real handshakes over loopback, with certificates made on the spot.
 
-mod authority;
+mod ca;
 mod handshakes;
 mod reloads;

@@ -6,14 +6,14 @@ use std::time::Duration;
 use decube_tls::{ClientTls, ServerLimits, ServerTls};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::authority::{Authority, LOCALHOST, Leaf, trusting};
+use crate::ca::{LOCALHOST, Leaf, TestCa, trusting};
 use crate::handshakes::talk;
 
 const INTERVAL: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn a_new_certificate_is_used_and_old_connections_stay_open() {
-    let (old, new) = (Authority::new("old"), Authority::new("new"));
+    let (old, new) = (TestCa::new("old"), TestCa::new("new"));
     let files = old.issue("server", &LOCALHOST);
     let server = ServerTls::open(files.clone(), ServerLimits::default()).expect("good files");
     let trusts_old = trusting(old.issue("client", &LOCALHOST), &old.ca_file());
@@ -42,44 +42,44 @@ async fn a_new_certificate_is_used_and_old_connections_stay_open() {
 
 #[tokio::test]
 async fn an_invalid_pair_is_reported_until_it_is_fixed_and_the_old_one_stays() {
-    let authority = Authority::new("ours");
-    let files = authority.issue("server", &LOCALHOST);
+    let ca = TestCa::new("ours");
+    let files = ca.issue("server", &LOCALHOST);
     let server = ServerTls::open(files.clone(), ServerLimits::default()).expect("good files");
-    let client = trusting(authority.issue("client", &LOCALHOST), &authority.ca_file());
+    let client = trusting(ca.issue("client", &LOCALHOST), &ca.ca_file());
     let client = ClientTls::open(client).expect("good files");
     let before = server.status();
-    assert_eq!(before.refused, None);
+    assert_eq!(before.rejected, None);
 
     // The state between the two writes of a program that replaces the files one after the other.
-    let next = authority.issue("next", &Leaf { ends: 2200, ..LOCALHOST });
+    let next = ca.issue("next", &Leaf { ends: 2200, ..LOCALHOST });
     fs::copy(&next.cert_file, &files.cert_file).expect("a copy");
     server.reload().expect_err("the key is another's");
-    let refused = server.status();
-    assert!(refused.refused.is_some_and(|reason| reason.contains("server.key")));
-    assert_eq!(refused.not_after_s, before.not_after_s);
+    let rejected = server.status();
+    assert!(rejected.rejected.is_some_and(|reason| reason.contains("server.key")));
+    assert_eq!(rejected.not_after_s, before.not_after_s);
     assert!(talk(&server, &client).await.1.is_ok(), "the old pair serves");
     assert!(!server.reload().expect("this pair is known"), "the same bad pair");
-    assert!(server.status().refused.is_some());
+    assert!(server.status().rejected.is_some());
 
     fs::copy(&next.key_file, &files.key_file).expect("a copy");
     assert!(server.reload().expect("they fit"));
-    assert_eq!(server.status().refused, None);
+    assert_eq!(server.status().rejected, None);
     fs::remove_file(&files.cert_file).expect("a file to remove");
     server.reload().expect_err("it is gone");
     fs::copy(&next.cert_file, &files.cert_file).expect("a copy");
     assert!(server.reload().expect("it is back"));
-    assert_eq!(server.status().refused, None);
+    assert_eq!(server.status().rejected, None);
 }
 
 #[tokio::test(start_paused = true)]
 async fn the_files_are_read_once_per_interval() {
-    let authority = Authority::new("ours");
-    let files = authority.issue("server", &LOCALHOST);
+    let ca = TestCa::new("ours");
+    let files = ca.issue("server", &LOCALHOST);
     let server = ServerTls::open(files, ServerLimits::default()).expect("good files");
     let before = server.status().not_after_s;
     let following = server.clone();
     let following = tokio::spawn(async move { following.follow_files(INTERVAL).await });
-    authority.issue("server", &Leaf { ends: 2200, ..LOCALHOST });
+    ca.issue("server", &Leaf { ends: 2200, ..LOCALHOST });
     let changed = async {
         while server.status().not_after_s == before {
             tokio::time::sleep(Duration::from_millis(100)).await;

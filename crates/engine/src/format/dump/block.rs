@@ -69,7 +69,7 @@ pub(crate) struct BlockReader {
 }
 
 /// The result of looking for a block.
-enum Found {
+enum ScanResult {
     /// A complete block of this length, which was passed on.
     Block { bytes: usize },
     /// An incomplete block that needs at least this many more bytes.
@@ -89,8 +89,8 @@ impl BlockReader {
         while !self.buffer.is_empty() {
             let mut buffer = std::mem::take(&mut self.buffer);
             match self.next_block(&buffer, take)? {
-                Found::Block { .. } => buffer.clear(),
-                Found::Missing { bytes } => {
+                ScanResult::Block { .. } => buffer.clear(),
+                ScanResult::Missing { bytes } => {
                     let (more, after) = rest.split_at(bytes.min(rest.len()));
                     buffer.extend_from_slice(more);
                     rest = after;
@@ -102,7 +102,7 @@ impl BlockReader {
             }
             self.buffer = buffer;
         }
-        while let Found::Block { bytes } = self.next_block(rest, take)? {
+        while let ScanResult::Block { bytes } = self.next_block(rest, take)? {
             rest = rest.get(bytes..).unwrap_or_default();
         }
         self.buffer.extend_from_slice(rest);
@@ -115,8 +115,12 @@ impl BlockReader {
     }
 
     /// Passes on the block that starts here if it is complete.
-    fn next_block(&mut self, bytes: &[u8], take: &mut TakeBlock<'_>) -> Result<Found, DumpError> {
-        let missing = |length: usize| Found::Missing { bytes: length - bytes.len() };
+    fn next_block(
+        &mut self,
+        bytes: &[u8],
+        take: &mut TakeBlock<'_>,
+    ) -> Result<ScanResult, DumpError> {
+        let missing = |length: usize| ScanResult::Missing { bytes: length - bytes.len() };
         if bytes.is_empty() {
             return Ok(missing(BLOCK_HEADER_BYTES));
         }
@@ -148,7 +152,7 @@ impl BlockReader {
         self.items += u64::from(header.items);
         self.blocks += 1;
         self.offset += length as u64;
-        Ok(Found::Block { bytes: length })
+        Ok(ScanResult::Block { bytes: length })
     }
 
     fn damaged(&self, reason: &str) -> DumpError {

@@ -11,11 +11,11 @@ use crate::entry::{DumpHead, DumpItem};
 use crate::format::{BadHeader, FileHeader, FileKind, HEADER_BYTES};
 use crate::record::Record;
 
-/// Items decoded in one call of [`KnownRecords::decode_with`].
+/// Items decoded in one call of [`SharedRecords::decode_with`].
 const SLICE_ITEMS: u32 = 1_024;
 
 /// Records that are already in memory. The decoder uses them instead of creating equal copies.
-pub(crate) trait KnownRecords: Send + Sync {
+pub(crate) trait SharedRecords: Send + Sync {
     /// Calls `decode` with a function that creates records. It may hold a lock during the call.
     fn decode_with(
         &self,
@@ -54,9 +54,9 @@ pub struct DumpDecoder {
     header: Option<FileHeader>,
     blocks: Option<BlockReader>,
     order: ItemOrder,
-    known: Option<Arc<dyn KnownRecords>>,
+    shared: Option<Arc<dyn SharedRecords>>,
     /// Whether the values of records can be in other files.
-    allows_places: bool,
+    allows_pointers: bool,
 }
 
 impl DumpDecoder {
@@ -68,15 +68,15 @@ impl DumpDecoder {
 
     /// Creates a decoder that reuses known records. A dump usually contains mostly records that the
     /// store already has.
-    pub(crate) fn sharing_with(known: Arc<dyn KnownRecords>) -> Self {
-        Self { known: Some(known), ..Self::default() }
+    pub(crate) fn sharing_with(shared: Arc<dyn SharedRecords>) -> Self {
+        Self { shared: Some(shared), ..Self::default() }
     }
 
     /// Creates a decoder for the blocks after the header of a checkpoint that was already read.
     pub(crate) fn after_header(header: &FileHeader) -> Self {
         let blocks = BlockReader::new(header.salt, HEADER_BYTES as u64);
         let (blocks, header) = (Some(blocks), Some(*header));
-        Self { blocks, header, allows_places: true, ..Self::default() }
+        Self { blocks, header, allows_pointers: true, ..Self::default() }
     }
 
     /// Takes the missing part of the header and returns the bytes after it.
@@ -103,17 +103,17 @@ impl DumpDecoder {
         take: &mut dyn FnMut(DumpItem) -> Result<(), String>,
     ) -> Result<(), DumpError> {
         let rest = self.begin(bytes)?;
-        let Self { blocks: Some(blocks), order, known, allows_places, .. } = self else {
+        let Self { blocks: Some(blocks), order, shared, allows_pointers, .. } = self else {
             return Ok(());
         };
         let mut slice = Vec::new();
         blocks.feed(rest, &mut |mut payload, items| {
             for first in (0..items).step_by(SLICE_ITEMS as usize) {
                 let count = SLICE_ITEMS.min(items - first);
-                decode_slice(&mut payload, count, known.as_deref(), &mut slice)?;
+                decode_slice(&mut payload, count, shared.as_deref(), &mut slice)?;
                 for item in slice.drain(..) {
                     order.check(&item)?;
-                    if !*allows_places && is_elsewhere(&item) {
+                    if !*allows_pointers && is_elsewhere(&item) {
                         return Err("its values are in other files".into());
                     }
                     take(item)?;
@@ -170,7 +170,7 @@ impl fmt::Debug for DumpDecoder {
 fn decode_slice(
     payload: &mut &[u8],
     count: u32,
-    known: Option<&dyn KnownRecords>,
+    shared: Option<&dyn SharedRecords>,
     items: &mut Vec<DumpItem>,
 ) -> Result<(), String> {
     let mut decode = |record: &mut MakeRecord<'_>| {
@@ -179,15 +179,15 @@ fn decode_slice(
         }
         Ok(())
     };
-    match known {
-        Some(known) => known.decode_with(&mut decode),
+    match shared {
+        Some(shared) => shared.decode_with(&mut decode),
         None => decode(&mut Record::decode),
     }
 }
 
 /// Whether the item is a record without its value.
 fn is_elsewhere(item: &DumpItem) -> bool {
-    matches!(item, DumpItem::Record(record) if record.place().is_some())
+    matches!(item, DumpItem::Record(record) if record.pointer().is_some())
 }
 
 fn damaged_at_start(reason: &str) -> DumpError {

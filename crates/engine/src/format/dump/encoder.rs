@@ -9,7 +9,7 @@ use super::block::{BLOCK_BYTES, BLOCK_END, BLOCK_HEADER_BYTES, BLOCK_OF_ITEMS, B
 use super::item::{HEAD_BYTES, encode_item};
 use crate::entry::{DumpHead, DumpItem};
 use crate::format::{
-    FileHeader, FileKind, HEADER_BYTES, StoreIds, VERSION_WITH_AUTH, VERSION_WITH_PLACES,
+    FileHeader, FileKind, HEADER_BYTES, StoreIds, VERSION_WITH_AUTH, VERSION_WITH_POINTERS,
     VERSION_WITHOUT_AUTH, random_salt,
 };
 use crate::vfs::DISK_BLOCK_BYTES;
@@ -81,8 +81,8 @@ impl DumpEncoder {
     }
 
     /// Allows records without their values. Call it before anything is taken.
-    pub(crate) fn allow_places(&mut self) {
-        self.raise_version(VERSION_WITH_PLACES);
+    pub(crate) fn allow_pointers(&mut self) {
+        self.raise_version(VERSION_WITH_POINTERS);
     }
 
     fn raise_version(&mut self, version: u32) {

@@ -49,7 +49,7 @@ pub(crate) fn encode_item(out: &mut Vec<u8>, item: &DumpItem) {
         }
         DumpItem::Record(record) => {
             let message = record.message();
-            out.put_u8(match record.place() {
+            out.put_u8(match record.pointer() {
                 Some(_) => ITEM_STORED,
                 None if record.is_tombstone() => ITEM_TOMBSTONE,
                 None => ITEM_PUT,

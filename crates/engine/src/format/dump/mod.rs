@@ -17,7 +17,7 @@ pub use self::decoder::{DumpDecoder, DumpError};
 pub use self::encoder::{DumpEncoder, DumpOrigin};
 
 pub(crate) use self::aligned_buffer::AlignedBuffer;
-pub(crate) use self::decoder::KnownRecords;
+pub(crate) use self::decoder::SharedRecords;
 pub(crate) use self::encoder::PREFACE_BYTES;
 pub(crate) use self::item::MakeRecord;
 pub(crate) use self::order::ItemOrder;

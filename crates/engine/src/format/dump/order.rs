@@ -45,7 +45,7 @@ impl ItemOrder {
     }
 
     fn check_auth(&mut self, change: &AuthChange) -> Result<(), String> {
-        let place = match change {
+        let position = match change {
             AuthChange::Settings(_) => (0, String::new()),
             AuthChange::User(user) => (1, user.name.clone()),
             AuthChange::Role(role) => (2, role.name.clone()),
@@ -53,14 +53,14 @@ impl ItemOrder {
         };
         let first = self.alarm.is_none() && self.lease.is_none() && self.record.is_none();
         let in_order = match &self.auth {
-            None => place.0 == 0,
-            Some(before) => *before < place,
+            None => position.0 == 0,
+            Some(before) => *before < position,
         };
-        let error = || format!("the user or role \"{}\" is not in order", place.1);
+        let error = || format!("the user or role \"{}\" is not in order", position.1);
         if !first || !in_order {
             return Err(error());
         }
-        self.auth = Some(place);
+        self.auth = Some(position);
         Ok(())
     }
 

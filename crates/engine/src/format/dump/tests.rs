@@ -119,20 +119,20 @@ fn pieces_for_a_disk_fill_its_blocks_and_begin_where_one_can() {
 }
 
 #[test]
-fn a_dump_that_was_changed_anywhere_is_refused() {
+fn a_dump_that_was_changed_anywhere_is_rejected() {
     let bytes = dump(&[lease(1), put("a", 2, b"x"), put("b", 3, b"y")]);
     for at in 0..bytes.len() {
         let mut changed = bytes.clone();
         changed[at] ^= 1 << (at % 8);
-        let refused = decode(&changed, 64).unwrap_err();
-        let DumpError::Damaged { offset, .. } = refused else { panic!("{refused:?}") };
+        let rejected = decode(&changed, 64).unwrap_err();
+        let DumpError::Damaged { offset, .. } = rejected else { panic!("{rejected:?}") };
         assert!(offset <= at as u64, "{offset} {at}");
     }
     for length in 0..bytes.len() {
-        let refused = decode(&bytes[..length], 64).unwrap_err();
+        let rejected = decode(&bytes[..length], 64).unwrap_err();
         assert!(
-            refused.to_string().contains("missing") || refused.to_string().contains("incomplete"),
-            "{length}: {refused}"
+            rejected.to_string().contains("missing") || rejected.to_string().contains("incomplete"),
+            "{length}: {rejected}"
         );
     }
     let longer = [&bytes[..], b"x"].concat();
@@ -140,7 +140,7 @@ fn a_dump_that_was_changed_anywhere_is_refused() {
 }
 
 #[test]
-fn items_out_of_order_or_above_the_head_are_refused() {
+fn items_out_of_order_or_above_the_head_are_rejected() {
     let (a, b) = (put("a", 2, b""), put("b", 3, b""));
     for wrong in [
         vec![b.clone(), a.clone()],
@@ -155,7 +155,7 @@ fn items_out_of_order_or_above_the_head_are_refused() {
         vec![put("", 1, b"")],
         vec![DumpItem::Head(head(100))],
     ] {
-        let refused = decode(&dump(&wrong), 1 << 20).unwrap_err();
-        assert!(matches!(refused, DumpError::Damaged { .. }), "{wrong:?}: {refused}");
+        let rejected = decode(&dump(&wrong), 1 << 20).unwrap_err();
+        assert!(matches!(rejected, DumpError::Damaged { .. }), "{wrong:?}: {rejected}");
     }
 }

@@ -20,7 +20,7 @@ const BATCHES_WAITING: usize = 8;
 
 /// An entry that does not fit the state before it.
 #[derive(Debug)]
-pub(crate) struct Misfit {
+pub(crate) struct ReplayError {
     /// The entry's offset in its file; 0 for an item of a dump.
     pub(crate) offset: u64,
     pub(crate) reason: String,
@@ -32,7 +32,7 @@ enum Batch {
     /// Frames with their offsets.
     Frames(Vec<(u64, Frame)>),
     /// Requests the first misfit.
-    Settle(SyncSender<Option<Misfit>>),
+    Settle(SyncSender<Option<ReplayError>>),
 }
 
 /// The sending end, for recovery.
@@ -83,13 +83,13 @@ impl Applier {
     }
 
     /// Waits until everything added is applied, or returns the first misfit.
-    pub(crate) fn settle(&mut self) -> Result<(), Misfit> {
+    pub(crate) fn settle(&mut self) -> Result<(), ReplayError> {
         self.flush();
-        let (reply, answer) = sync_channel(1);
+        let (reply, response) = sync_channel(1);
         self.send(Batch::Settle(reply));
         let panicked =
-            || Misfit { offset: 0, reason: "the thread that applies it panicked".into() };
-        answer.recv().unwrap_or_else(|_| Some(panicked())).map_or(Ok(()), Err)
+            || ReplayError { offset: 0, reason: "the thread that applies it panicked".into() };
+        response.recv().unwrap_or_else(|_| Some(panicked())).map_or(Ok(()), Err)
     }
 
     fn count(&mut self, bytes: usize) {
@@ -132,11 +132,11 @@ fn apply(replay: &mut dyn Replay, batches: &Receiver<Batch>) {
             Batch::Items(_) | Batch::Frames(_) if misfit.is_some() => {}
             Batch::Items(items) => {
                 let fit = items.into_iter().try_for_each(|item| replay.item(item));
-                misfit = fit.err().map(|reason| Misfit { offset: 0, reason });
+                misfit = fit.err().map(|reason| ReplayError { offset: 0, reason });
             }
             Batch::Frames(frames) => {
                 let fit = frames.into_iter().try_for_each(|(offset, frame)| {
-                    replay.frame(frame).map_err(|reason| Misfit { offset, reason })
+                    replay.frame(frame).map_err(|reason| ReplayError { offset, reason })
                 });
                 misfit = fit.err();
             }
@@ -154,13 +154,13 @@ mod tests {
 
     /// Rejects one sequence number.
     #[derive(Default)]
-    struct Picky {
-        refused: u64,
+    struct RejectingReplay {
+        rejected: u64,
         applied: Vec<u64>,
         restarts: u32,
     }
 
-    impl Replay for Picky {
+    impl Replay for RejectingReplay {
         fn restart(&mut self) {
             self.applied.clear();
             self.restarts += 1;
@@ -171,7 +171,7 @@ mod tests {
         }
 
         fn frame(&mut self, frame: Frame) -> Result<(), String> {
-            if frame.sequence == self.refused {
+            if frame.sequence == self.rejected {
                 return Err("it does not fit".into());
             }
             self.applied.push(frame.sequence);
@@ -189,7 +189,7 @@ mod tests {
 
     #[test]
     fn the_first_misfit_is_reported_with_its_offset_and_nothing_after_it_is_applied() {
-        let mut picky = Picky { refused: 40, ..Picky::default() };
+        let mut picky = RejectingReplay { rejected: 40, ..RejectingReplay::default() };
         let offset = Applier::run(&mut picky, |applier| {
             feed(applier, 0..90);
             Ok(applier.settle().unwrap_err().offset)
@@ -200,7 +200,7 @@ mod tests {
 
     #[test]
     fn all_is_applied_when_it_is_settled_and_forgotten_by_a_restart() {
-        let mut picky = Picky { refused: 20, ..Picky::default() };
+        let mut picky = RejectingReplay { rejected: 20, ..RejectingReplay::default() };
         Applier::run(&mut picky, |applier| {
             feed(applier, 0..30);
             applier.restart();

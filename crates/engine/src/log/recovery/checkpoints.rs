@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{Recovered, Recovery, fresh};
 use crate::entry::DumpItem;
 use crate::error::OpenError;
-use crate::format::{FileHeader, FileKind, VERSION_WITH_PLACES};
+use crate::format::{FileHeader, FileKind, VERSION_WITH_POINTERS};
 use crate::log::checkpoint;
 use crate::log::directories::{Listing, read_header};
 use crate::log::segment::SegmentFile;
@@ -51,7 +51,7 @@ impl Recovery<'_> {
         for sequence in &listing.checkpoints {
             let path = self.dirs.checkpoint_path(*sequence);
             let header = read_header(&*self.dirs.open(&path)?, &path, FileKind::Checkpoint);
-            if !header.is_ok_and(|header| header.version < VERSION_WITH_PLACES) {
+            if !header.is_ok_and(|header| header.version < VERSION_WITH_POINTERS) {
                 return Ok(());
             }
         }
@@ -72,7 +72,7 @@ impl Recovery<'_> {
             Err(error) => return Err(error),
         };
         self.check_ids(&header, path)?;
-        self.has_places = header.version >= VERSION_WITH_PLACES;
+        self.has_pointers = header.version >= VERSION_WITH_POINTERS;
         let damage = match self.read_dump(&*file, path, &header) {
             Ok(()) if self.recovered.checkpoint_sequence == sequence => return Ok(None),
             Ok(()) => OpenError::corrupt(

@@ -11,7 +11,7 @@ mod frames;
 
 use std::path::{Path, PathBuf};
 
-use self::applier::{Applier, Misfit};
+use self::applier::{Applier, ReplayError};
 use super::directories::{Directories, Listing};
 use super::segment::{ActiveSegment, SegmentFile};
 use super::shared::SegmentEntry;
@@ -32,7 +32,7 @@ pub(crate) struct Opened {
     /// Length of the loaded checkpoint.
     pub(crate) dump_bytes: u64,
     /// Whether its values are in files.
-    pub(crate) has_places: bool,
+    pub(crate) has_pointers: bool,
     /// Length of the replayed frames.
     pub(crate) replayed_bytes: u64,
     pub(crate) recovered: Recovered,
@@ -92,7 +92,7 @@ fn recover(
         ids: StoreIds { cluster_id, ..ids },
         applier,
         dump_bytes: 0,
-        has_places: false,
+        has_pointers: false,
         replayed_bytes: 0,
         recovered: fresh(),
     };
@@ -153,7 +153,7 @@ struct Recovery<'a> {
     ids: StoreIds,
     applier: &'a mut Applier,
     dump_bytes: u64,
-    has_places: bool,
+    has_pointers: bool,
     replayed_bytes: u64,
     recovered: Recovered,
 }
@@ -162,7 +162,7 @@ impl Recovery<'_> {
     /// Waits until everything read from a file is applied.
     fn settle(&mut self, path: &Path) -> Result<(), OpenError> {
         let settled = self.applier.settle();
-        settled.map_err(|Misfit { offset, reason }| OpenError::corrupt(path, offset, &reason))
+        settled.map_err(|ReplayError { offset, reason }| OpenError::corrupt(path, offset, &reason))
     }
 
     fn check_ids(&self, header: &FileHeader, path: &Path) -> Result<(), OpenError> {
@@ -198,7 +198,7 @@ impl Recovery<'_> {
             segments: entries,
             checkpoints,
             dump_bytes: self.dump_bytes,
-            has_places: self.has_places,
+            has_pointers: self.has_pointers,
             replayed_bytes: self.replayed_bytes,
             recovered: self.recovered,
         })

@@ -11,7 +11,7 @@ use decube_engine::{
 
 /// A change of a key; without a value it is a delete.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Happened {
+pub(crate) struct KeyChange {
     pub(crate) key: Vec<u8>,
     pub(crate) at: i64,
     pub(crate) sub: usize,
@@ -32,11 +32,11 @@ pub(crate) struct Reference {
     pub(crate) revision: i64,
     pub(crate) compacted: i64,
     pub(crate) now_s: i64,
-    pub(crate) happened: Vec<Happened>,
+    pub(crate) happened: Vec<KeyChange>,
     pub(crate) leases: BTreeMap<i64, Lease>,
 }
 
-type Refused = &'static str;
+type Rejection = &'static str;
 
 impl Reference {
     pub(crate) fn new() -> Self {
@@ -48,9 +48,9 @@ impl Reference {
             Command::Put(put) => self.put_alone(put),
             Command::DeleteRange(delete) => {
                 let mut write = self.begin();
-                let answer = self.delete(&mut write, delete);
+                let response = self.delete(&mut write, delete);
                 self.end(&write);
-                Ok(answer)
+                Ok(response)
             }
             Command::Txn(txn) => self.txn_alone(txn),
             Command::Compact(revision) => self.compact(revision.0),
@@ -59,7 +59,7 @@ impl Reference {
             Command::LeaseKeepAlive { id } => Ok(self.keep_alive(id.0)),
             Command::Alarm { .. } | Command::Auth(_) => unreachable!("the model has no alarms"),
         };
-        result.unwrap_or_else(|refused| format!("refused {refused}"))
+        result.unwrap_or_else(|rejected| format!("refused {rejected}"))
     }
 
     /// Advances the time. Leases expire in order.
@@ -82,12 +82,12 @@ impl Reference {
         over.min_by_key(|(id, lease)| (lease.deadline_s, **id)).map(|(id, _)| *id)
     }
 
-    pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<&Happened> {
+    pub(crate) fn at(&self, key: &[u8], revision: i64) -> Option<&KeyChange> {
         let last = self.happened.iter().rev().find(|h| h.key == key && h.at <= revision);
         last.filter(|happened| happened.value.is_some())
     }
 
-    pub(crate) fn range(&self, range: &KeyRange, revision: i64) -> Vec<&Happened> {
+    pub(crate) fn range(&self, range: &KeyRange, revision: i64) -> Vec<&KeyChange> {
         let mut keys: Vec<&Vec<u8>> = self.happened.iter().map(|h| &h.key).collect();
         keys.sort();
         keys.dedup();
@@ -97,9 +97,9 @@ impl Reference {
 
     /// The history after a compaction: all later changes and, for each key that existed at that
     /// revision, its last earlier change. For a key that was deleted exactly there, the delete.
-    pub(crate) fn kept(&self) -> impl Iterator<Item = &Happened> {
+    pub(crate) fn kept(&self) -> impl Iterator<Item = &KeyChange> {
         self.happened.iter().filter(|happened| {
-            let later = |h: &&Happened| h.key == happened.key && h.order() > happened.order();
+            let later = |h: &&KeyChange| h.key == happened.key && h.order() > happened.order();
             let current = !self.happened.iter().filter(later).any(|h| h.at <= self.compacted);
             let gone = happened.value.is_none() && happened.at < self.compacted;
             happened.at > self.compacted || (current && !gone)
@@ -107,11 +107,11 @@ impl Reference {
     }
 
     pub(crate) fn read(&self, request: &RangeRequest) -> String {
-        let wanted = request.revision.0;
-        if wanted > self.revision {
+        let requested = request.revision.0;
+        if requested > self.revision {
             return "refused FutureRevision".into();
         }
-        if wanted > 0 && wanted < self.compacted {
+        if requested > 0 && requested < self.compacted {
             return "refused Compacted".into();
         }
         self.read_at(request, self.revision)
@@ -140,13 +140,13 @@ impl Reference {
         found.retain(|h| {
             bounded(h.create, request.min_create_revision, request.max_create_revision)
         });
-        let number = |h: &&Happened| match request.sort_target {
+        let number = |h: &&KeyChange| match request.sort_target {
             SortTarget::Version => h.version,
             SortTarget::CreateRevision => h.create,
             SortTarget::ModRevision => h.at,
             SortTarget::Key | SortTarget::Value => 0,
         };
-        let order = |a: &&Happened, b: &&Happened| match request.sort_target {
+        let order = |a: &&KeyChange, b: &&KeyChange| match request.sort_target {
             SortTarget::Key => a.key.cmp(&b.key),
             SortTarget::Value => a.value.cmp(&b.value),
             _ => number(a).cmp(&number(b)),
@@ -162,7 +162,7 @@ impl Reference {
         if request.count_only {
             found.clear();
         }
-        let records: Vec<String> = found.into_iter().map(Happened::text).collect();
+        let records: Vec<String> = found.into_iter().map(KeyChange::text).collect();
         format!("range @{current} count {count} more {more} {records:?}")
     }
 
@@ -176,16 +176,16 @@ impl Reference {
         }
     }
 
-    fn put_alone(&mut self, put: &PutRequest) -> Result<String, Refused> {
+    fn put_alone(&mut self, put: &PutRequest) -> Result<String, Rejection> {
         check_put_form(put)?;
         self.check_put(put)?;
         let mut writing = self.begin();
-        let answer = self.put(&mut writing, put);
+        let response = self.put(&mut writing, put);
         self.end(&writing);
-        Ok(answer)
+        Ok(response)
     }
 
-    fn check_put(&self, put: &PutRequest) -> Result<(), Refused> {
+    fn check_put(&self, put: &PutRequest) -> Result<(), Rejection> {
         if put.lease.0 != 0 && !self.leases.contains_key(&put.lease.0) {
             return Err("LeaseNotFound");
         }
@@ -203,7 +203,7 @@ impl Reference {
             Some(kept) if put.ignore_value => kept.value.clone().unwrap_or_default(),
             _ => put.value.to_vec(),
         };
-        self.happened.push(Happened {
+        self.happened.push(KeyChange {
             key: put.key.to_vec(),
             at: writing.revision,
             sub: writing.subs,
@@ -219,9 +219,9 @@ impl Reference {
 
     fn delete(&mut self, writing: &mut Writing, delete: &DeleteRangeRequest) -> String {
         let now = self.range(&delete.range, writing.revision);
-        let gone: Vec<Happened> = now.into_iter().cloned().collect();
+        let gone: Vec<KeyChange> = now.into_iter().cloned().collect();
         for before in &gone {
-            self.happened.push(Happened {
+            self.happened.push(KeyChange {
                 key: before.key.clone(),
                 at: writing.revision,
                 sub: writing.subs,
@@ -234,11 +234,11 @@ impl Reference {
         }
         let current = writing.current();
         let texts: Vec<String> =
-            gone.iter().filter(|_| delete.prev_kv).map(Happened::text).collect();
+            gone.iter().filter(|_| delete.prev_kv).map(KeyChange::text).collect();
         format!("delete @{current} {} {texts:?}", gone.len())
     }
 
-    fn compact(&mut self, revision: i64) -> Result<String, Refused> {
+    fn compact(&mut self, revision: i64) -> Result<String, Rejection> {
         if revision <= self.compacted {
             return Err("Compacted");
         }
@@ -249,7 +249,7 @@ impl Reference {
         Ok(format!("compact @{}", self.revision))
     }
 
-    fn grant(&mut self, id: i64, ttl_s: i64) -> Result<String, Refused> {
+    fn grant(&mut self, id: i64, ttl_s: i64) -> Result<String, Rejection> {
         if self.leases.contains_key(&id) {
             return Err("LeaseExists");
         }
@@ -258,7 +258,7 @@ impl Reference {
         Ok(format!("grant {id} {ttl_s} @{}", self.revision))
     }
 
-    fn revoke(&mut self, id: i64) -> Result<String, Refused> {
+    fn revoke(&mut self, id: i64) -> Result<String, Rejection> {
         self.leases.remove(&id).ok_or("LeaseNotFound")?;
         let mut writing = self.begin();
         for key in self.lease_keys(id) {
@@ -297,7 +297,7 @@ impl Writing {
     }
 }
 
-impl Happened {
+impl KeyChange {
     fn order(&self) -> (i64, usize) {
         (self.at, self.sub)
     }
@@ -327,7 +327,7 @@ pub(crate) fn contains(range: &KeyRange, key: &[u8]) -> bool {
     }
 }
 
-fn check_put_form(put: &PutRequest) -> Result<(), Refused> {
+fn check_put_form(put: &PutRequest) -> Result<(), Rejection> {
     match put {
         _ if put.ignore_value && !put.value.is_empty() => Err("ValueProvided"),
         _ if put.ignore_lease && put.lease.0 != 0 => Err("LeaseProvided"),

@@ -4,10 +4,10 @@ use std::fmt::Write;
 
 use decube_engine::{Compare, CompareOperator, CompareTarget, KeyRange, Operation, TxnRequest};
 
-use super::{Happened, Reference, Refused, Writing, check_put_form, contains};
+use super::{KeyChange, Reference, Rejection, Writing, check_put_form, contains};
 
 impl Reference {
-    pub(super) fn txn_alone(&mut self, txn: &TxnRequest) -> Result<String, Refused> {
+    pub(super) fn txn_alone(&mut self, txn: &TxnRequest) -> Result<String, Rejection> {
         check_txn_form(txn)?;
         writes_of(&txn.success)?;
         writes_of(&txn.failure)?;
@@ -21,13 +21,13 @@ impl Reference {
         Ok(text)
     }
 
-    fn check_txn(&self, txn: &TxnRequest, deleted: &mut Vec<KeyRange>) -> Result<(), Refused> {
+    fn check_txn(&self, txn: &TxnRequest, deleted: &mut Vec<KeyRange>) -> Result<(), Rejection> {
         for operation in self.branch(txn) {
             match operation {
                 Operation::Range(range) => match range.revision.0 {
                     0 => {}
-                    wanted if wanted > self.revision => return Err("FutureRevision"),
-                    wanted if wanted < self.compacted => return Err("Compacted"),
+                    expected if expected > self.revision => return Err("FutureRevision"),
+                    expected if expected < self.compacted => return Err("Compacted"),
                     _ => {}
                 },
                 Operation::Put(put) => {
@@ -73,16 +73,16 @@ impl Reference {
     }
 }
 
-fn holds(compare: &Compare, found: Option<&Happened>) -> bool {
-    let number = |of: fn(&Happened) -> i64| found.map_or(0, of);
+fn holds(compare: &Compare, found: Option<&KeyChange>) -> bool {
+    let number = |of: fn(&KeyChange) -> i64| found.map_or(0, of);
     let order = match &compare.target {
-        CompareTarget::Version(wanted) => number(|h| h.version).cmp(wanted),
-        CompareTarget::CreateRevision(wanted) => number(|h| h.create).cmp(wanted),
-        CompareTarget::ModRevision(wanted) => number(|h| h.at).cmp(wanted),
-        CompareTarget::Lease(wanted) => number(|h| h.lease).cmp(wanted),
-        CompareTarget::Value(wanted) => {
+        CompareTarget::Version(expected) => number(|h| h.version).cmp(expected),
+        CompareTarget::CreateRevision(expected) => number(|h| h.create).cmp(expected),
+        CompareTarget::ModRevision(expected) => number(|h| h.at).cmp(expected),
+        CompareTarget::Lease(expected) => number(|h| h.lease).cmp(expected),
+        CompareTarget::Value(expected) => {
             let Some(value) = found.and_then(|h| h.value.as_deref()) else { return false };
-            value.cmp(wanted.as_ref())
+            value.cmp(expected.as_ref())
         }
     };
     match compare.operator {
@@ -94,7 +94,7 @@ fn holds(compare: &Compare, found: Option<&Happened>) -> bool {
     }
 }
 
-fn check_txn_form(txn: &TxnRequest) -> Result<(), Refused> {
+fn check_txn_form(txn: &TxnRequest) -> Result<(), Rejection> {
     for operation in txn.success.iter().chain(&txn.failure) {
         match operation {
             Operation::Put(put) => check_put_form(put)?,
@@ -108,7 +108,7 @@ fn check_txn_form(txn: &TxnRequest) -> Result<(), Refused> {
 /// The keys put and ranges deleted in one branch, or an error if a key is written twice.
 type Writes = (Vec<Vec<u8>>, Vec<KeyRange>);
 
-fn writes_of(operations: &[Operation]) -> Result<Writes, Refused> {
+fn writes_of(operations: &[Operation]) -> Result<Writes, Rejection> {
     let literally = |range: &KeyRange, key: &[u8]| match range.end.as_ref() {
         [] => key == range.key,
         end => range.key.as_ref() <= key && key < end,

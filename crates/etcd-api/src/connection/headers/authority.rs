@@ -12,7 +12,7 @@
 
 use http::uri::Authority;
 
-use super::block::{Found, find_authority};
+use super::block::{SearchResult, find_authority};
 use super::huffman;
 use crate::connection::frames::{FrameHead, PADDED, WITH_PRIORITY};
 
@@ -24,14 +24,14 @@ pub(super) fn fix_authority(head: FrameHead, payload: &mut [u8]) -> bool {
     let is_whole = payload.len() >= head.payload_bytes as usize;
     let Some(fragment) = fragment(head, payload) else { return is_whole };
     match find_authority(fragment) {
-        Found::Authority(literal) => {
+        SearchResult::Authority(literal) => {
             if let Some(value) = fragment.get_mut(literal.at) {
                 replace(value, literal.is_huffman);
             }
             true
         }
-        Found::Nothing => true,
-        Found::Cut => is_whole,
+        SearchResult::Nothing => true,
+        SearchResult::Cut => is_whole,
     }
 }
 

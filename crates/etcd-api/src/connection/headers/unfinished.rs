@@ -22,13 +22,13 @@ const TRAILER_BYTES_MAX: u32 = 256;
 
 /// The limits that all connections of a worker share.
 pub(in crate::connection) struct HeaderRoom {
-    places: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     timeout: Duration,
 }
 
 impl HeaderRoom {
-    pub(in crate::connection) fn new(places: usize, timeout: Duration) -> Self {
-        Self { places: Arc::new(Semaphore::new(places)), timeout }
+    pub(in crate::connection) fn new(permits: usize, timeout: Duration) -> Self {
+        Self { permits: Arc::new(Semaphore::new(permits)), timeout }
     }
 }
 
@@ -36,12 +36,12 @@ impl HeaderRoom {
 pub(super) struct Unfinished {
     room: Arc<HeaderRoom>,
     last_stream: u32,
-    begun: Option<Begun>,
+    begun: Option<PartialHeaders>,
 }
 
 /// Headers that continue in another frame.
-struct Begun {
-    _place: OwnedSemaphorePermit,
+struct PartialHeaders {
+    _permit: OwnedSemaphorePermit,
     late: Pin<Box<Sleep>>,
 }
 
@@ -63,10 +63,10 @@ impl Unfinished {
         if ends {
             self.begun = None;
         } else if self.begun.is_none() {
-            let place = Arc::clone(&self.room.places).try_acquire_owned();
-            let place = place.map_err(|_full| io::Error::other("too many unfinished headers"))?;
+            let permit = Arc::clone(&self.room.permits).try_acquire_owned();
+            let permit = permit.map_err(|_full| io::Error::other("too many unfinished headers"))?;
             let late = Box::pin(sleep(self.room.timeout));
-            self.begun = Some(Begun { _place: place, late });
+            self.begun = Some(PartialHeaders { _permit: permit, late });
         }
         Ok(())
     }
@@ -91,8 +91,8 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_secs(60);
 
-    fn room(places: usize) -> Arc<HeaderRoom> {
-        Arc::new(HeaderRoom::new(places, PATIENCE))
+    fn room(permits: usize) -> Arc<HeaderRoom> {
+        Arc::new(HeaderRoom::new(permits, PATIENCE))
     }
 
     fn head(kind: u8, flags: u8, stream: u32) -> FrameHead {
@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn headers_in_several_frames_take_a_place_until_they_are_complete() {
+    async fn headers_in_several_frames_hold_a_permit_until_they_are_complete() {
         let room = room(1);
         let (mut first, mut second) =
             (Unfinished::new(Arc::clone(&room)), Unfinished::new(Arc::clone(&room)));

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn invalid_messages_are_refused() {
+    fn invalid_messages_are_rejected() {
         for message in [&b"\0\0"[..], b"\x0e", b"\x0f", b"\x0c", b"\x0a\x05k", b"\x0b", b"\x18\xff"]
         {
             assert_eq!(without("etcdserverpb.RangeRequest", message), None, "{message:x?}");

@@ -149,7 +149,7 @@ fn certificate(page: &mut Page, tls: &ServerTls) {
         "decube_tls_certificate_refused",
         Gauge,
         "Whether the certificate files hold something else, which cannot be used.",
-        u8::from(status.refused.is_some()),
+        u8::from(status.rejected.is_some()),
     );
     page.metric(
         "decube_tls_handshake_failures_total",

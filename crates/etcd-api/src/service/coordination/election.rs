@@ -23,15 +23,15 @@ pub(crate) async fn campaign(
     let lease = steps.lease(request.lease).await?;
     let prefix = prefix(&request.name);
     let key = key(&prefix, lease);
-    let answer = steps
+    let response = steps
         .txn(pb::TxnRequest {
             compare: vec![was_created_at(&key, 0)],
             success: vec![put(&key, request.value.clone(), lease)],
             failure: vec![operation(pb::request_op::Request::RequestRange(get(&key)))],
         })
         .await?;
-    let existing = first_key(&answer, 0);
-    let header = answer.header;
+    let existing = first_key(&response, 0);
+    let header = response.header;
     let rev = existing.map_or_else(|| revision(header.as_ref()), KeyValue::create_revision);
     let leader = LeaderKey { name: request.name, key: key.clone(), rev, lease };
     let mut candidate = Candidate::new(steps, &key, rev);
@@ -63,8 +63,12 @@ async fn set_value(
         success: vec![put(&leader.key, value, lease)],
         failure: Vec::new(),
     };
-    let answer = steps.txn(request).await?;
-    if answer.succeeded { Ok(answer.header) } else { Err(Status::unknown("election: not leader")) }
+    let response = steps.txn(request).await?;
+    if response.succeeded {
+        Ok(response.header)
+    } else {
+        Err(Status::unknown("election: not leader"))
+    }
 }
 
 /// The current leader.
@@ -72,9 +76,9 @@ pub(crate) async fn leader(
     steps: Steps<'_>,
     request: LeaderRequest,
 ) -> Result<LeaderResponse, Status> {
-    let answer = steps.range(oldest(&prefix(&request.name))).await?;
-    match answer.kvs.into_iter().next() {
-        Some(leader) => Ok(LeaderResponse { header: answer.header, kv: Some(leader) }),
+    let response = steps.range(oldest(&prefix(&request.name))).await?;
+    match response.kvs.into_iter().next() {
+        Some(leader) => Ok(LeaderResponse { header: response.header, kv: Some(leader) }),
         None => Err(Status::unknown("election: no leader")),
     }
 }
@@ -86,8 +90,8 @@ pub(crate) async fn resign(
 ) -> Result<ResignResponse, Status> {
     let leader = request.leader.ok_or_else(leader_missing)?;
     steps.lease(leader.lease).await?;
-    let answer = steps.txn(delete(&leader.key, leader.rev)).await?;
-    Ok(ResignResponse { header: answer.header })
+    let response = steps.txn(delete(&leader.key, leader.rev)).await?;
+    Ok(ResignResponse { header: response.header })
 }
 
 fn leader_missing() -> Status {

@@ -17,19 +17,19 @@ pub(crate) async fn lock(steps: Steps<'_>, request: LockRequest) -> Result<LockR
     let prefix = prefix(&request.name);
     let key = key(&prefix, lease);
     let owner = operation(Request::RequestRange(oldest(&prefix)));
-    let answer = steps
+    let response = steps
         .txn(pb::TxnRequest {
             compare: vec![was_created_at(&key, 0)],
             success: vec![put(&key, Bytes::new(), lease), owner.clone()],
             failure: vec![operation(Request::RequestRange(get(&key))), owner],
         })
         .await?;
-    let created = match first_key(&answer, 0) {
+    let created = match first_key(&response, 0) {
         Some(existing) => existing.create_revision(),
-        None => revision(answer.header.as_ref()),
+        None => revision(response.header.as_ref()),
     };
-    if first_key(&answer, 1).is_none_or(|owner| owner.create_revision() == created) {
-        return Ok(LockResponse { header: answer.header, key });
+    if first_key(&response, 1).is_none_or(|owner| owner.create_revision() == created) {
+        return Ok(LockResponse { header: response.header, key });
     }
     Candidate::new(steps, &key, created).wait(&prefix).await?;
     // The lease may have ended during the wait.
@@ -45,6 +45,6 @@ pub(crate) async fn unlock(
     steps: Steps<'_>,
     request: UnlockRequest,
 ) -> Result<UnlockResponse, Status> {
-    let answer = steps.delete(request.key).await?;
-    Ok(UnlockResponse { header: answer.header })
+    let response = steps.delete(request.key).await?;
+    Ok(UnlockResponse { header: response.header })
 }

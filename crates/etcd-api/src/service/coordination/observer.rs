@@ -46,9 +46,9 @@ pub(crate) async fn observe(
     });
     let prefix = match request {
         Ok(request) => prefix(&request.name),
-        Err(refused) => {
-            open.end(refused.code());
-            return grpc::error_response(refused);
+        Err(rejected) => {
+            open.end(rejected.code());
+            return grpc::error_response(rejected);
         }
     };
     let (leader, queued) = (None, VecDeque::new());
@@ -79,16 +79,16 @@ impl Observer {
 
     async fn next_leader(&mut self) -> Result<LeaderResponse, Status> {
         loop {
-            if let Some(answer) = self.queued.pop_front() {
-                return Ok(answer);
+            if let Some(reply) = self.queued.pop_front() {
+                return Ok(reply);
             }
             let steps =
                 Steps { store: &self.store, caller: &self.caller, draining: &self.draining };
             let Some(watched) = &mut self.leader else {
-                let (answer, key) = elected(steps, &self.prefix).await?;
-                let from = revision(answer.header.as_ref()) + 1;
+                let (reply, key) = elected(steps, &self.prefix).await?;
+                let from = revision(reply.header.as_ref()) + 1;
                 self.leader = Some(Watched::new(steps, key, Bytes::new(), from)?);
-                return Ok(answer);
+                return Ok(reply);
             };
             let (revision, events) = watched.next(steps).await?;
             // The caller's permissions may have changed.

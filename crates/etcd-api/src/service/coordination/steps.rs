@@ -68,7 +68,7 @@ impl Steps<'_> {
                 Err(status)
                     if status.message() == outdated.message()
                         && engine.auth().revision() != revision => {}
-                answer => return answer.map_err(|status| refused(&status)),
+                response => return response.map_err(|status| rejected(&status)),
             }
         }
     }
@@ -79,14 +79,14 @@ impl Steps<'_> {
             return Ok(id);
         }
         let request = pb::LeaseGrantRequest { id, ttl: LEASE_TTL_S };
-        let lease = service::lease_grant(self.store, request).await.map_err(|s| refused(&s))?;
+        let lease = service::lease_grant(self.store, request).await.map_err(|s| rejected(&s))?;
         Ok(lease.id)
     }
 }
 
 /// As in etcd, an error of a step has no code of its own. "Unavailable" stays, so that clients try
 /// another server.
-fn refused(status: &Status) -> Status {
+fn rejected(status: &Status) -> Status {
     let code = if status.code() == Code::Unavailable { Code::Unavailable } else { Code::Unknown };
     Status::new(code, status.message())
 }
@@ -158,8 +158,8 @@ pub(super) fn operation(request: Request) -> pb::RequestOp {
 }
 
 /// The first key that an operation of a transaction returned.
-pub(super) fn first_key(answer: &pb::TxnResponse, operation: usize) -> Option<&KeyValue> {
-    match answer.responses.get(operation)?.response.as_ref()? {
+pub(super) fn first_key(response: &pb::TxnResponse, operation: usize) -> Option<&KeyValue> {
+    match response.responses.get(operation)?.response.as_ref()? {
         pb::response_op::Response::ResponseRange(range) => range.kvs.first(),
         _ => None,
     }

@@ -10,7 +10,7 @@ use decube_engine::{Error, Events, KeyRange, Revision, WatchItem, WatchRequest, 
 use tonic::Status;
 
 use super::steps::Steps;
-use crate::inbox::StreamBell;
+use crate::inbox::StreamWaker;
 use crate::status;
 
 /// Bytes of events taken from the engine at once.
@@ -19,26 +19,26 @@ const TAKE_BYTES_MAX: usize = 64 << 10;
 /// A watched key or range.
 pub(super) struct Watched {
     watchers: WatchStream,
-    bell: Arc<StreamBell>,
+    stream_waker: Arc<StreamWaker>,
     taken: VecDeque<WatchItem>,
 }
 
 impl Watched {
     /// Watches from this revision on; an empty `end` means one key.
     pub(super) fn new(steps: Steps<'_>, key: Bytes, end: Bytes, from: i64) -> Result<Self, Status> {
-        let (watchers, bell) = steps.store.watch_stream()?;
+        let (watchers, stream_waker) = steps.store.watch_stream()?;
         let range = KeyRange { key, end };
         let request = WatchRequest { range, start_revision: Revision(from), ..Default::default() };
-        let refused = |error: decube_engine::WatchRefused| Status::unknown(error.to_string());
-        watchers.create(request).map_err(refused)?;
-        Ok(Self { watchers, bell, taken: VecDeque::new() })
+        let rejected = |error: decube_engine::WatchRejection| Status::unknown(error.to_string());
+        watchers.create(request).map_err(rejected)?;
+        Ok(Self { watchers, stream_waker, taken: VecDeque::new() })
     }
 
     /// The next events, with the store's revision.
     pub(super) async fn next(&mut self, steps: Steps<'_>) -> Result<(Revision, Events), Status> {
         let item = poll_fn(|context| {
             if self.taken.is_empty() {
-                self.bell.arm(context);
+                self.stream_waker.arm(context);
                 self.taken.extend(self.watchers.take(TAKE_BYTES_MAX));
             }
             self.taken.pop_front().map_or(Poll::Pending, Poll::Ready)
@@ -51,7 +51,7 @@ impl Watched {
         match item {
             WatchItem::Events { revision, events, .. } => Ok((revision, events)),
             WatchItem::Compacted { .. } => Err(Status::unknown(status::COMPACTED)),
-            WatchItem::Latched { reason } => Err(status::refusal(&Error::Latched { reason })),
+            WatchItem::Latched { reason } => Err(status::rejection(&Error::Latched { reason })),
             WatchItem::Closed | WatchItem::Progress { .. } => Err(status::stopped()),
         }
     }

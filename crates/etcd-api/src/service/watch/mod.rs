@@ -20,7 +20,7 @@ pub(crate) use self::fragment::split;
 pub(crate) use self::outgoing::Outgoing;
 pub(crate) use self::progress::ProgressNotices;
 use self::stream::WatchResponses;
-pub(crate) use self::stream::refusal;
+pub(crate) use self::stream::rejection;
 use crate::access::Caller;
 use crate::grpc::{self, Messages, ReplyBody, RequestBody};
 use crate::metrics::OpenStream;

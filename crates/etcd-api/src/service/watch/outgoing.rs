@@ -121,8 +121,8 @@ impl Outgoing {
     /// Writes the prefix.
     fn end(&mut self, begin: usize, call: Call<'_>) -> Result<(), Status> {
         let prefix = grpc::prefix(self.piece.len() - begin - PREFIX_BYTES, call)?;
-        if let Some(place) = self.piece.get_mut(begin..begin + PREFIX_BYTES) {
-            place.copy_from_slice(&prefix);
+        if let Some(target) = self.piece.get_mut(begin..begin + PREFIX_BYTES) {
+            target.copy_from_slice(&prefix);
         }
         Ok(())
     }

@@ -19,7 +19,7 @@ use tokio_stream::Stream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 use tonic::{Code, Status};
 
-pub(crate) use self::watchers::refusal;
+pub(crate) use self::watchers::rejection;
 use super::fragment;
 use super::outgoing::Outgoing;
 use super::permitted::PermittedWatchers;
@@ -29,7 +29,7 @@ use super::throttle::Throttle;
 use crate::access::Caller;
 use crate::convert;
 use crate::grpc::{self, MessageStream};
-use crate::inbox::StreamBell;
+use crate::inbox::StreamWaker;
 use crate::metrics::OpenStream;
 use crate::status;
 use crate::store::Store;
@@ -48,7 +48,7 @@ const RESPONSES_QUEUED_MAX: usize = 64;
 pub(super) struct WatchResponses {
     store: Arc<Store>,
     watchers: WatchStream,
-    bell: Arc<StreamBell>,
+    stream_waker: Arc<StreamWaker>,
     /// `None` once the client sends no more requests; its watchers continue.
     requests: Option<MessageStream>,
     caller: Caller,
@@ -81,7 +81,7 @@ enum Queued {
 impl WatchResponses {
     pub(super) fn new(
         store: Arc<Store>,
-        (watchers, bell): (WatchStream, Arc<StreamBell>),
+        (watchers, stream_waker): (WatchStream, Arc<StreamWaker>),
         requests: MessageStream,
         caller: Caller,
         draining: CancellationToken,
@@ -91,7 +91,7 @@ impl WatchResponses {
         Self {
             store,
             watchers,
-            bell,
+            stream_waker,
             requests: Some(requests),
             caller,
             protected: ProtectedWatchers::default(),
@@ -198,7 +198,7 @@ impl WatchResponses {
                 }
                 WatchItem::Closed => self.closed = Some(status::stopped()),
                 WatchItem::Latched { reason } => {
-                    self.closed = Some(status::refusal(&Error::Latched { reason }));
+                    self.closed = Some(status::rejection(&Error::Latched { reason }));
                 }
             }
         }
@@ -252,7 +252,7 @@ impl WatchResponses {
             }
             self.poll_requests(context)?;
             if self.throttle.poll_ready(context).is_ready() {
-                self.bell.arm(context);
+                self.stream_waker.arm(context);
                 self.take();
             }
             if !self.queued.is_empty() || self.closed.is_some() {

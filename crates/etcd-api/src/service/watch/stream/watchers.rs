@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use decube_engine::{
-    AuthCaller, AuthError, Revision, WatchId, WatchItem, WatchRefused, WatchRequest,
+    AuthCaller, AuthError, Revision, WatchId, WatchItem, WatchRejection, WatchRequest,
 };
 use tonic::Status;
 
@@ -21,15 +21,15 @@ impl WatchResponses {
         let (fragment, progress_notify) = (request.fragment, request.progress_notify);
         let below_root = request.reaches_root().then(|| request.clone());
         if below_root.is_some()
-            && let Err(refused) = self.caller.check(&self.store, &request)
+            && let Err(rejected) = self.caller.check(&self.store, &request)
         {
-            return self.refuse(reason(&refused));
+            return self.reject(reason(&rejected));
         }
         let request = convert::watch(request);
         self.is_for_anyone |= !self.store.engine.auth_is_enabled();
         let user = match self.check_user(&request) {
             Ok(user) => user,
-            Err(refused) => return self.refuse(reason(&refused)),
+            Err(rejected) => return self.reject(reason(&rejected)),
         };
         let range = request.range.clone();
         match self.watchers.create(request) {
@@ -53,7 +53,7 @@ impl WatchResponses {
                     ..Default::default()
                 });
             }
-            Err(refused) => self.refuse(refusal(refused).to_owned()),
+            Err(rejected) => self.reject(rejection(rejected).to_owned()),
         }
     }
 
@@ -69,7 +69,7 @@ impl WatchResponses {
     }
 
     /// Answers a request for a watcher that is not created.
-    fn refuse(&mut self, cancel_reason: String) {
+    fn reject(&mut self, cancel_reason: String) {
         self.reply(pb::WatchResponse {
             header: self.store.header(self.store.engine.revision()),
             watch_id: NO_WATCHER,
@@ -103,8 +103,8 @@ impl WatchResponses {
     pub(super) fn end_protected(&mut self, items: &mut Vec<WatchItem>) {
         let denied = self.protected.denied(self.caller.standing(&self.store));
         ProtectedWatchers::filter(&denied.iter().map(|(id, _)| *id).collect(), items);
-        for (id, refused) in denied {
-            self.cancel(id, reason(&refused));
+        for (id, rejected) in denied {
+            self.cancel(id, reason(&rejected));
         }
     }
 
@@ -123,17 +123,17 @@ impl WatchResponses {
 }
 
 /// The reason for a refused watcher, with etcd's text where etcd has one.
-pub(crate) fn refusal(refused: WatchRefused) -> &'static str {
-    match refused {
-        WatchRefused::EmptyRange => "mvcc: watcher range is empty",
-        WatchRefused::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
-        WatchRefused::NegativeStart => status::COMPACTED,
-        WatchRefused::TooManyWatchers => "etcdserver: too many watchers on one stream",
-        WatchRefused::Closed => "etcdserver: server stopped",
+pub(crate) fn rejection(rejected: WatchRejection) -> &'static str {
+    match rejected {
+        WatchRejection::EmptyRange => "mvcc: watcher range is empty",
+        WatchRejection::DuplicateId => "mvcc: duplicate watch ID provided on the WatchStream",
+        WatchRejection::NegativeStart => status::COMPACTED,
+        WatchRejection::TooManyWatchers => "etcdserver: too many watchers on one stream",
+        WatchRejection::Closed => "etcdserver: server stopped",
     }
 }
 
 /// An error as the reason of a cancelled watcher, in etcd's form.
-fn reason(refused: &Status) -> String {
-    format!("rpc error: code = {:?} desc = {}", refused.code(), refused.message())
+fn reason(rejected: &Status) -> String {
+    format!("rpc error: code = {:?} desc = {}", rejected.code(), rejected.message())
 }

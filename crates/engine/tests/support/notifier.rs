@@ -10,28 +10,28 @@ use super::Notify;
 const PATIENCE: Duration = Duration::from_secs(20);
 
 #[derive(Default)]
-pub(super) struct Bell {
-    rung: Mutex<bool>,
-    ring: Condvar,
+pub(super) struct Notifier {
+    is_notified: Mutex<bool>,
+    changed: Condvar,
 }
 
-impl Notify for Bell {
+impl Notify for Notifier {
     fn notify(&self) {
-        *self.rung.lock() = true;
-        self.ring.notify_all();
+        *self.is_notified.lock() = true;
+        self.changed.notify_all();
     }
 }
 
-impl Bell {
+impl Notifier {
     /// Waits for a notification and clears it. Returns false after a timeout.
     pub(super) fn wait(&self) -> bool {
-        let mut rung = self.rung.lock();
-        while !*rung {
-            if self.ring.wait_for(&mut rung, PATIENCE).timed_out() {
+        let mut is_notified = self.is_notified.lock();
+        while !*is_notified {
+            if self.changed.wait_for(&mut is_notified, PATIENCE).timed_out() {
                 return false;
             }
         }
-        *rung = false;
+        *is_notified = false;
         true
     }
 }

@@ -19,49 +19,49 @@ use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
 type Make<V> = Box<dyn Fn(RootCertStore) -> Option<Arc<V>> + Send + Sync>;
 
 /// Makes verifiers that trust certificates issued by a valid authority.
-pub(crate) struct Authorities<V: ?Sized> {
-    all: Vec<Authority>,
+pub(crate) struct CaBundle<V: ?Sized> {
+    all: Vec<CaCertificate>,
     make: Make<V>,
     /// The verifier for all authorities, for the usual case that all are valid.
     of_all: Option<Arc<V>>,
 }
 
-struct Authority {
+struct CaCertificate {
     certificate: CertificateDer<'static>,
     /// In seconds since the epoch.
     valid: RangeInclusive<u64>,
 }
 
-impl<V: ?Sized> Authorities<V> {
+impl<V: ?Sized> CaBundle<V> {
     /// Selects the certificates that belong to authorities.
     pub(crate) fn among(certificates: &[CertificateDer<'static>], make: Make<V>) -> Self {
-        let all: Vec<_> = certificates.iter().filter_map(Authority::read).collect();
+        let all: Vec<_> = certificates.iter().filter_map(CaCertificate::read).collect();
         let of_all = make(store(&all));
         Self { all, make, of_all }
     }
 
     /// The verifier for the authorities that are valid at this time.
     pub(crate) fn at(&self, now: UnixTime) -> Option<Arc<V>> {
-        let is_valid = |authority: &&Authority| authority.valid.contains(&now.as_secs());
-        if self.all.iter().all(|authority| is_valid(&authority)) {
+        let is_valid = |ca: &&CaCertificate| ca.valid.contains(&now.as_secs());
+        if self.all.iter().all(|ca| is_valid(&ca)) {
             return self.of_all.clone();
         }
         (self.make)(store(self.all.iter().filter(is_valid)))
     }
 }
 
-impl<V: ?Sized> fmt::Debug for Authorities<V> {
+impl<V: ?Sized> fmt::Debug for CaBundle<V> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authorities").field("count", &self.all.len()).finish_non_exhaustive()
+        f.debug_struct("CaBundle").field("count", &self.all.len()).finish_non_exhaustive()
     }
 }
 
-impl Authority {
+impl CaCertificate {
     /// `None` if it may not issue certificates. Versions before 3 have no CA flag: they may.
     fn read(der: &CertificateDer<'static>) -> Option<Self> {
         let read = CertificateInner::<Raw>::from_der(der).ok()?;
         let read = read.tbs_certificate();
-        let is_authority = match read.get_extension::<BasicConstraints>().ok()? {
+        let is_ca = match read.get_extension::<BasicConstraints>().ok()? {
             Some((_, constraints)) => constraints.ca,
             None => read.version() != Version::V3,
         };
@@ -70,15 +70,13 @@ impl Authority {
         let validity = read.validity();
         let valid = validity.not_before.to_unix_duration().as_secs()
             ..=validity.not_after.to_unix_duration().as_secs();
-        (is_authority && signs).then(|| Self { certificate: der.clone(), valid })
+        (is_ca && signs).then(|| Self { certificate: der.clone(), valid })
     }
 }
 
-fn store<'a>(authorities: impl IntoIterator<Item = &'a Authority>) -> RootCertStore {
+fn store<'a>(cas: impl IntoIterator<Item = &'a CaCertificate>) -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    // All of them can be parsed: `Contents::authorities` checked that.
-    roots.add_parsable_certificates(
-        authorities.into_iter().map(|authority| authority.certificate.clone()),
-    );
+    // All of them can be parsed: `Contents::cas` checked that.
+    roots.add_parsable_certificates(cas.into_iter().map(|ca| ca.certificate.clone()));
     roots
 }

@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// Why a frame was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     /// Not a frame of this protocol.
     Malformed,
     /// It has the label of another cluster.
@@ -31,7 +31,7 @@ pub enum Refusal {
     TooManyMembers,
 }
 
-impl Refusal {
+impl Rejection {
     /// All reasons.
     pub const ALL: [Self; 7] = [
         Self::Malformed,
@@ -58,7 +58,7 @@ impl Refusal {
     }
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Malformed => "it is not a frame of this gossip protocol",
@@ -74,19 +74,19 @@ impl fmt::Display for Refusal {
 
 /// The refusals of one member.
 #[derive(Default)]
-pub(crate) struct Refusals {
-    counts: [u64; Refusal::ALL.len()],
-    logged: VecDeque<(IpAddr, Refusal, Duration)>,
+pub(crate) struct Rejections {
+    counts: [u64; Rejection::ALL.len()],
+    logged: VecDeque<(IpAddr, Rejection, Duration)>,
 }
 
-impl Refusals {
-    pub(crate) fn counts(&self) -> impl Iterator<Item = (Refusal, u64)> {
-        Refusal::ALL.into_iter().zip(self.counts)
+impl Rejections {
+    pub(crate) fn counts(&self) -> impl Iterator<Item = (Rejection, u64)> {
+        Rejection::ALL.into_iter().zip(self.counts)
     }
 
     /// Counts a refusal, and returns whether to log it.
-    pub(crate) fn count(&mut self, from: IpAddr, reason: Refusal, now: Duration) -> bool {
-        let counts = Refusal::ALL.iter().zip(&mut self.counts);
+    pub(crate) fn count(&mut self, from: IpAddr, reason: Rejection, now: Duration) -> bool {
+        let counts = Rejection::ALL.iter().zip(&mut self.counts);
         counts.filter(|(known, _)| **known == reason).for_each(|(_, count)| *count += 1);
         if self.logged.front().is_some_and(|(.., at)| now < *at + INTERVAL) {
             return false;
@@ -106,17 +106,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_is_logged_once_and_then_counted() {
-        let mut refusals = Refusals::default();
+    fn a_rejection_is_logged_once_and_then_counted() {
+        let mut rejections = Rejections::default();
         let from = |last| IpAddr::from([127, 0, 0, last]);
         let at = Duration::from_secs;
-        assert!(refusals.count(from(1), Refusal::UnknownKey, at(0)));
-        assert!(!refusals.count(from(2), Refusal::UnknownKey, at(0)), "one line a second");
-        assert!(refusals.count(from(2), Refusal::UnknownKey, at(1)));
-        assert!(refusals.count(from(1), Refusal::Malformed, at(2)));
-        assert!(!refusals.count(from(1), Refusal::UnknownKey, at(599)));
-        assert!(refusals.count(from(1), Refusal::UnknownKey, at(601)));
-        let counts: Vec<_> = refusals.counts().filter(|(_, count)| *count > 0).collect();
-        assert_eq!(counts, [(Refusal::Malformed, 1), (Refusal::UnknownKey, 5)]);
+        assert!(rejections.count(from(1), Rejection::UnknownKey, at(0)));
+        assert!(!rejections.count(from(2), Rejection::UnknownKey, at(0)), "one line a second");
+        assert!(rejections.count(from(2), Rejection::UnknownKey, at(1)));
+        assert!(rejections.count(from(1), Rejection::Malformed, at(2)));
+        assert!(!rejections.count(from(1), Rejection::UnknownKey, at(599)));
+        assert!(rejections.count(from(1), Rejection::UnknownKey, at(601)));
+        let counts: Vec<_> = rejections.counts().filter(|(_, count)| *count > 0).collect();
+        assert_eq!(counts, [(Rejection::Malformed, 1), (Rejection::UnknownKey, 5)]);
     }
 }

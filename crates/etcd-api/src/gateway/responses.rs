@@ -19,7 +19,7 @@ use crate::grpc::{CONTENT_TYPE, PREFIX_BYTES, ReplyBody};
 const PIECE_BYTES: usize = 64 << 10;
 
 /// The answers that are not read yet.
-pub(super) struct Answers {
+pub(super) struct JsonResponses {
     of: MessageDescriptor,
     body: ReplyBody,
     received: BytesMut,
@@ -35,14 +35,14 @@ enum Written {
     /// A part of an answer.
     Piece,
     /// An answer, or the rest of one.
-    Answer,
+    Message,
     /// Nothing: the call has succeeded.
     End,
 }
 
-impl Answers {
-    pub(super) fn new(of: MessageDescriptor, answer: Response<ReplyBody>) -> Self {
-        let (parts, body) = answer.into_parts();
+impl JsonResponses {
+    pub(super) fn new(of: MessageDescriptor, response: Response<ReplyBody>) -> Self {
+        let (parts, body) = response.into_parts();
         let status = Status::from_header_map(&parts.headers);
         Self { of, body, received: BytesMut::new(), open: None, status }
     }
@@ -51,7 +51,7 @@ impl Answers {
     pub(super) async fn single(mut self) -> Response<ReplyBody> {
         let mut json = Vec::new();
         match self.write(&mut json).await {
-            Ok(Written::Answer) => succeeded(ReplyBody::Plain(json.into())),
+            Ok(Written::Message) => succeeded(ReplyBody::Plain(json.into())),
             Ok(Written::Piece) => succeeded(self.rest(json)),
             Ok(Written::End) => error(&Status::internal("the call has no answer")),
             Err(status) => error(&status),
@@ -61,18 +61,18 @@ impl Answers {
     /// The body of a long answer. An error breaks the connection, because the status is sent.
     fn rest(self, first: Vec<u8>) -> ReplyBody {
         let state = (self, Some(first), Written::Piece);
-        stream(unfold(state, |(mut answers, first, mut written)| async move {
+        stream(unfold(state, |(mut responses, first, mut written)| async move {
             if written != Written::Piece {
                 return None;
             }
             let mut json = first.unwrap_or_default();
             if json.is_empty() {
-                match answers.write(&mut json).await {
+                match responses.write(&mut json).await {
                     Ok(now) => written = now,
-                    Err(status) => return Some((Err(status), (answers, None, Written::End))),
+                    Err(status) => return Some((Err(status), (responses, None, Written::End))),
                 }
             }
-            Some((Ok(json), (answers, None, written)))
+            Some((Ok(json), (responses, None, written)))
         }))
     }
 
@@ -84,14 +84,14 @@ impl Answers {
             Ok(None) => return Response::default(),
             Err((line, code)) => return respond(http_status(code), line),
         };
-        succeeded(stream(unfold((Some(self), Some(first)), |(answers, first)| async move {
-            let mut answers = answers?;
+        succeeded(stream(unfold((Some(self), Some(first)), |(responses, first)| async move {
+            let mut responses = responses?;
             let line = match first {
                 Some(line) => Ok(Some(line)),
-                None => answers.line().await,
+                None => responses.line().await,
             };
             match line {
-                Ok(line) => Some((Ok(line?), (Some(answers), None))),
+                Ok(line) => Some((Ok(line?), (Some(responses), None))),
                 Err((line, _)) => Some((Ok(line), (None, None))),
             }
         })))
@@ -104,7 +104,7 @@ impl Answers {
         loop {
             match self.write(&mut line).await {
                 Ok(Written::Piece) => {}
-                Ok(Written::Answer) => break,
+                Ok(Written::Message) => break,
                 Ok(Written::End) => return Ok(None),
                 Err(status) => {
                     let line = format!("{{\"error\":{}}}\n", json::error(&status));
@@ -129,7 +129,7 @@ impl Answers {
                 *rest -= written;
                 if *rest == 0 {
                     self.open.take().unwrap_or_default().0.end(json);
-                    return Ok(Written::Answer);
+                    return Ok(Written::Message);
                 }
                 if json.len() >= PIECE_BYTES {
                     return Ok(Written::Piece);

@@ -12,11 +12,11 @@ const ENTRIES_MAX: usize = 32;
 
 /// The refusals that were logged.
 #[derive(Default)]
-pub(crate) struct Refusals {
+pub(crate) struct Rejections {
     logged: Mutex<VecDeque<(IpAddr, String)>>,
 }
 
-impl Refusals {
+impl Rejections {
     /// Logs a refusal if it is new.
     pub(crate) fn log(&self, from: IpAddr, reason: String) {
         let mut logged = self.logged.lock();
@@ -63,14 +63,14 @@ mod tests {
     }
 
     #[test]
-    fn only_the_latest_refusals_are_remembered() {
-        let refusals = Refusals::default();
+    fn only_the_latest_rejections_are_remembered() {
+        let rejections = Rejections::default();
         let from = IpAddr::from([127, 0, 0, 1]);
         for number in 0..100 {
-            refusals.log(from, (number % 50).to_string());
-            refusals.log(from, (number % 50).to_string());
+            rejections.log(from, (number % 50).to_string());
+            rejections.log(from, (number % 50).to_string());
         }
-        let logged = refusals.logged.lock();
+        let logged = rejections.logged.lock();
         assert_eq!(logged.len(), ENTRIES_MAX);
         assert_eq!(logged.front().map(|(_, reason)| reason.as_str()), Some("49"));
     }

@@ -9,7 +9,7 @@ use rcgen::{
 };
 
 /// An authority with its own directory.
-pub(crate) struct Authority {
+pub(crate) struct TestCa {
     directory: tempfile::TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Leaf {
 
 pub(crate) const LOCALHOST: Leaf = Leaf { host: "localhost", ends: 2300, group: "" };
 
-impl Authority {
+impl TestCa {
     pub(crate) fn new(name: &str) -> Self {
         Self::with(name, |_| {})
     }

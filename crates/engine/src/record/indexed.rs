@@ -14,12 +14,12 @@ use super::{HEADER_BYTES, NO_TAIL, Record, STORED};
 use crate::types::{LeaseId, Revision};
 use crate::wire;
 
-/// Length of an encoded [`Place`].
-const PLACE_BYTES: usize = 16;
+/// Length of an encoded [`ValuePointer`].
+const POINTER_BYTES: usize = 16;
 
 /// Where a message is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct ValuePointer {
     /// The number of the file.
     pub(crate) file: u32,
     /// The offset of the message.
@@ -30,7 +30,7 @@ pub(crate) struct Place {
     pub(crate) checksum: u32,
 }
 
-impl Place {
+impl ValuePointer {
     fn encode(self, bytes: &mut Vec<u8>) {
         for number in [self.file, self.offset, self.length, self.checksum] {
             bytes.put_u32_le(number);
@@ -40,48 +40,48 @@ impl Place {
 
 /// A version in the state. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Kept(Record);
+pub(crate) struct IndexRecord(Record);
 
-impl From<Record> for Kept {
+impl From<Record> for IndexRecord {
     /// Also takes records of a checkpoint, which may be without their values.
     fn from(record: Record) -> Self {
         Self(record)
     }
 }
 
-impl Kept {
+impl IndexRecord {
     /// The same version without its value.
-    pub(crate) fn stored(record: &Record, place: Place) -> Self {
+    pub(crate) fn stored(record: &Record, pointer: ValuePointer) -> Self {
         let head = record.message().len() - record.tail().len();
         let lease = record.lease();
         Self(Record::encode(record.mod_revision(), record.sub_revision(), |bytes| {
             bytes.extend_from_slice(record.message().get(..head).unwrap_or_default());
             wire::put_varint(bytes, 6, lease.0);
-            place.encode(bytes);
+            pointer.encode(bytes);
             super::length(head) | STORED
         }))
     }
 
     /// The same version, whose message was copied to another place.
-    pub(crate) fn moved(&self, place: Place) -> Self {
-        let Some(head) = self.0.message().len().checked_sub(PLACE_BYTES) else {
+    pub(crate) fn moved(&self, pointer: ValuePointer) -> Self {
+        let Some(head) = self.0.message().len().checked_sub(POINTER_BYTES) else {
             return self.clone();
         };
         Self(Record::encode(self.mod_revision(), self.0.sub_revision(), |bytes| {
             bytes.extend_from_slice(self.0.message().get(..head).unwrap_or_default());
-            place.encode(bytes);
+            pointer.encode(bytes);
             self.0.0.header.header.tail
         }))
     }
 
     /// The complete record, unless the value is in a file.
     pub(crate) fn complete(&self) -> Option<&Record> {
-        self.place().is_none().then_some(&self.0)
+        self.pointer().is_none().then_some(&self.0)
     }
 
     /// The record with an empty value if it is in a file.
     pub(crate) fn without_value(&self) -> Record {
-        if self.place().is_none() {
+        if self.pointer().is_none() {
             return self.0.clone();
         }
         Record::put(&super::Version {
@@ -100,8 +100,8 @@ impl Kept {
         self.0
     }
 
-    pub(crate) fn place(&self) -> Option<Place> {
-        self.0.place()
+    pub(crate) fn pointer(&self) -> Option<ValuePointer> {
+        self.0.pointer()
     }
 
     pub(crate) fn key(&self) -> &[u8] {
@@ -141,14 +141,14 @@ impl Kept {
 impl Record {
     /// Where the message is, if the value is not in memory. Only records of a checkpoint can be
     /// without their values.
-    pub(crate) fn place(&self) -> Option<Place> {
+    pub(crate) fn pointer(&self) -> Option<ValuePointer> {
         let tail = self.0.header.header.tail;
         if tail & STORED == 0 || tail == NO_TAIL {
             return None;
         }
-        let mut place = self.stored_tail().1;
-        let mut next = || place.try_get_u32_le().unwrap_or_default();
-        Some(Place { file: next(), offset: next(), length: next(), checksum: next() })
+        let mut pointer = self.stored_tail().1;
+        let mut next = || pointer.try_get_u32_le().unwrap_or_default();
+        Some(ValuePointer { file: next(), offset: next(), length: next(), checksum: next() })
     }
 
     /// Decodes a record without its value from a checkpoint.
@@ -165,7 +165,8 @@ impl Record {
         }
         wire::expect_varint(&mut rest, 4)?;
         let tail = u32::try_from(bytes.len() - rest.len()).ok()? | STORED;
-        let (mut lease, _place) = rest.split_at_checked(rest.len().checked_sub(PLACE_BYTES)?)?;
+        let (mut lease, _pointer) =
+            rest.split_at_checked(rest.len().checked_sub(POINTER_BYTES)?)?;
         wire::expect_varint(&mut lease, 6)?;
         lease.is_empty().then(|| {
             Self::encode(mod_revision, sub_revision, |out| {
@@ -179,11 +180,11 @@ impl Record {
     pub(super) fn stored_tail(&self) -> (&[u8], &[u8]) {
         let tail = (self.0.header.header.tail & !STORED) as usize;
         let tail = self.message().get(tail..).unwrap_or_default();
-        tail.split_at(tail.len().saturating_sub(PLACE_BYTES))
+        tail.split_at(tail.len().saturating_sub(POINTER_BYTES))
     }
 }
 
 /// The part of a record's size that its message adds.
-pub(crate) fn message_bytes(kept: &Kept) -> usize {
-    kept.size_bytes() - HEADER_BYTES
+pub(crate) fn message_bytes(indexed: &IndexRecord) -> usize {
+    indexed.size_bytes() - HEADER_BYTES
 }

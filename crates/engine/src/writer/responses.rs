@@ -7,22 +7,22 @@ use std::thread;
 
 use super::queue::Reply;
 use crate::error::Error;
-use crate::mailbox::{Answer, Mailbox};
+use crate::mailbox::{CommandResponse, Mailbox};
 use crate::types::Outcome;
 
 /// Answers in submission order.
 #[derive(Default)]
-pub(crate) struct Answers {
+pub(crate) struct PendingResponses {
     pending: Vec<(Reply, Result<Outcome, Error>)>,
 }
 
-impl Answers {
+impl PendingResponses {
     pub(crate) fn push(&mut self, reply: Option<Reply>, result: Result<Outcome, Error>) {
         self.pending.extend(reply.map(|reply| (reply, result)));
     }
 
     /// Replaces all answers with the same error. Returns their number.
-    pub(crate) fn refuse(&mut self, error: &Error) -> u64 {
+    pub(crate) fn reject(&mut self, error: &Error) -> u64 {
         for (_, result) in &mut self.pending {
             *result = Err(error.clone());
         }
@@ -32,19 +32,19 @@ impl Answers {
     /// Delivers all answers, with one call for each mailbox. A panic in one mailbox does not affect
     /// the others. The first panic is returned.
     pub(crate) fn deliver(&mut self) -> thread::Result<()> {
-        let mut groups: Vec<(Arc<dyn Mailbox>, Vec<Answer>)> = Vec::new();
+        let mut groups: Vec<(Arc<dyn Mailbox>, Vec<CommandResponse>)> = Vec::new();
         let mut group_of: HashMap<*const (), usize> = HashMap::new();
         for ((mailbox, ticket), result) in self.pending.drain(..) {
-            let answer = Answer { ticket, result };
+            let response = CommandResponse { ticket, result };
             let group = *group_of.entry(Arc::as_ptr(&mailbox).cast()).or_insert(groups.len());
             match groups.get_mut(group) {
-                Some((_, answers)) => answers.push(answer),
-                None => groups.push((mailbox, vec![answer])),
+                Some((_, responses)) => responses.push(response),
+                None => groups.push((mailbox, vec![response])),
             }
         }
         let mut result = Ok(());
-        for (mailbox, answers) in groups {
-            let delivered = catch_unwind(AssertUnwindSafe(|| mailbox.deliver(answers)));
+        for (mailbox, responses) in groups {
+            let delivered = catch_unwind(AssertUnwindSafe(|| mailbox.deliver(responses)));
             result = result.and(delivered);
         }
         result

@@ -1,8 +1,8 @@
 //! Converts the engine's answers to Python's tuples (see `_native.pyi`).
 
 use decube_engine::{
-    Answer, DeleteRangeResult, Event, OperationResult, Outcome, PutResult, RangeResult, Record,
-    TxnResult,
+    CommandResponse, DeleteRangeResult, Event, OperationResult, Outcome, PutResult, RangeResult,
+    Record, TxnResult,
 };
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
@@ -11,18 +11,18 @@ use pyo3::{IntoPyObjectExt, intern};
 use crate::errors;
 
 /// Answers by ticket. A refused command has an exception object.
-pub(crate) fn answers(
+pub(crate) fn responses(
     py: Python<'_>,
-    answers: Vec<Answer>,
+    responses: Vec<CommandResponse>,
     request_bytes_max: usize,
 ) -> PyResult<Bound<'_, PyList>> {
     let list = PyList::empty(py);
-    for answer in answers {
-        let result = match answer.result {
+    for response in responses {
+        let result = match response.result {
             Ok(outcome) => outcome_of(py, outcome)?,
-            Err(error) => errors::refused(&error, request_bytes_max).into_bound_py_any(py)?,
+            Err(error) => errors::rejected(&error, request_bytes_max).into_bound_py_any(py)?,
         };
-        list.append((answer.ticket, result))?;
+        list.append((response.ticket, result))?;
     }
     Ok(list)
 }

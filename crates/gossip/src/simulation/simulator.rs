@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
 
-use crate::batch::{Batch, decode_card, encode_card};
+use crate::batch::{Batch, decode_metadata, encode_metadata};
 use crate::identity::MemberId;
 use crate::options::Timing;
 use crate::peers::PeerState;
@@ -24,7 +24,7 @@ enum Event {
     Datagram { from: usize, to: usize, message: Vec<u8> },
     Dial { contact: Contact },
     Request { contact: Contact, batch: Batch },
-    Answer { contact: Contact, batch: Batch },
+    Response { contact: Contact, batch: Batch },
     Fail { contact: Contact },
 }
 
@@ -47,7 +47,7 @@ struct Member {
     waiting: Vec<Vec<u8>>,
 }
 
-pub(crate) struct World {
+pub(crate) struct Simulator {
     pub(crate) now: Duration,
     /// The share of datagrams that are lost.
     pub(crate) loss: f64,
@@ -58,7 +58,7 @@ pub(crate) struct World {
     events: BTreeMap<(Duration, u64), Event>,
     events_made: u64,
     pub(crate) random: SmallRng,
-    pub(crate) refused: u64,
+    pub(crate) rejected: u64,
     /// Datagrams and connections of all members.
     pub(crate) actions: u64,
 }
@@ -71,10 +71,10 @@ fn index(address: &str) -> Option<usize> {
     address.strip_prefix("10.0.0.")?.strip_suffix(":7980")?.parse().ok()
 }
 
-impl World {
+impl Simulator {
     /// Starts members that join the first.
     pub(crate) fn new(seed: u64, count: usize) -> Self {
-        let mut world = Self {
+        let mut simulator = Self {
             now: Duration::from_secs(1_000),
             loss: 0.0,
             apart: BTreeSet::new(),
@@ -82,31 +82,31 @@ impl World {
             members: Vec::new(),
             events: BTreeMap::new(),
             events_made: 0,
-            refused: 0,
+            rejected: 0,
             actions: 0,
             random: SmallRng::seed_from_u64(seed),
         };
         for member in 0..count {
-            world.start(member, &format!("card {member}"));
-            world.join(member, &[0]);
+            simulator.start(member, &format!("card {member}"));
+            simulator.join(member, &[0]);
         }
-        world
+        simulator
     }
 
     /// Starts a process of a member. An earlier one ends without notice.
-    pub(crate) fn start(&mut self, member: usize, card: &str) {
+    pub(crate) fn start(&mut self, member: usize, metadata: &str) {
         let generation = u64::try_from(self.now.as_millis()).unwrap();
-        self.start_as(member, card, MemberId { address: address(member).into(), generation });
+        self.start_as(member, metadata, MemberId { address: address(member).into(), generation });
     }
 
-    pub(crate) fn start_as(&mut self, member: usize, card: &str, id: MemberId) {
+    pub(crate) fn start_as(&mut self, member: usize, metadata: &str, id: MemberId) {
         if member == self.members.len() {
             let (protocol, waiting) = (None, Vec::new());
             let wake_at = Duration::MAX;
             self.members.push(Member { protocol, lives: 0, wake_at, is_paused: false, waiting });
         }
-        let card = Bytes::copy_from_slice(card.as_bytes());
-        let protocol = Protocol::new(id, self.timing, card, self.random.random());
+        let metadata = Bytes::copy_from_slice(metadata.as_bytes());
+        let protocol = Protocol::new(id, self.timing, metadata, self.random.random());
         let state = &mut self.members[member];
         (state.protocol, state.is_paused) = (Some(protocol), false);
         state.lives += 1;
@@ -145,8 +145,8 @@ impl World {
         self.act(member);
     }
 
-    pub(crate) fn publish(&mut self, member: usize, card: &str) {
-        self.protocol(member).publish(Bytes::copy_from_slice(card.as_bytes()));
+    pub(crate) fn publish(&mut self, member: usize, metadata: &str) {
+        self.protocol(member).publish(Bytes::copy_from_slice(metadata.as_bytes()));
         self.act(member);
     }
 
@@ -175,7 +175,7 @@ impl World {
         protocol.set_time(now);
         let peer = protocol.peers.get(&address(other))?;
         let silent = protocol.effects.now.saturating_sub(peer.heard_at);
-        Some((peer.state, peer.current_card(), silent))
+        Some((peer.state, peer.current_metadata(), silent))
     }
 
     /// Whether all running members see each other alive, with the current cards.
@@ -183,10 +183,10 @@ impl World {
         let running: Vec<usize> =
             (0..self.members.len()).filter(|member| self.is_running(*member)).collect();
         running.iter().all(|other| {
-            let card = self.protocol(*other).card.content.clone();
+            let metadata = self.protocol(*other).metadata.content.clone();
             running.iter().filter(|member| *member != other).all(|member| {
                 let view = self.view(*member, *other);
-                view.is_some_and(|(state, seen, _)| state == PeerState::Alive && seen == card)
+                view.is_some_and(|(state, seen, _)| state == PeerState::Alive && seen == metadata)
             })
         })
     }
@@ -245,7 +245,7 @@ impl World {
                     self.members[to].waiting.push(message);
                 } else if self.is_running(to) {
                     let received = self.protocol(to).receive(now, &message, true);
-                    self.refused += u64::from(received.is_err());
+                    self.rejected += u64::from(received.is_err());
                     self.act(to);
                 }
             }
@@ -259,13 +259,13 @@ impl World {
             }
             Event::Request { contact, batch } => match contact.to {
                 Some(to) if self.is_open(&contact) => {
-                    let batch = self.protocol(to).answer(now, batch);
+                    let batch = self.protocol(to).respond(now, batch);
                     self.act(to);
-                    self.after_latency(Event::Answer { contact, batch: transported(&batch) });
+                    self.after_latency(Event::Response { contact, batch: transported(&batch) });
                 }
                 _ => self.fail(contact),
             },
-            Event::Answer { contact, batch } => {
+            Event::Response { contact, batch } => {
                 if !self.is_open(&contact) {
                     return self.fail(contact);
                 }
@@ -332,8 +332,8 @@ impl World {
 
     /// A closed port refuses at once, silence takes longer.
     fn fail(&mut self, contact: Contact) {
-        let is_refused = contact.to.is_none_or(|to| self.members[to].protocol.is_none());
-        let delay = if is_refused { LATENCY_MAX } else { CONNECTION_TIME_MAX };
+        let is_rejected = contact.to.is_none_or(|to| self.members[to].protocol.is_none());
+        let delay = if is_rejected { LATENCY_MAX } else { CONNECTION_TIME_MAX };
         self.at(self.now + delay, Event::Fail { contact });
     }
 
@@ -350,9 +350,14 @@ impl World {
 
 /// The batch after its way through the encoding.
 fn transported(batch: &Batch) -> Batch {
-    let (mut members, cards) = Batch::decode_members(&batch.encode_members().unwrap()).unwrap();
-    assert_eq!(cards, batch.cards.len());
-    let cards = batch.cards.iter().map(|(owner, card)| encode_card(owner, card).unwrap());
-    members.cards = cards.map(|card| decode_card(&card).unwrap()).collect();
+    let (mut members, metadata_list) =
+        Batch::decode_members(&batch.encode_members().unwrap()).unwrap();
+    assert_eq!(metadata_list, batch.metadata_list.len());
+    let metadata_list = batch
+        .metadata_list
+        .iter()
+        .map(|(owner, metadata)| encode_metadata(owner, metadata).unwrap());
+    members.metadata_list =
+        metadata_list.map(|metadata| decode_metadata(&metadata).unwrap()).collect();
     members
 }
