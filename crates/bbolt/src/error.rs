@@ -24,7 +24,7 @@ pub enum Error {
     Damaged {
         /// The number of the page.
         page: u64,
-        /// What is wrong.
+        /// A description of the damage.
         reason: &'static str,
     },
 }

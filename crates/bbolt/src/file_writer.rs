@@ -15,7 +15,7 @@ const ROOT_PAGE: u64 = 3;
 pub struct PlannedBucket {
     /// The name.
     pub name: &'static str,
-    /// The result of counting.
+    /// The tree's root and page count, from the counting pass.
     pub tree: Tree,
 }
 

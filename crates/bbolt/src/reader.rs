@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::meta::{META_BYTES, Meta};
 use crate::page::{BRANCH, ELEMENT_BYTES, HEADER_BYTES, IS_BUCKET, LEAF, PageHeader};
 
-/// Sizes of pages in use: those of processors.
+/// The range of page sizes in use; bbolt takes the operating system's.
 const PAGE_BYTES_MIN: u64 = 1 << 10;
 const PAGE_BYTES_MAX: u64 = 1 << 24;
 
@@ -87,7 +87,7 @@ impl Database {
         Ok(buckets)
     }
 
-    /// Passes on the keys and values of a bucket in order. Each bucket can be read once.
+    /// Calls `take` with each key and value of a bucket, in order. Each bucket can be read once.
     pub fn read<E: From<Error>>(
         &mut self,
         bucket: &Bucket,
@@ -207,7 +207,7 @@ impl<'a> Node<'a> {
         self.body.len().saturating_sub(usize::from(self.header.count) * ELEMENT_BYTES)
     }
 
-    /// Refuses items that share bytes: a small file could name more data than fits into memory.
+    /// Rejects items that share bytes: a small file could name more data than fits into memory.
     fn fill(&self, room: &mut usize, bytes: usize) -> Result<(), Error> {
         *room = room.checked_sub(bytes).ok_or(damaged(self.page, "its items overlap"))?;
         Ok(())

@@ -1,4 +1,4 @@
-//! Files that are written can be read, and damaged ones are refused without a panic.
+//! Files that are written can be read, and damaged ones are rejected without a panic.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::collections::BTreeMap;

@@ -18,7 +18,7 @@ use decube_engine::{
 
 const OUTSTANDING: usize = 1_000;
 
-/// Forwards the size of each batch of answers to the submitting thread.
+/// Forwards the size of each batch of responses to the submitting thread.
 struct Window(Sender<usize>);
 
 impl Mailbox for Window {

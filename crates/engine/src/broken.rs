@@ -3,7 +3,7 @@
 //! They need the feature `broken`. A release build with it does not compile. Without the feature,
 //! [`strikes`] is a constant `false` and the compiler removes its call sites.
 
-/// A defect that occurs now and then.
+/// A deliberate, intermittent bug, for checking that the tests detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Defect {
     /// A watcher misses one of its events.

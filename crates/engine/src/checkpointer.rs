@@ -32,7 +32,7 @@ const SLICES_WAITING: usize = 2;
 /// the encoder discards the file.
 type Slice = Option<Vec<DumpItem>>;
 
-/// Requests for the storage thread.
+/// The queue of checkpoint requests for the storage thread.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpointer {
     inner: Mutex<Inner>,
@@ -100,7 +100,7 @@ impl Checkpointer {
         self.changed.notify_all();
     }
 
-    /// The thread's body.
+    /// The main loop of the storage thread.
     pub(crate) fn run(&self, core: &Core, maintenance: &Maintenance, mut references: References) {
         let mut inner = self.inner.lock();
         while !inner.is_closed {

@@ -70,7 +70,7 @@ impl RangeChunks {
         let (mut records, mut more) = (Vec::new(), false);
         let mut bytes = 0;
         let core = Arc::clone(&self.core);
-        // All places must be in the same files.
+        // All value pointers must refer to the same set of files.
         let pin = core.pin.read();
         self.walk(|state, kept| {
             let full = records.len() >= records_max || bytes >= bytes_max;

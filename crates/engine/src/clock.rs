@@ -7,10 +7,10 @@ use parking_lot::Mutex;
 
 /// The two clocks that the store needs.
 pub trait Clock: Send + Sync + 'static {
-    /// Time since an arbitrary moment; never goes back. Leases run on it.
+    /// Time since an arbitrary origin; never goes back. Leases use it.
     fn monotonic(&self) -> Duration;
     /// Time since the Unix epoch; may jump. It is written to the log, so that a log can be replayed
-    /// up to a moment.
+    /// up to a point in time.
     fn wall(&self) -> Duration;
     /// If a thread reads the clock several times a second and finds a longer gap than this, the
     /// whole process was stopped, and only this much of the gap counts for leases. A clock that is

@@ -24,7 +24,7 @@ const SLICES: usize = 4;
 /// Longest pause after a slice. A slice that took longer was interrupted.
 const REST_MAX: Duration = Duration::from_millis(10);
 
-/// Compactions to drop, and callers that wait.
+/// The queue of compactions whose versions are still in memory, and the callers waiting for them.
 #[derive(Default)]
 pub(crate) struct Compactor {
     inner: Mutex<Inner>,
@@ -98,7 +98,7 @@ impl Compactor {
         self.end(&Error::Closed);
     }
 
-    /// Answers all current and future callers with the reason. The first reason is kept.
+    /// Handles all current and future callers with the reason. The first reason is kept.
     fn end(&self, reason: &Error) {
         let mut inner = self.inner.lock();
         inner.ended.get_or_insert_with(|| reason.clone());
@@ -108,7 +108,7 @@ impl Compactor {
         self.wake.notify_one();
     }
 
-    /// The thread's body. A panic while it changes the state latches the store.
+    /// The compactor thread's main loop. A panic while it changes the state latches the store.
     pub(crate) fn run(&self, core: &Core) {
         let ran = catch_unwind(AssertUnwindSafe(|| self.drop_what_is_due(core)));
         if let Err(panic) = ran {

@@ -11,7 +11,7 @@ use crate::options::{Options, Storage};
 use crate::types::{Command, LeaseId};
 use crate::writer::{Queued, Work};
 
-/// Longer than an answer takes on a slow machine.
+/// Longer than a response takes on a slow machine.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 /// Panics in the compactor's thread.

@@ -15,7 +15,7 @@ use crate::types::{Alarm, LeaseId, Revision};
 pub enum Entry {
     /// All records of one revision, in sub-revision order; never empty.
     Write { revision: Revision, records: Vec<Record> },
-    /// A lease begins. `expires_at` is wall time: the moment of expiry without renewal.
+    /// A lease is granted. `expires_at` is the wall time at which it expires without a renewal.
     LeaseGrant { id: LeaseId, ttl_s: i64, expires_at: Duration },
     /// A lease's remaining time was reset to its TTL.
     LeaseKeepAlive { id: LeaseId, expires_at: Duration },

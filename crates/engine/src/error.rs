@@ -184,7 +184,7 @@ pub struct IoFailure {
 }
 
 impl IoFailure {
-    /// Operation, file and cause in one line, for places that cannot hold an error chain.
+    /// Operation, file and cause in one line, for callers that cannot hold an error chain.
     #[must_use]
     pub fn reason(&self) -> Arc<str> {
         format!("{self}: {}", self.source).into()

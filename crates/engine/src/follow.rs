@@ -45,7 +45,7 @@ impl Drop for Follower {
     }
 }
 
-/// The notifications of all followers.
+/// The notifiers of all log followers.
 #[derive(Default)]
 pub(crate) struct Followers {
     /// Lets the writer skip the lock while there are no followers.

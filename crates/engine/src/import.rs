@@ -25,7 +25,7 @@ pub struct Import {
     pub compact_revision: Revision,
     /// The leases with their TTL. Each begins with its full TTL.
     pub leases: Vec<(LeaseId, i64)>,
-    /// Whether requests need a user, and the number of changes of users.
+    /// Whether authentication is enabled, and the auth revision.
     pub auth: AuthSettings,
     /// The users and roles, in any order.
     pub users: Vec<AuthChange>,

@@ -2,7 +2,7 @@
 //!
 //! The engine is synchronous. It uses no async, no network, no Python and no clock of its own. One
 //! writer thread evaluates commands in groups, logs each group with one `fdatasync`, then publishes
-//! its revisions and answers. Readers share the state under a lock and see only published
+//! its revisions and responses. Readers share the state under a lock and see only published
 //! revisions.
 //!
 //! Start with [`Engine`] and `types.rs`. `format` encodes the files, `log` writes and recovers

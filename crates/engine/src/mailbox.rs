@@ -1,10 +1,10 @@
-//! How the writer returns answers: in batches, so that a server with thousands of requests is woken
+//! How the writer returns responses: in batches, so that a server with thousands of requests is woken
 //! once for each group commit instead of once for each request.
 
 use crate::error::Error;
 use crate::types::Outcome;
 
-/// The answer to one submitted command.
+/// The response to one submitted command.
 #[derive(Debug)]
 pub struct CommandResponse {
     /// The ticket that was given to [`crate::Engine::submit`].
@@ -13,9 +13,9 @@ pub struct CommandResponse {
     pub result: Result<Outcome, Error>,
 }
 
-/// Receives answers on the writer's thread. It must return quickly, never block and never call the
+/// Receives responses on the writer's thread. It must return quickly, never block and never call the
 /// engine.
 pub trait Mailbox: Send + Sync + 'static {
-    /// Takes the answers of one group commit, in submission order.
+    /// Takes the responses of one group commit, in submission order.
     fn deliver(&self, responses: Vec<CommandResponse>);
 }

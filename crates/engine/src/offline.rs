@@ -24,7 +24,7 @@ use crate::types::Revision;
 use crate::values::Values;
 use crate::vfs::Vfs;
 
-/// The end of a replay.
+/// The target of a point-in-time restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReplayTo {
     /// Up to and including this revision.
@@ -33,7 +33,7 @@ pub enum ReplayTo {
     Time(Duration),
 }
 
-/// The numbering of the new store.
+/// How the revisions of a restored store are numbered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NewNumbers {
     /// Far above all numbers that the lost store can have returned after the dump, with everything

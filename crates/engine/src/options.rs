@@ -65,7 +65,7 @@ pub struct Options {
     pub log_retention_bytes: u64,
     /// The maximum number of kept covered segments; `None` for no limit.
     pub covered_segments_max: Option<usize>,
-    /// Commands that may wait for the writer. More are refused as too many requests.
+    /// Commands that may wait for the writer. More are rejected as too many requests.
     pub queue_length_max: usize,
     /// The maximum size of waiting commands. The writer may hold the same amount in addition.
     pub queue_bytes_max: usize,
@@ -85,7 +85,7 @@ pub struct Options {
     pub watch_queue_bytes_max: usize,
     /// With [`Storage::Disk`], smaller values stay in memory, because a reference needs 16 bytes.
     pub value_bytes_min: usize,
-    /// The maximum size of all kept versions. Beyond it, writes are refused; `None` for no quota.
+    /// The maximum size of all kept versions. Beyond it, writes are rejected; `None` for no quota.
     pub quota_bytes: Option<u64>,
 }
 

@@ -1,7 +1,7 @@
 //! The role of a member, and the terms of its cluster.
 //!
 //! One member of a cluster is the primary. Promoting another member begins a new term. A member
-//! that learns of a higher term stops writing, durably, before it answers. So if two members both
+//! that learns of a higher term stops writing, durably, before it responds. So if two members both
 //! act as the primary, the one with the older term stops as soon as they connect.
 
 /// The role of a member among its peers.

@@ -3,7 +3,7 @@
 //! Only a thread that holds no lock of the store may do this. Otherwise threads that wait for the
 //! lock would be slowed down too.
 
-/// About a tenth of a busy processor, so that background work still completes.
+/// About a tenth of a busy CPU, so that background work still completes.
 #[cfg(target_os = "linux")]
 const NICENESS: i32 = 10;
 

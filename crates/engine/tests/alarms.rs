@@ -26,7 +26,7 @@ fn open(disk: &Faulty) -> Engine {
     Engine::open(options).unwrap()
 }
 
-/// Writes until a write is refused.
+/// Writes until a write is rejected.
 fn fill(engine: &Engine) {
     for number in 0..100 {
         let value = "v".repeat(10_000);

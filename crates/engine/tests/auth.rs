@@ -72,7 +72,7 @@ fn try_for(engine: &Engine, caller: Arc<AuthCaller>, command: Command) -> Option
     let responses = Arc::new(TestMailbox::default());
     let mailbox: Arc<dyn Mailbox> = Arc::<TestMailbox>::clone(&responses);
     engine.submit_for(Some(caller), command, &mailbox, 0).unwrap();
-    // It is answered after the command before it.
+    // It completes after the command before it.
     put(engine, "zz", "");
     match responses.0.lock().pop().unwrap().result {
         Ok(_) => None,

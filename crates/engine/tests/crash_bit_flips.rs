@@ -58,7 +58,7 @@ fn flip_everywhere(close: bool, flips_per_file: u64) {
     }
 }
 
-/// Opens a damaged store. Returns true if it has all data, and false if it refuses correctly.
+/// Opens a damaged store. Returns true if it has all data, and false if it rejects correctly.
 fn check(damaged: &Faulty, history: &History, path: &Path, bit: u64) -> bool {
     let context = format!("bit {bit} of {}", path.display());
     match Tape::open(damaged) {

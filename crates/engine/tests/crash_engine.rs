@@ -1,6 +1,6 @@
 //! The whole engine on a failing disk. A client sends random commands, including restores, until a
 //! fault ends the process. The next process must find everything that was acknowledged, and the
-//! unanswered command completely or not at all. An engine in memory executes the same commands to
+//! pending command completely or not at all. An engine in memory executes the same commands to
 //! compute the expected state.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
@@ -169,7 +169,7 @@ impl Run {
         pending
     }
 
-    /// Sends commands until one is not answered, and returns that one.
+    /// Sends commands until one gets no response, and returns that one.
     fn send(&mut self, engine: &Engine) -> Option<Action> {
         for _ in 0..60 {
             let action = self.action(engine);
@@ -194,8 +194,7 @@ impl Run {
         }
     }
 
-    /// Checks that the store contains everything acknowledged, with or without the unanswered
-    /// command.
+    /// Checks that the store contains everything acknowledged, with or without the pending command.
     fn check(&mut self, engine: &Engine, pending: Option<Action>) {
         let found = view(engine);
         let twin = open(Storage::Memory).unwrap();

@@ -22,7 +22,7 @@ impl Notify for NoopNotifier {
     fn notify(&self) {}
 }
 
-/// Waits for a single answer.
+/// Waits for a single response.
 #[derive(Default)]
 struct BlockingMailbox {
     response: Mutex<Option<CommandResponse>>,

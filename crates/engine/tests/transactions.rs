@@ -185,7 +185,7 @@ fn a_compaction_below_the_last_one_or_above_the_revision_is_rejected() {
 }
 
 /// A small request can rewrite large values. The log accepts at most 256 MiB in one entry, and a
-/// refusal after the change was applied would stop the store.
+/// rejection after the change was applied would stop the store.
 #[test]
 fn a_transaction_that_keeps_more_than_an_entry_can_hold_is_rejected_and_changes_nothing() {
     let engine = engine();

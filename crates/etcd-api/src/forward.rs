@@ -1,7 +1,7 @@
 //! Forwards calls from a standby to the primary's etcd port.
 //!
-//! A standby answers serializable reads and watches itself. Writes, linearizable reads and lease
-//! calls are forwarded unchanged over one connection per worker, and so are the answers. If the
+//! A standby serves serializable reads and watches itself. Writes, linearizable reads and lease
+//! calls are forwarded unchanged over one connection per worker, and so are the responses. If the
 //! primary is unknown or unreachable, the client gets "no leader" and tries other endpoints. If the
 //! connection breaks during a call, the client learns that the outcome is unknown. A standby that
 //! is promoted while a call waits for a primary executes the call itself.
@@ -121,7 +121,7 @@ impl Forwarder {
         found.map_err(|error| no_leader_response(&error))
     }
 
-    /// Forwards a call, and returns the answer.
+    /// Forwards a call, and returns the response.
     pub(crate) async fn forward(
         &self,
         connection: Connection,

@@ -1,9 +1,9 @@
-//! A worker's inbox for the engine: answers, which the writer delivers once per group commit, and
+//! A worker's inbox for the engine: responses, which the writer delivers once per group commit, and
 //! notifications of watch streams. Both wake the worker's thread once. The thread then wakes its
 //! own tasks, which needs no system call.
 //!
 //! A ticket is the index of a slot. A slot is taken before the command is submitted. It is free
-//! again when the caller has taken the answer or, if the caller is gone, when the answer arrives.
+//! again when the caller has taken the response or, if the caller is gone, when the response arrives.
 //! So a ticket never refers to two commands at the same time.
 //!
 //! Lock order: `delivered` and `slots` are never held together. Only the worker's thread locks
@@ -44,12 +44,12 @@ enum Slot {
     Free,
     Waiting(Option<Waker>),
     Done(Result<Outcome, Error>),
-    /// The caller is gone; the answer is still to come.
+    /// The caller is gone; the response is still to come.
     Abandoned,
 }
 
 impl Inbox {
-    /// Submits a command with a ticket; the future returns the answer.
+    /// Submits a command with a ticket; the future returns the response.
     pub(crate) fn submit(
         self: &Arc<Self>,
         submit: impl FnOnce(u64) -> Result<(), Error>,
@@ -135,7 +135,7 @@ impl Slots {
     }
 }
 
-/// A command's future answer. Dropping it does not cancel the command.
+/// A command's future response. Dropping it does not cancel the command.
 pub(crate) struct PendingResponse {
     inbox: Arc<Inbox>,
     slot: usize,
@@ -179,7 +179,7 @@ pub(crate) struct StreamWaker {
 }
 
 impl StreamWaker {
-    /// Registers for the next ring and clears earlier ones, so check for events after this call.
+    /// Registers the waker and clears earlier notifications, so check for events after this call.
     pub(crate) fn arm(&self, context: &Context<'_>) {
         let mut waker = self.waker.lock();
         if !waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {

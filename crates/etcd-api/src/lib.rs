@@ -6,7 +6,7 @@
 //!
 //! A listener passes connections to workers in turn. A worker is one thread with a single-threaded
 //! runtime that does everything for its connections: HTTP/2, decoding, reads (inline, because they
-//! never wait) and encoding. Writes go to the engine's one writer. It delivers the answers of a
+//! never wait) and encoding. Writes go to the engine's one writer. It delivers the responses of a
 //! group commit to each worker's inbox (`inbox.rs`) at once: one wake-up per worker and commit
 //! instead of one per request. Workers share only the engine.
 //!

@@ -17,12 +17,12 @@ pub(crate) struct Learner {
 #[derive(Debug, Default)]
 pub(crate) struct Members(Mutex<MemberChanges>);
 
-/// The changes since the start.
+/// The membership changes since the server started.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct MemberChanges {
     /// etcd allows one learner.
     pub(crate) learner: Option<Learner>,
-    /// Peer URLs of the member; `None`: those of the settings.
+    /// Peer URLs of the member; `None`: the configured ones.
     pub(crate) peer_urls: Option<Vec<String>>,
     /// The version of a downgrade that is announced.
     pub(crate) downgrade_to: Option<String>,
@@ -44,7 +44,7 @@ impl Learner {
     }
 }
 
-/// The peer URLs in etcd's order; `None` if etcd refuses them.
+/// The peer URLs in etcd's order; `None` if etcd rejects them.
 pub(crate) fn checked_urls(urls: &[String]) -> Option<Vec<String>> {
     let mut urls: Vec<_> = urls.iter().map(|url| url.trim().to_owned()).collect();
     urls.sort();

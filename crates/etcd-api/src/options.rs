@@ -11,7 +11,7 @@ use crate::access::OwnerToken;
 use crate::auth::JwtOptions;
 use crate::forward::FindPrimary;
 
-/// When the port keeps anonymous clients from the data that guarded APIs trust.
+/// When anonymous clients are denied access to the keys that the authenticated APIs rely on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum GuardMode {
     /// While the store has jobs, or objects of the Kubernetes API.
@@ -74,7 +74,7 @@ pub struct ServeOptions {
     pub first_byte_timeout: Duration,
     /// A connection that is silent for this time gets a ping.
     pub ping_interval: Duration,
-    /// A connection that does not answer a ping in this time is closed.
+    /// A connection that does not respond to a ping in this time is closed.
     pub ping_timeout: Duration,
     /// A client that pings more often during a call is disconnected.
     pub client_ping_interval_min: Duration,

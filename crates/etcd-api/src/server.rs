@@ -1,7 +1,7 @@
 //! The server of the port: binds it, starts the workers, drains them on request. Synchronous; owns
 //! its threads.
 //!
-//! All workers share one listener, so that the operating system refuses a second server on the same
+//! All workers share one listener, so that the operating system rejects a second server on the same
 //! port instead of giving it some of the connections.
 
 use std::future;
@@ -41,10 +41,10 @@ pub enum ServeError {
     /// Another process listens there.
     #[error("{address} is in use; stop what listens there or choose another address")]
     AddressInUse { address: SocketAddr },
-    /// The operating system refused the address.
+    /// The operating system rejected the address.
     #[error("cannot listen on {address}")]
     Listen { address: SocketAddr, source: io::Error },
-    /// The operating system refused a thread.
+    /// The operating system rejected a thread.
     #[error("cannot start the threads that serve {address}")]
     Start { address: SocketAddr, source: io::Error },
     /// The keys for tokens cannot be used.
@@ -179,9 +179,9 @@ impl EtcdServer {
         self.tls.as_ref()
     }
 
-    /// Stops accepting, ends streams so that clients reconnect to another server, and answers the
+    /// Stops accepting, ends streams so that clients reconnect to another server, and finishes the
     /// calls in progress. After `grace`, closes the remaining connections. Returns whether all
-    /// calls were answered. Calling it twice is allowed.
+    /// calls completed. Calling it twice is allowed.
     pub fn stop(&self, grace: Duration) -> bool {
         self.draining.cancel();
         let mut threads = self.threads.lock();

@@ -145,7 +145,7 @@ pub(crate) fn secrets() -> Status {
     )
 }
 
-/// A write that was not executed, because the protection of its keys changed at that moment.
+/// A write that was not executed, because the protection of its keys changed in the meantime.
 pub(crate) fn protection_changed() -> Status {
     Status::unavailable("etcdserver: the protection of keys below /decube/ has changed: try again")
 }
@@ -257,7 +257,7 @@ pub(crate) fn no_leader() -> Status {
     Status::unavailable("etcdserver: no leader")
 }
 
-/// The connection broke before the answer, so the call may or may not have been executed.
+/// The connection broke before the response, so the call may or may not have been executed.
 pub(crate) fn connection_lost() -> Status {
     Status::unavailable("etcdserver: request timed out, possibly due to connection lost")
 }

@@ -87,7 +87,7 @@ impl Store {
         response
     }
 
-    /// Submits a transaction of this server, without checks, and does not wait for its answer.
+    /// Submits a transaction of this server, without checks, and does not wait for its response.
     pub(crate) fn submit_txn(&self, request: pb::TxnRequest) {
         let command = Command::Txn(convert::transaction(request).request);
         let submit = |ticket| self.engine.submit_for(None, command, &self.mailbox, ticket);
@@ -147,7 +147,7 @@ impl Store {
         Some(ResponseHeader { cluster_id, member_id, revision: revision.0, raft_term: term })
     }
 
-    /// Opens a watch stream, and the bell that rings when it has events.
+    /// Opens a watch stream, with the waker that signals its events.
     pub(crate) fn watch_stream(
         &self,
     ) -> Result<(decube_engine::WatchStream, Arc<StreamWaker>), Status> {

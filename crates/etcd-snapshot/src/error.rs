@@ -17,7 +17,7 @@ pub enum Error {
     /// It is not etcd's.
     #[error("it is not a database or a snapshot of etcd: {reason}")]
     Foreign {
-        /// What it is or what is missing.
+        /// The kind of file, or the part that is missing.
         reason: &'static str,
     },
     /// A running etcd has locked it.
@@ -26,7 +26,7 @@ pub enum Error {
     /// Its content is not what was written.
     #[error("it is damaged: {reason}")]
     Damaged {
-        /// What is wrong.
+        /// A description of the damage.
         reason: String,
     },
 }

@@ -75,7 +75,7 @@ pub fn read(path: &Path) -> Result<Import, Error> {
     Ok(import)
 }
 
-/// etcd locks its database while it runs. A copy would have pages of different moments.
+/// etcd locks its database while it runs. A copy would have inconsistent pages.
 fn check_free(file: &File) -> Result<(), Error> {
     use rustix::fs::{FlockOperation, flock};
     match flock(file, FlockOperation::NonBlockingLockShared) {

@@ -1,4 +1,4 @@
-//! Refuses requests that are invalid at any revision: with the checks of the embedded engine, and
+//! Rejects requests that are invalid at any revision: with the checks of the embedded engine, and
 //! smaller limits for a key and for the bytes that one transaction writes.
 
 use decube_engine::{Command, Error, Operation, PutRequest, TxnRequest, check_txn, validate};
@@ -6,7 +6,7 @@ use decube_engine::{Command, Error, Operation, PutRequest, TxnRequest, check_txn
 /// Size of the keys and values that one command may write.
 const COMMAND_BYTES_MAX: usize = 64 << 20;
 
-/// Size of a key, in which zero bytes count twice. Some versions of TiKV refuse more than 4 KiB,
+/// Size of a key, in which zero bytes count twice. Some versions of TiKV reject more than 4 KiB,
 /// which would fail all requests of a batch.
 const KEY_BYTES_MAX: usize = 4_000;
 

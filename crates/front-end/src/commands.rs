@@ -29,7 +29,7 @@ pub(crate) enum Request {
     Leases,
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Debug)]
 pub(crate) enum Reply {
     Outcome(Outcome),
@@ -71,7 +71,7 @@ fn keys_of_txn(txn: &TxnRequest, keys: &mut Vec<Bytes>) {
     }
 }
 
-/// Whether the alarm NOSPACE refuses a command. As in etcd, deletes are still possible.
+/// Whether the alarm NOSPACE rejects a command. As in etcd, deletes are still possible.
 fn needs_space(command: &Command) -> bool {
     match command {
         Command::Put(_) | Command::LeaseGrant { .. } => true,

@@ -31,7 +31,7 @@ pub(crate) struct Change {
     pub(crate) replaced: Option<Order>,
 }
 
-/// See the module.
+/// The uncommitted changes of a group of commands, on top of a snapshot.
 pub(crate) struct Draft {
     pub(crate) snapshot: Snapshot,
     pub(crate) head: Head,
@@ -132,7 +132,7 @@ impl Draft {
         Ok(live.into_values().flatten().collect())
     }
 
-    /// Answers a read of a transaction, whose revision was checked.
+    /// Executes a read within a transaction. Its revision was checked.
     pub(crate) async fn range(&mut self, request: &RangeRequest) -> Result<RangeResult, Error> {
         let current = self.revision();
         let span = Span::of(&request.range);
@@ -165,7 +165,7 @@ impl Draft {
         self.open = Some((Revision(self.head.revision.0 + 1), HashMap::new()));
     }
 
-    /// The revision for an answer: that of the writes since [`Draft::begin`], or the current one.
+    /// The revision for a response: that of the writes since [`Draft::begin`], or the current one.
     pub(crate) fn revision(&self) -> Revision {
         match &self.open {
             Some((revision, before)) if !before.is_empty() => *revision,

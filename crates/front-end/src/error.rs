@@ -11,13 +11,13 @@ pub enum Error {
     /// Another server writes. Nothing was changed.
     #[error("another server orders the writes")]
     NotLeader,
-    /// The engine does not answer. Nothing was changed.
+    /// The engine does not respond. Nothing was changed.
     #[error("{reason}")]
     Unavailable { reason: Arc<str> },
     /// The engine is configured in a way that cannot be used. Nothing was changed.
     #[error("{reason}")]
     Unsupported { reason: &'static str },
-    /// The engine did not answer whether it wrote.
+    /// The outcome of a write is unknown, because the engine did not respond.
     #[error("{reason}")]
     Unknown { reason: Arc<str> },
 }

@@ -16,14 +16,14 @@ const BYTES_MAX: usize = 64 << 20;
 /// A watcher's batch ends with the revision that reaches this size.
 pub(crate) const BATCH_BYTES: usize = 4 << 20;
 
-/// What watchers may know.
+/// The committed position that watchers may see.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Published {
     pub(crate) revision: Revision,
     pub(crate) compact_revision: Revision,
 }
 
-/// The feed of one term. Watchers end when it is dropped.
+/// The recent changes of one term, for watchers. They end when it is dropped.
 pub(crate) struct Feed {
     recent: Mutex<Recent>,
     published: watch::Sender<Published>,
@@ -65,7 +65,7 @@ impl Feed {
         self.published.send_replace(Published { revision, compact_revision });
     }
 
-    /// A batch of the wanted changes from a revision on, and the revision up to which it is
+    /// A batch of the matching changes from a revision on, and the revision up to which it is
     /// complete; `None` if they begin before the kept ones.
     pub(crate) fn changes_from(
         &self,

@@ -19,7 +19,8 @@ const EVENTS: u32 = 1_000;
 const SLICE_EVENTS: usize = 50;
 
 impl Snapshot {
-    /// A batch of the wanted changes from a revision on, and the revision up to which it is complete.
+    /// A batch of the matching changes from a revision on, and the revision up to which it is
+    /// complete.
     pub(crate) async fn changes_from(
         &self,
         next: Revision,

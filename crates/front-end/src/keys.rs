@@ -17,7 +17,7 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use decube_engine::{KeyRange, LeaseId, Revision};
 
-/// The order of a write: its revision, and its place within that.
+/// The order of a write: its revision and sub-revision.
 pub(crate) type Order = (Revision, u32);
 
 /// Length of the last part of a version's key.
@@ -171,7 +171,7 @@ impl Keys {
     }
 }
 
-/// A [`KeyRange`], resolved.
+/// A [`KeyRange`] with etcd's special notations resolved.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Span<'a> {
     /// One key.

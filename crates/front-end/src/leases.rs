@@ -60,7 +60,7 @@ impl Leases {
     }
 }
 
-/// The changes of a group.
+/// The lease changes of a group of commands.
 pub(crate) struct LeaseChanges {
     before: Arc<Leases>,
     /// The time for all requests of the group, however long it waits for the engine.

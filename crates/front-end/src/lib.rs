@@ -1,8 +1,8 @@
 //! etcd v3's semantics on a shared key-value engine.
 //!
-//! Any number of servers open the same store. Each answers reads from the engine. One of them holds
-//! the seat: it orders all writes, ends leases, and serves watchers. The others name it, so that
-//! their clients' requests can be forwarded. No server has data of its own.
+//! Any number of servers open the same store. Each serves reads from the engine. One of them is the
+//! leader (it holds the `Seat`): it orders all writes, ends leases, and serves watchers. The others
+//! name it, so that their clients' requests can be forwarded. No server has data of its own.
 //!
 //! `keys` and `values` are the layout. `snapshot` reads it, `draft` changes it, `commands` and `txn`
 //! evaluate requests on a draft. `reads` groups the reads of clients. `seat` chooses the writer,
@@ -58,7 +58,7 @@ use self::txn::Stop;
 use self::values::Seat;
 use self::writer::{Queued, Term, Writer, stopped};
 
-/// Requests that wait for the writer; more are refused.
+/// Requests that wait for the writer; more are rejected.
 const QUEUE_MAX: usize = 50_000;
 
 /// Delay before a failed start of a term is repeated.
@@ -69,11 +69,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub struct Options {
     /// Begins all keys in the engine, so that it can have other data too.
     pub prefix: Bytes,
-    /// After this time without a sign of the writer, another server takes over.
+    /// The leader's timeout: after this time without its heartbeat, another server takes over.
     pub seat_time: Duration,
     /// Maximum number of compares, of success operations and of failure operations.
     pub txn_operations_max: usize,
-    /// What servers show to each other. The first server's is stored, and all use that.
+    /// The secret that authenticates servers to each other. All use the first server's, which is
+    /// stored.
     pub secret: Bytes,
 }
 
@@ -119,7 +120,7 @@ pub struct Position {
     pub revision: Revision,
     /// The last compaction; -1 for none.
     pub compact_revision: Revision,
-    /// The number of changes of the writing server.
+    /// The number of leader changes.
     pub term: u64,
     /// Size of the latest versions of all keys.
     pub live_bytes: u64,
@@ -148,8 +149,8 @@ impl FrontEnd {
         })
     }
 
-    /// Lets this server write when the seat is free. Other servers reach it at `address`. The task
-    /// ends after `stop` became true, and then the seat is free at once.
+    /// Campaigns for leadership. Other servers reach it at `address`. The task ends after `stop`
+    /// became true, and then it resigns at once.
     pub fn take_part(
         self: &Arc<Self>,
         address: String,
@@ -267,7 +268,7 @@ impl FrontEnd {
         &self.secret
     }
 
-    /// The number of changes of the writing server, as far as this server knows; 0: none yet.
+    /// The number of leader changes, as far as this server knows; 0: none yet.
     #[must_use]
     pub fn term(&self) -> u64 {
         match &*self.holder.borrow() {
@@ -284,7 +285,7 @@ impl FrontEnd {
         Ok(Position { revision, compact_revision, term, live_bytes, no_space })
     }
 
-    /// Reads at one revision. The result contains all writes that were answered before.
+    /// Reads at one revision. The result contains all writes that were acknowledged before.
     pub async fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         check_range(request)?;
         // A key that is read at the current revision needs no call of its own.
@@ -319,8 +320,8 @@ impl FrontEnd {
         self.submit_command(command).await
     }
 
-    /// Executes a write of keys if all `premises` hold at that moment; `None`: one does not. They
-    /// do not count toward the limit of operations.
+    /// Executes a write of keys if all `premises` hold when it is evaluated; `None`: one does not.
+    /// They do not count toward the limit of operations.
     pub async fn execute_if(
         &self,
         premises: Vec<Compare>,
@@ -402,7 +403,7 @@ impl FrontEnd {
             Err(mpsc::error::TrySendError::Closed(_)) => return Err(Error::NotLeader),
         }
         drop(term);
-        // The writer answers everything that it takes from the queue.
+        // The writer responds to everything that it takes from the queue.
         receiver.await.unwrap_or(Err(Error::NotLeader))
     }
 }

@@ -1,7 +1,7 @@
 //! Reads of many clients in few calls to the engine.
 //!
 //! Reads that wait share a timestamp, and one call for the head and their keys. The timestamp is
-//! taken after they arrived, so each sees all writes that were answered before.
+//! taken after they arrived, so each sees all writes that were acknowledged before.
 
 use std::collections::HashMap;
 use std::mem;
@@ -16,7 +16,7 @@ use crate::snapshot::{Snapshot, Storage};
 /// Reads in one group.
 const GROUP_MAX: usize = 512;
 
-/// Reads that may wait; further ones wait for a place in the queue.
+/// Reads that may wait; further ones wait for a slot in the queue.
 const WAITING_MAX: usize = 10_000;
 
 /// Groups at the same time, so that a slow region does not delay all reads.

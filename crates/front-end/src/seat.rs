@@ -31,7 +31,7 @@ struct Watched {
     since: Instant,
 }
 
-/// A server that competes for the seat.
+/// A server that campaigns for leadership.
 pub(crate) struct Candidate {
     pub(crate) storage: Storage,
     pub(crate) server_id: u64,

@@ -1,4 +1,4 @@
-//! What a range returns of the records that it finds. Pure.
+//! Filters, sorts and limits the records of a range. Pure.
 
 use std::cmp::Ordering;
 

@@ -24,7 +24,7 @@ pub(crate) struct Storage {
     pub(crate) counts: Arc<Counts>,
 }
 
-/// Reads that belong together: each sees the same batches.
+/// A consistent view of the storage engine at one timestamp.
 #[derive(Clone)]
 pub(crate) struct Snapshot {
     pub(crate) storage: Storage,
@@ -61,7 +61,7 @@ pub(crate) struct Found {
 }
 
 impl Snapshot {
-    /// Answers a read; zero or less means the current revision.
+    /// Handles a read; zero or less means the current revision.
     pub(crate) async fn range(&self, request: &RangeRequest) -> Result<RangeResult, Error> {
         let current = self.head.revision;
         let revision = if request.revision.0 > 0 { request.revision } else { current };
@@ -74,7 +74,7 @@ impl Snapshot {
         revision.0 <= 0 || revision == self.head.revision
     }
 
-    /// Answers a read of one key at the current revision, whose latest version is known.
+    /// Handles a read of one key at the current revision, whose latest version is known.
     pub(crate) fn range_of_latest(
         &self,
         request: &RangeRequest,
@@ -84,7 +84,7 @@ impl Snapshot {
         Ok(select(request, found.records, found.count, self.head.revision))
     }
 
-    /// Refuses revisions that cannot be read.
+    /// Rejects revisions that cannot be read.
     pub(crate) fn check(&self, revision: Revision) -> Result<(), decube_engine::Error> {
         let Head { revision: current, compact_revision, .. } = self.head;
         if revision > current {
@@ -96,7 +96,7 @@ impl Snapshot {
         }
     }
 
-    /// Reads a revision that can be read. `current` is for the answer.
+    /// Reads a revision that can be read. `current` is for the response.
     pub(crate) async fn range_at(
         &self,
         request: &RangeRequest,

@@ -1,7 +1,7 @@
 //! Transactions on a draft.
 //!
 //! First the plan: it chooses the branches, and checks revisions, leases and `ignore_*` against the
-//! state before the transaction. Then the writes, which cannot be refused any more.
+//! state before the transaction. Then the writes, which cannot be rejected any more.
 
 use std::cmp::Ordering;
 use std::future::Future;

@@ -25,7 +25,7 @@ pub(crate) struct Head {
     pub(crate) cluster_id: u64,
     /// Size of the latest versions of all keys.
     pub(crate) live_bytes: u64,
-    /// The member whose alarm NOSPACE is raised. There is no quota: operators raise it to refuse
+    /// The member whose alarm NOSPACE is raised. There is no quota: operators raise it to reject
     /// writes.
     pub(crate) no_space: Option<u64>,
 }
@@ -64,7 +64,7 @@ impl Head {
     }
 }
 
-/// The server that writes.
+/// The leader record: the server that orders the writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Seat {
     pub(crate) term: u64,

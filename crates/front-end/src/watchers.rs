@@ -25,7 +25,7 @@ use crate::values::Event;
 /// Maximum number of watchers of one client.
 const WATCHERS_MAX: usize = 100_000;
 
-/// The watchers of one client; see the module.
+/// The watchers of one client.
 pub struct Watchers {
     storage: Storage,
     feed: Weak<Feed>,
@@ -64,7 +64,7 @@ impl Watchers {
         }
     }
 
-    /// The revision that all watchers may know.
+    /// The latest revision that watchers may see.
     #[must_use]
     pub fn revision(&self) -> Revision {
         self.published.borrow().revision
@@ -210,7 +210,7 @@ impl Watchers {
         }
     }
 
-    /// As in etcd, there is no answer without watchers, or while one starts in the future.
+    /// As in etcd, there is no response without watchers, or while one starts in the future.
     fn send_progress(&mut self, revision: Revision) {
         for id in mem::take(&mut self.progress_requests) {
             let mut asked =

@@ -1,7 +1,7 @@
 //! Orders all writes of one term.
 //!
 //! It takes all waiting requests, evaluates them one after the other on one snapshot, and writes the
-//! result in one batch. Answers follow the batch, so a client never learns of a write that may be
+//! result in one batch. Responses follow the batch, so a client never learns of a write that may be
 //! lost. Before each batch the writer reads the head: with another term it ends.
 
 use std::collections::VecDeque;
@@ -41,7 +41,7 @@ const ATTEMPTS_MAX: u32 = 5;
 const QUESTIONS: u32 = 20;
 const QUESTION_DELAY: Duration = Duration::from_millis(500);
 
-/// A request that waits for its answer. Nobody waits for the writer's own requests.
+/// A request that waits for its response. Nobody waits for the writer's own requests.
 pub(crate) struct Queued {
     pub(crate) request: Request,
     pub(crate) responder: Option<oneshot::Sender<Result<Reply, Error>>>,
@@ -56,7 +56,7 @@ impl Queued {
     }
 }
 
-/// What a server has while it writes.
+/// The state of a server while it is the leader.
 #[expect(clippy::struct_field_names, reason = "a term has a number of this name")]
 pub(crate) struct Term {
     pub(crate) term: u64,
@@ -66,7 +66,7 @@ pub(crate) struct Term {
     pub(crate) compacted: watch::Receiver<Revision>,
 }
 
-/// See the module.
+/// The leader's task that evaluates and commits commands in groups.
 pub(crate) struct Writer {
     storage: Storage,
     term: u64,
@@ -152,7 +152,7 @@ impl Writer {
         }
     }
 
-    /// Evaluates, writes and answers waiting requests.
+    /// Evaluates and commits waiting requests, and responds to them.
     async fn write_group(&mut self) -> Result<(), Ended> {
         let needed = self.waiting.iter().take(GROUP_MAX).flat_map(|queued| queued.request.keys());
         let mut needed: Vec<Bytes> = needed.collect();

@@ -1,6 +1,6 @@
-//! What two members exchange over a connection: all members that they know, and cards.
+//! The state that two members exchange over a connection: the member list and member metadata.
 //!
-//! A batch is one frame with the members, followed by one frame for each card.
+//! A batch is one frame with the members, followed by one frame for each member's metadata.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,35 +11,35 @@ use foca::Member;
 use crate::fields::{Malformed, get_id, get_member, put_id, put_member};
 use crate::identity::MemberId;
 
-/// The largest card.
+/// The maximum size of a member's metadata.
 pub const METADATA_BYTES_MAX: usize = 64 << 10;
-/// Members of one cluster.
+/// The maximum number of members in a cluster.
 pub const MEMBERS_MAX: usize = 64;
 /// Messages of the protocol that one batch can carry.
 pub(crate) const MESSAGES_MAX: usize = 8;
 
-/// Orders the cards of one member. The default is older than any card.
+/// Orders the metadata of one member. The default is older than any metadata.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct MetadataVersion {
-    /// The generation of the owner when it published the card.
+    /// The generation of the owner when it published the metadata.
     pub(crate) generation: u64,
     pub(crate) counter: u64,
 }
 
-/// The bytes that a member publishes.
+/// The opaque bytes that a member publishes about itself, with their version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MemberMetadata {
     pub(crate) version: MetadataVersion,
     pub(crate) content: Bytes,
 }
 
-/// What the sender of a batch knows about a member.
+/// The sender's view of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Entry {
     pub(crate) member: Member<MemberId>,
     /// Time since the last sign of life that the sender knows of.
     pub(crate) silent: Duration,
-    /// The version of the member's card that the sender has.
+    /// The version of the member's metadata that the sender has.
     pub(crate) metadata: MetadataVersion,
 }
 
@@ -48,9 +48,9 @@ pub(crate) struct Batch {
     /// The sender's own entry.
     pub(crate) sender: Entry,
     pub(crate) others: Vec<Entry>,
-    /// Messages of the protocol that got no answer over UDP, or the answers to them.
+    /// Messages of the protocol that got no response over UDP, or the responses to them.
     pub(crate) messages: Vec<Vec<u8>>,
-    /// Cards with their owners' addresses.
+    /// Metadata with their owners' addresses.
     pub(crate) metadata_list: Vec<(Arc<str>, MemberMetadata)>,
 }
 
@@ -73,7 +73,7 @@ impl Batch {
         Ok(buffer)
     }
 
-    /// Returns a batch without cards, and the number of cards that follow.
+    /// Returns a batch without metadata, and the number of metadata frames that follow.
     pub(crate) fn decode_members(mut buffer: &[u8]) -> Result<(Self, usize), Malformed> {
         let others = usize::from(buffer.try_get_u8()?);
         let messages = usize::from(buffer.try_get_u8()?);

@@ -97,7 +97,7 @@ impl Codec<MemberId> for SwimCodec {
     }
 }
 
-/// Whether a message is a probe that its receiver answers.
+/// Whether a message is a probe that its receiver must acknowledge.
 pub(crate) fn is_ping(message: &[u8]) -> bool {
     message.first() == Some(&PING)
 }

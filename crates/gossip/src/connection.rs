@@ -17,7 +17,7 @@ use crate::frames::{Kind, Sealer};
 use crate::rejections::Rejection;
 
 const RANDOM_BYTES: usize = 16;
-/// A card with its owner's address and the frame around it.
+/// The size of a frame with the largest metadata and its owner's address.
 const FRAME_BYTES_MAX: usize = METADATA_BYTES_MAX + 1024;
 
 /// Why a connection ended early.
@@ -135,7 +135,7 @@ impl Connection {
     }
 }
 
-/// What a frame authenticates besides its content.
+/// The associated data that a frame's encryption authenticates.
 fn context(random: &[u8; 2 * RANDOM_BYTES], direction: &mut Direction) -> Vec<u8> {
     direction.frames += 1;
     let side = [u8::from(direction.sender == Side::Dialer)];

@@ -1,6 +1,6 @@
-//! Which members to connect to, and when.
+//! Schedules the TCP connections to other members.
 //!
-//! A connection has a reason: the peer lacks this member's card, is suspected, did not answer over
+//! A connection has a reason: the peer lacks this member's metadata, is suspected, did not respond over
 //! UDP, or is not known yet. If the reason remains after a connection, the next one waits longer.
 
 use std::collections::BTreeMap;
@@ -11,14 +11,14 @@ use crate::batch::MetadataVersion;
 
 /// The longest pause is this many times the first.
 const PAUSES_MAX: u32 = 5;
-/// Batches that one connection sends. Cards that the other side still lacks after them, it cannot keep.
+/// Batches that one connection sends. Metadata that the other side still lacks after them, it cannot keep.
 const BATCHES_MAX: u32 = 2;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Contact {
     is_running: bool,
     batches: u32,
-    /// The version of this member's card that the last batch could bring.
+    /// The version of this member's metadata that the last batch could bring.
     offered: MetadataVersion,
     failures: u32,
     not_before: Duration,
@@ -41,7 +41,7 @@ impl Contacts {
         may_start
     }
 
-    /// Counts a batch before it is sent, and notes the version of this member's card.
+    /// Counts a batch before it is sent, and notes the version of this member's metadata.
     pub(crate) fn offer(&mut self, address: &str, version: MetadataVersion) {
         if let Some(contact) = self.by_address.get_mut(address) {
             contact.batches += 1;
@@ -65,7 +65,7 @@ impl Contacts {
         contact.not_before = now + pause * contact.failures.min(PAUSES_MAX);
     }
 
-    /// Ends the pause of an address, because a new process answers there.
+    /// Ends the pause of an address, because a new process responds there.
     pub(crate) fn retry(&mut self, address: &str) {
         if let Some(contact) = self.by_address.get_mut(address) {
             (contact.failures, contact.not_before) = (0, Duration::ZERO);

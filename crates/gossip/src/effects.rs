@@ -1,4 +1,4 @@
-//! What foca asks for: messages to send, and timers.
+//! Collects foca's output: messages to send, and timers.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -17,11 +17,11 @@ pub(crate) struct Message {
     pub(crate) content: Vec<u8>,
 }
 
-/// A probe that waits for its answer.
+/// A probe that waits for its response.
 #[derive(Clone, Debug)]
 pub(crate) struct Ping {
     pub(crate) message: Message,
-    /// The answer over UDP is late.
+    /// The response over UDP is late.
     pub(crate) is_late: bool,
 }
 

@@ -37,7 +37,7 @@ impl Protocol {
         batch
     }
 
-    /// Answers a batch on a connection that another member made.
+    /// Handles a batch on a connection that another member made.
     pub(crate) fn respond(&mut self, now: Duration, batch: Batch) -> Batch {
         self.set_time(now);
         let peer_versions = versions(&batch);
@@ -46,13 +46,13 @@ impl Protocol {
         let mut response = self.batch();
         if !self.has_left {
             response.metadata_list = self.newer_metadata(&peer_versions);
-            // The answers to its messages use the connection, because UDP may not reach the sender.
+            // The responses to its messages use the connection, because UDP may not reach the sender.
             response.messages = self.effects.take_messages_to(&sender);
         }
         response
     }
 
-    /// Reads the answer on a connection that this member made to `address`. Returns the cards that
+    /// Reads the response on a connection that this member made to `address`. Returns the metadata that
     /// the other member lacks. Without any, the connection is done.
     pub(crate) fn conclude(&mut self, now: Duration, address: &str, batch: Batch) -> Option<Batch> {
         self.set_time(now);
@@ -86,7 +86,7 @@ impl Protocol {
 
     fn end_contact(&mut self, address: &str, succeeded: bool) {
         let is_settled = match self.peers.get(address) {
-            // The card may have changed since the last batch.
+            // The metadata may have changed since the last batch.
             Some(peer) => peer.has >= self.contacts.offered(address) && peer.state.is_active(),
             None => self.seeds.iter().any(|seed| *seed.address == *address && self.is_joined(seed)),
         };
@@ -94,7 +94,7 @@ impl Protocol {
         self.contacts.end(address, succeeded && is_settled, self.effects.now, pause);
     }
 
-    /// Logs that UDP does not work, if only TCP brings the answers to probes.
+    /// Logs that UDP does not work, if only TCP brings the responses to probes.
     fn check_datagrams(&mut self, sender: &MemberId, batch: &Batch) {
         let peer = self.peers.get_mut(sender).filter(|_| !batch.messages.is_empty());
         if peer.is_some_and(Peer::lost_datagram) {
@@ -144,7 +144,7 @@ impl Protocol {
         Ok(Cow::Owned([header, &kept_count.to_be_bytes(), &kept, rest].concat()))
     }
 
-    /// A batch with all members and no cards.
+    /// A batch with all members and no metadata.
     fn batch(&mut self) -> Batch {
         let id = self.foca.identity().clone();
         let metadata = self.metadata.version;
@@ -176,7 +176,7 @@ impl Protocol {
         SwimCodec.decode_header(&*capture.0).map_or(0, |header| header.src_incarnation)
     }
 
-    /// Cards that are newer than these versions.
+    /// Metadata that are newer than these versions.
     fn newer_metadata(
         &self,
         peer_versions: &[(Arc<str>, MetadataVersion)],
@@ -244,7 +244,7 @@ impl Protocol {
             peer.has = has;
         }
         for message in messages {
-            // A refused message does not make the members and cards invalid.
+            // A rejected message does not make the members and metadata invalid.
             let _ = self.handle(&message);
         }
     }

@@ -14,23 +14,23 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::rejections::Rejection;
 
-/// Bytes of a key.
+/// The length of an encryption key.
 pub const KEY_BYTES: usize = 32;
-/// Keys of one ring.
+/// The maximum number of keys in a keyring.
 pub const KEYS_MAX: usize = 16;
 
 const MAGIC: u8 = 0xdc;
 const VERSION: u8 = 1;
 const HEADER_BYTES: usize = 8;
 
-/// What a frame contains.
+/// The type of a frame's content.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
     /// A message of the protocol, in a datagram.
     Message = 1,
     /// The members of a batch.
     Members = 2,
-    /// One card.
+    /// The metadata of one member.
     MemberMetadata = 3,
 }
 

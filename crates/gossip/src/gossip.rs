@@ -29,7 +29,7 @@ const TIME_MAX: Duration = Duration::from_secs(3600);
 /// A free TCP port may be in use for UDP.
 const PORT_TRIES: usize = 20;
 
-/// Why a member did not start, or refused a call.
+/// Why a member did not start, or rejected a call.
 #[derive(Debug, Error)]
 pub enum GossipError {
     #[error("{protocol} port {address} is already in use")]
@@ -71,7 +71,7 @@ pub struct Statistics {
     pub frames_rejected: Vec<(Rejection, u64)>,
 }
 
-/// A member that takes part until it is closed or dropped.
+/// A running gossip member. It stays in the cluster until it is closed or dropped.
 pub struct Gossip {
     node: Arc<Node>,
     local_address: SocketAddr,
@@ -79,8 +79,8 @@ pub struct Gossip {
 }
 
 impl Gossip {
-    /// Opens the ports and takes part. `on_change` is called from the member's thread after members,
-    /// states or cards changed; it must not wait.
+    /// Opens the ports and joins the cluster. `on_change` is called from the member's thread after
+    /// members, states or metadata changed; it must not wait.
     pub fn start(
         options: &Options,
         keys: &[Vec<u8>],
@@ -140,7 +140,7 @@ impl Gossip {
         self.local_address
     }
 
-    /// Replaces this member's card. The others have it after a moment.
+    /// Replaces this member's metadata. It reaches the others asynchronously.
     pub fn publish(&self, metadata: Vec<u8>) -> Result<(), GossipError> {
         let metadata = metadata_of(metadata)?;
         self.node.protocol.lock().publish(metadata);

@@ -1,6 +1,6 @@
-//! Gossip between the managers of an etcd cluster: who is alive, and a card of each.
+//! Gossip between the managers of an etcd cluster: liveness and member metadata.
 //!
-//! [`Gossip`] is a member. `foca` decides who is alive, over UDP. Cards travel over TCP, on the same port
+//! [`Gossip`] is a member. `foca` decides who is alive, over UDP. Metadata travel over TCP, on the same port
 //! number. `docs/internals/gossip.md` has the wire format and what the encryption covers.
 //!
 //! # Structure

@@ -18,7 +18,7 @@ use crate::names::Names;
 use crate::protocol::{Action, Protocol};
 use crate::rejections::{Rejection, Rejections};
 
-/// Longer datagrams are cut, and then refused.
+/// Longer datagrams are cut, and then rejected.
 const DATAGRAM_BYTES_MAX: usize = 2048;
 /// Datagrams that are read before the timers run.
 const DATAGRAMS_MAX: usize = 64;
@@ -30,7 +30,7 @@ const CONNECTION_TIME_MAX: Duration = Duration::from_secs(5);
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(1);
 /// After an error of a socket, for example without free descriptors.
 const ERROR_PAUSE: Duration = Duration::from_millis(100);
-/// Addresses without an answer that are remembered, so that each is logged once.
+/// Addresses without a response that are remembered, so that each is logged once.
 const SILENT_MAX: usize = 256;
 
 pub(crate) struct Node {
@@ -42,7 +42,7 @@ pub(crate) struct Node {
     /// Ends a wait of the thread after a call changed the protocol.
     pub(crate) wake: Notify,
     pub(crate) names: Names,
-    /// Called when a member, its state or its card changed.
+    /// Called when a member, its state or its metadata changed.
     pub(crate) on_change: Box<dyn Fn() + Send + Sync>,
     pub(crate) started: Instant,
     pub(crate) silent: Mutex<BTreeSet<Arc<str>>>,
@@ -53,7 +53,7 @@ impl Node {
         self.started.elapsed()
     }
 
-    /// Takes part until `stop` is used or dropped, and then leaves.
+    /// Runs the protocol until `stop` is used or dropped, and then leaves.
     pub(crate) async fn run(
         self: Arc<Self>,
         udp: UdpSocket,
@@ -66,7 +66,7 @@ impl Node {
         loop {
             let deadline = self.act(&udp, &mut changes);
             tokio::select! {
-                // Messages first: after a pause of this process the answers to its probes are there.
+                // Messages first: after a pause of this process the responses to its probes are there.
                 biased;
                 _ = &mut stop => break,
                 readable = udp.readable() => {

@@ -25,7 +25,7 @@ pub(crate) const LEFT: Incarnation = Incarnation::MAX;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PeerState {
     Alive,
-    /// It did not answer a probe, and has some seconds to object.
+    /// It did not respond to a probe, and has some seconds to object.
     Suspect,
     Dead,
     /// It announced its end.
@@ -55,7 +55,7 @@ pub(crate) struct Peer {
     /// The last sign of life that any member reported.
     pub(crate) heard_at: Duration,
     pub(crate) metadata: MemberMetadata,
-    /// The version of this member's card that the peer has.
+    /// The version of this member's metadata that the peer has.
     pub(crate) has: MetadataVersion,
     pub(crate) window: Window,
     /// Probes in a row that only TCP delivered.
@@ -72,7 +72,7 @@ impl Peer {
         self.datagrams_lost == DATAGRAMS_LOST_MAX
     }
 
-    /// The card of the member's current life; empty until it arrives.
+    /// The metadata of the member's current generation; empty until it arrives.
     pub(crate) fn current_metadata(&self) -> Bytes {
         let is_current = self.metadata.version.generation >= self.id.generation;
         if is_current { self.metadata.content.clone() } else { Bytes::new() }
@@ -83,7 +83,7 @@ impl Peer {
 #[derive(Default)]
 pub(crate) struct Peers {
     pub(crate) by_address: BTreeMap<Arc<str>, Peer>,
-    /// Counts changes of members, states and cards.
+    /// Counts changes of members, states and metadata.
     pub(crate) changes: u64,
 }
 
@@ -139,7 +139,7 @@ impl Peers {
         true
     }
 
-    /// Stores a card if it is newer and its owner is known.
+    /// Stores metadata if it is newer and its owner is known.
     pub(crate) fn store_metadata(&mut self, owner: &str, metadata: MemberMetadata) {
         if let Some(peer) = self.by_address.get_mut(owner)
             && metadata.version > peer.metadata.version

@@ -1,6 +1,6 @@
 //! The protocol as a state machine, without sockets and clocks.
 //!
-//! foca decides who is alive (SWIM with suspicion). This module adds what foca leaves open: cards,
+//! foca decides who is alive (SWIM with suspicion). This module adds what foca leaves open: metadata,
 //! members that left, signs of life over TCP, and limits. Callers pass the time and all input, and then
 //! take the [`Action`]s.
 //!
@@ -42,7 +42,7 @@ const PROBES_PER_EXCHANGE: u32 = 3;
 /// The start of this process, in its own time. Other members report signs of life from before it.
 const START: Duration = Duration::from_secs(2 * 24 * 3600);
 
-/// What the caller must do.
+/// An IO operation that the caller must perform.
 #[derive(Clone, Debug)]
 pub(crate) enum Action {
     /// Send a message over UDP.
@@ -52,7 +52,7 @@ pub(crate) enum Action {
     Contact { to: Arc<str> },
 }
 
-/// An address to join, and the member that answered there.
+/// An address to join, and the member that responded there.
 pub(crate) struct Seed {
     pub(crate) address: Arc<str>,
     pub(crate) member: Option<Arc<str>>,
@@ -213,7 +213,7 @@ impl Protocol {
         Ok(())
     }
 
-    /// Publishes a new card.
+    /// Publishes new metadata.
     pub(crate) fn publish(&mut self, content: Bytes) {
         let generation = self.foca.identity().generation;
         let counter = self.metadata.version.counter + 1;
@@ -240,7 +240,7 @@ impl Protocol {
                 self.contacts.retry(&member.id().address);
             }
         }
-        // Other members compare the card with that of an earlier life.
+        // Other members compare the metadata with the version from an earlier generation.
         if self.metadata.version.generation != own.generation {
             self.metadata.version.generation = own.generation;
         }

@@ -1,4 +1,4 @@
-//! Refused frames: counted by reason, and logged at a limited rate.
+//! Rejected frames: counted by reason, and logged at a limited rate.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -7,12 +7,12 @@ use std::time::Duration;
 
 /// Remembered pairs of address and reason. Older ones are forgotten, and may then be logged again.
 const ENTRIES_MAX: usize = 64;
-/// The same refusal is logged again after this time.
+/// The same rejection is logged again after this time.
 const REPEAT: Duration = Duration::from_secs(600);
 /// At most one line per interval, because the sender's address of a packet can be invented.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Why a frame was refused.
+/// Why a frame was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rejection {
     /// Not a frame of this protocol.
@@ -72,7 +72,7 @@ impl fmt::Display for Rejection {
     }
 }
 
-/// The refusals of one member.
+/// The rejections of one member.
 #[derive(Default)]
 pub(crate) struct Rejections {
     counts: [u64; Rejection::ALL.len()],
@@ -84,7 +84,7 @@ impl Rejections {
         Rejection::ALL.into_iter().zip(self.counts)
     }
 
-    /// Counts a refusal, and returns whether to log it.
+    /// Counts a rejection, and returns whether to log it.
     pub(crate) fn count(&mut self, from: IpAddr, reason: Rejection, now: Duration) -> bool {
         let counts = Rejection::ALL.iter().zip(&mut self.counts);
         counts.filter(|(known, _)| **known == reason).for_each(|(_, count)| *count += 1);

@@ -61,12 +61,12 @@ impl Member {
         self.gossip.local_address().to_string()
     }
 
-    /// Waits until frames were refused for this reason.
+    /// Waits until frames were rejected for this reason.
     fn wait_for_rejection(&self, reason: Rejection) {
         let mut count = self.changes.count.lock();
         let mut tries = 0;
         while self.rejected(reason) == 0 {
-            // Nothing announces a refusal.
+            // Nothing announces a rejection.
             self.changes.changed.wait_for(&mut count, LOOK_INTERVAL);
             tries += 1;
             assert!(tries < 3_000, "{reason:?}: {:?}", self.gossip.statistics());

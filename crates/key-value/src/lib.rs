@@ -20,11 +20,11 @@ pub use decube_tls as tls;
 pub use memory::Memory;
 pub use tikv::{Tikv, TikvOptions};
 
-/// A point in the engine's time. Later points are larger.
+/// A timestamp of the storage engine. Later ones are larger.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Timestamp(pub u64);
 
-/// The future answer of an engine.
+/// The future response of an engine.
 pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 /// An engine. Clients in any number of processes may use it at the same time.
@@ -82,7 +82,7 @@ pub struct Write {
     pub value: Option<Bytes>,
 }
 
-/// Why an engine did not do something.
+/// The error of a storage engine operation.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum Error {
     /// A key of the batch was written after its timestamp. Nothing was written.
@@ -91,7 +91,7 @@ pub enum Error {
     /// The batch is larger than the engine accepts. Nothing was written.
     #[error("the batch is too large for the storage cluster")]
     TooLarge,
-    /// The engine did not answer in time. Nothing was written, and nothing will be.
+    /// The engine did not respond in time. Nothing was written, and nothing will be.
     #[error("the storage cluster does not answer: {reason}")]
     Unavailable { reason: Arc<str> },
     /// The engine is configured in a way that this client cannot use. Nothing was written.

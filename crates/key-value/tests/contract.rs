@@ -115,7 +115,7 @@ async fn a_batch_is_rejected_if_a_key_was_written_after_its_timestamp(engine: En
     let late = engine.commit(prepared, vec![put("b", "3"), put("a", "3")]).await;
     assert!(matches!(late, Err(Error::Conflict)), "{late:?}");
     assert_eq!(scan(&engine, "a", "", 9).await, [("a".to_owned(), "2".to_owned())]);
-    // The refused batch leaves nothing that others would wait for.
+    // The rejected batch leaves nothing that others would wait for.
     write(&engine, vec![put("b", "4")]).await;
 }
 

@@ -14,7 +14,7 @@ use crate::digest::hexadecimal;
 use crate::errors;
 use crate::owned::Owned;
 
-/// Bytes per piece: few enough to stay in the processor's cache.
+/// Bytes per piece: few enough to stay in the CPU's cache.
 const PIECE_BYTES: usize = 1 << 20;
 
 #[pyclass(name = "Dump", module = "decube._native", frozen)]

@@ -92,7 +92,7 @@ pub(crate) fn request_too_large(limit_bytes: usize) -> PyErr {
     )
 }
 
-/// The engine answered a command with the outcome of another kind of command.
+/// The engine returned the outcome of another kind of command.
 pub(crate) fn unexpected(what: &str) -> PyErr {
     raise("internal", format!("the engine answered with {what}"), Vec::new())
 }
@@ -156,7 +156,7 @@ pub(crate) fn bad_dump(error: &DumpError) -> PyErr {
     raise(kind, error.to_string(), attributes)
 }
 
-/// A file of etcd that cannot be read.
+/// The error for an etcd file that cannot be read.
 pub(crate) fn not_of_etcd(error: &decube_etcd_snapshot::Error) -> PyErr {
     use decube_etcd_snapshot::Error;
     match error {
@@ -303,7 +303,7 @@ pub(crate) fn not_replicated(error: &StartError) -> PyErr {
     }
 }
 
-/// A member that cannot gossip, or refused a call.
+/// A member that cannot gossip, or rejected a call.
 pub(crate) fn not_gossiping(error: &GossipError) -> PyErr {
     let text = error.to_string();
     match error {

@@ -1,7 +1,7 @@
-//! Passes answers and notices of watches from the engine's threads to an event loop. The loop wakes up
-//! once for everything that arrived since it last looked.
+//! Passes responses and watch notifications from the engine's threads to an event loop. The loop
+//! wakes up once for everything that arrived since it last polled.
 //!
-//! The size is bounded: one answer per queued command, which the engine limits, and one notice per
+//! The size is bounded: one response per queued command, which the engine limits, and one notice per
 //! watch.
 
 use std::mem;

@@ -1,4 +1,4 @@
-//! The answer to a range. Its records become Python objects page by page.
+//! The response to a range. Its records become Python objects page by page.
 
 use std::vec;
 

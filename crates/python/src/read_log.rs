@@ -95,7 +95,7 @@ fn entry_of<'py>(
     (frame.sequence, frame.term, seconds(&frame.wall), revision.0, change).into_pyobject(py)
 }
 
-/// What a change of users and roles affects. Passwords and permissions are left out.
+/// The user or role that a change affects. Passwords and permissions are left out.
 fn name_of(change: &AuthChange) -> String {
     match change {
         AuthChange::Settings(AuthSettings { enabled, revision, .. }) => {

@@ -147,7 +147,7 @@ impl PyReplication {
         Ok(Self { address, etcd_scheme, replication: Owned::new(replication) })
     }
 
-    /// Refuses a change to the current role.
+    /// Rejects a change to the current role.
     fn require_other(&self, role: Role) -> PyResult<&Replication> {
         let replication = self.replication.get()?;
         if replication.status().role == role {

@@ -10,14 +10,14 @@ use tokio::time::{sleep, timeout};
 use crate::dialer::greet;
 use crate::node::Node;
 
-/// The longest wait for peers that do not answer.
+/// The longest wait for peers that do not respond.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// The delay before a peer is asked again. It may be starting too.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// Learns the current term from all peers. A replaced primary is a standby when this returns. Logs a
-/// warning if this member stays the primary and a peer did not answer.
+/// warning if this member stays the primary and a peer did not respond.
 pub(crate) async fn ask_peers(node: &Arc<Node>) {
     // A new store was never replaced, and its peers may start later.
     let is_new = node.engine.status().log_sequence == 0;
@@ -45,8 +45,8 @@ pub(crate) async fn ask_peers(node: &Arc<Node>) {
     }
 }
 
-/// Meets the peer at `address` without starting a session. With `repeat` it tries until it succeeds.
-/// Returns whether the peer answered.
+/// Meets the peer at `address` without starting a session. With `repeat` it tries until it
+/// succeeds. Returns whether the peer responded.
 async fn ask(node: &Node, address: &str, repeat: bool) -> bool {
     loop {
         // The next session reports errors.

@@ -23,7 +23,7 @@ struct Conflict {
     /// A member that replaced the other one has the same address and another id.
     address: Option<SocketAddr>,
     reason: String,
-    /// What the other member has, for the operator's choice.
+    /// Describes the other member's log position, so that an operator can choose a primary.
     position: String,
     seen_at: Instant,
     /// The other member is no longer a primary.

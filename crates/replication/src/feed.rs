@@ -1,4 +1,4 @@
-//! The side of a session that answered: it sends what the dialer lacks.
+//! The accepting side of a session: it sends the frames that the dialer lacks.
 //!
 //! Frames go out as they become durable, as many as the window has room for; the dialer's
 //! acknowledgements make room. Neither the writer nor any other session waits for a slow standby.
@@ -35,7 +35,7 @@ pub(crate) struct Session {
     pub(crate) caller: Caller,
 }
 
-/// The dialer before its introduction.
+/// A dialer that has not completed the handshake.
 pub(crate) struct Caller {
     /// It has a valid certificate.
     pub(crate) certified: bool,
@@ -83,7 +83,7 @@ impl Session {
         let greeting = greeting::receive(&node, certified, &mut self.inbound, &self.outbound);
         let from = self.caller.address;
         let log = |rejected: &Status| {
-            // A broken connection is not a refusal.
+            // A broken connection is not a rejection.
             if rejected.source().is_none() {
                 node.rejections.log(from.ip(), rejected.message().to_owned());
             }

@@ -12,7 +12,7 @@ use crate::wire::{
     to_dialer,
 };
 
-/// The introduction of the other side.
+/// The other side's description of itself, from the handshake.
 pub(crate) struct PeerHello {
     pub(crate) member: Member,
     /// The dialer needs a dump.

@@ -19,7 +19,7 @@ use crate::takeover::last_write;
 use crate::token::Token;
 use crate::wire::{Member, Progress};
 
-/// This member.
+/// The replication state of this member.
 pub(crate) struct Node {
     pub(crate) engine: Engine,
     pub(crate) options: ReplicationOptions,
@@ -99,7 +99,7 @@ impl Node {
     }
 
     /// Compares this member with another one. If the other knows a higher term, this one is a standby
-    /// when this returns, durably. Refuses a member whose role or data contradicts this one's.
+    /// when this returns, durably. Rejects a member whose role or data contradicts this one's.
     pub(crate) fn meet(&self, other: &Member) -> Result<(), Status> {
         let met = self.compare(other);
         match &met {
@@ -154,7 +154,7 @@ impl Node {
         Ok(())
     }
 
-    /// Why this member and another primary refuse each other. A standby that a primary feeds is not
+    /// Why this member and another primary reject each other. A standby that a primary feeds is not
     /// concerned by another one.
     pub(crate) fn conflict(&self) -> Option<String> {
         self.conflicts.reason().filter(|_| !self.is_fed())
@@ -179,7 +179,7 @@ impl Node {
     }
 }
 
-/// The right to be fed, until dropped.
+/// The exclusive right to receive a primary's data, until dropped.
 pub(crate) struct FeedPermit(Arc<Node>);
 
 impl Drop for FeedPermit {

@@ -46,7 +46,8 @@ struct Dialer {
     status: PeerStatus,
     /// The current session. An older one may take a while to end.
     session: u64,
-    /// What it receives. Only with frames do its sequence numbers refer to this member's log.
+    /// The kind of data that it receives. Only with frames do its sequence numbers refer to this
+    /// member's log.
     feed: Feed,
     heard_at: Instant,
 }
@@ -204,7 +205,7 @@ impl Peers {
         self.inner.lock().copied_at
     }
 
-    /// Why no peer feeds this member, as the end of a sentence.
+    /// Why no peer replicates to this member, as the end of a sentence.
     pub(crate) fn why_not_fed(&self) -> String {
         let inner = self.inner.lock();
         let failed = inner.dialed.values().filter(|peer| !peer.error.is_empty());

@@ -10,14 +10,14 @@ use tonic::Status;
 /// Older entries are forgotten, and then logged again.
 const ENTRIES_MAX: usize = 32;
 
-/// The refusals that were logged.
+/// The rejections that were logged.
 #[derive(Default)]
 pub(crate) struct Rejections {
     logged: Mutex<VecDeque<(IpAddr, String)>>,
 }
 
 impl Rejections {
-    /// Logs a refusal if it is new.
+    /// Logs a rejection if it is new.
     pub(crate) fn log(&self, from: IpAddr, reason: String) {
         let mut logged = self.logged.lock();
         if logged.iter().any(|known| *known == (from, reason.clone())) {

@@ -31,10 +31,10 @@ pub enum StartError {
     /// Another process uses the address.
     #[error("{address} is in use; stop the other process or choose another address")]
     AddressInUse { address: SocketAddr },
-    /// The operating system refused the address.
+    /// The operating system rejected the address.
     #[error("cannot listen on {address}")]
     Listen { address: SocketAddr, source: io::Error },
-    /// The operating system refused a thread.
+    /// The operating system rejected a thread.
     #[error("cannot start the threads that replicate")]
     Start { source: io::Error },
     /// Peers could not authenticate.
@@ -48,13 +48,13 @@ pub enum StartError {
     NoRole,
 }
 
-/// Why revisions that were sent as writes are refused.
+/// Why revisions that were sent as writes are rejected.
 #[derive(Debug, thiserror::Error)]
 pub enum CopyError {
     /// A session with the primary sends the same revisions.
     #[error("this standby receives all revisions from its primary")]
     Fed,
-    /// The store refused a revision. Those before it are applied.
+    /// The store rejected a revision. Those before it are applied.
     #[error(transparent)]
     Rejected(#[from] Error),
     /// A revision without writes does not exist.
@@ -68,7 +68,7 @@ pub enum PromoteError {
     /// It does not hold its cluster's data. It can be forced.
     #[error("{missing}")]
     NoCopy { missing: String },
-    /// The store refused.
+    /// The store rejected.
     #[error(transparent)]
     Install(#[from] InstallError),
 }

@@ -111,7 +111,7 @@ impl Session<'_> {
         self.node.peers.applied(self.address, self.node.engine.status().log_sequence);
     }
 
-    /// Handles refused frames. If they do not fit the log, the next session has to send a dump.
+    /// Handles rejected frames. If they do not fit the log, the next session has to send a dump.
     fn rejected(&self, error: &Error) -> Status {
         if let Error::FrameUnfit { .. } = error {
             tracing::error!(%error, primary = %self.peer.name, "the data of this standby differs from its primary's and is copied again");
@@ -121,10 +121,10 @@ impl Session<'_> {
     }
 }
 
-/// Receives the writer's answers.
+/// Receives the writer's responses.
 struct CommitMailbox {
     durable: watch::Sender<Result<u64, Error>>,
-    /// Messages without an answer.
+    /// Messages without a response.
     waiting: AtomicUsize,
 }
 

@@ -1,4 +1,4 @@
-//! The state of replication at one moment, as this member knows it.
+//! A snapshot of the replication state, as this member knows it.
 
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ pub struct ReplicationStatus {
     pub missing: Option<String>,
     /// The wall time of the state that a standby has a copy of; `None` if that is not known.
     pub copied_at: Option<Duration>,
-    /// Why this member and another primary refuse each other, until an operator decides.
+    /// Why this member and another primary reject each other, until an operator decides.
     pub conflict: Option<String>,
 }
 

@@ -1,7 +1,7 @@
 //! Reads and digests files in a thread, ahead of the caller that uses their bytes.
 //!
-//! So two processors share the work of a restore. The thread continues with the next file while the
-//! caller uses the end of the previous one. Pieces are small enough to stay in the processor's cache,
+//! So two CPUs share the work of a restore. The thread continues with the next file while the
+//! caller uses the end of the previous one. Pieces are small enough to stay in the CPU's cache,
 //! and their buffers are reused.
 
 use std::fmt;
@@ -36,7 +36,7 @@ pub enum Stopped<E> {
     Rejected(E),
 }
 
-/// Reads queued files in order.
+/// Reads queued files ahead of their use, in order.
 pub struct FilesAhead {
     /// `None` after the end.
     files: Option<SyncSender<Expected>>,

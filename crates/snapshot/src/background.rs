@@ -1,6 +1,6 @@
 //! Threads with a low priority.
 //!
-//! A snapshot uses idle processors and leaves busy ones to requests. Only threads that hold no lock
+//! A snapshot uses idle CPUs and leaves busy ones to requests. Only threads that hold no lock
 //! may have a low priority: others that wait for the lock would be slowed down too.
 
 use std::thread::Builder;

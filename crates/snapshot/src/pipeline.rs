@@ -14,7 +14,7 @@ use crate::digest::{PartsDigest, Sha256};
 
 /// Pieces that wait to be digested, or to be written.
 const PIECES_WAITING: usize = 2;
-/// Buffers that are kept for reuse. More of them would use the processor's cache badly.
+/// Buffers that are kept for reuse. More of them would use the CPU's cache badly.
 const SPARES_MAX: usize = 4;
 /// Pieces of a part that has no file yet. All of them fit into the channels, so no thread blocks.
 pub(crate) const PIECES_AHEAD: usize = 2 * PIECES_WAITING;

@@ -1,8 +1,8 @@
-//! The authorities that may have issued the other side's certificate.
+//! The CAs that may have issued the other side's certificate.
 //!
-//! webpki accepts every certificate in the list as an authority, also an expired one or one without
+//! webpki accepts every certificate in the list as a CA, also an expired one or one without
 //! the CA flag. A client whose own certificate is in the list could then issue certificates for
-//! others. Here an authority must be valid and have the CA flag, as in Go's TLS library, which etcd
+//! others. Here a CA must be valid and have the CA flag, as in Go's TLS library, which etcd
 //! and its clients use.
 
 use std::fmt;
@@ -15,14 +15,14 @@ use x509_cert::certificate::{CertificateInner, Raw, Version};
 use x509_cert::der::Decode;
 use x509_cert::ext::pkix::{BasicConstraints, KeyUsage};
 
-/// Makes a verifier that trusts certificates issued by these authorities; `None` without any.
+/// Makes a verifier that trusts certificates issued by these CAs; `None` without any.
 type Make<V> = Box<dyn Fn(RootCertStore) -> Option<Arc<V>> + Send + Sync>;
 
-/// Makes verifiers that trust certificates issued by a valid authority.
+/// Makes verifiers that trust certificates issued by a valid CA.
 pub(crate) struct CaBundle<V: ?Sized> {
     all: Vec<CaCertificate>,
     make: Make<V>,
-    /// The verifier for all authorities, for the usual case that all are valid.
+    /// The verifier for all CAs, for the common case that all are valid.
     of_all: Option<Arc<V>>,
 }
 
@@ -33,14 +33,14 @@ struct CaCertificate {
 }
 
 impl<V: ?Sized> CaBundle<V> {
-    /// Selects the certificates that belong to authorities.
+    /// Selects the certificates that belong to CAs.
     pub(crate) fn among(certificates: &[CertificateDer<'static>], make: Make<V>) -> Self {
         let all: Vec<_> = certificates.iter().filter_map(CaCertificate::read).collect();
         let of_all = make(store(&all));
         Self { all, make, of_all }
     }
 
-    /// The verifier for the authorities that are valid at this time.
+    /// The verifier for the CAs that are valid at this time.
     pub(crate) fn at(&self, now: UnixTime) -> Option<Arc<V>> {
         let is_valid = |ca: &&CaCertificate| ca.valid.contains(&now.as_secs());
         if self.all.iter().all(|ca| is_valid(&ca)) {

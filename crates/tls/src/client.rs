@@ -37,7 +37,7 @@ impl ClientTls {
         Ok(Socket::Tls(Box::new(stream.into())))
     }
 
-    /// The certificate in use, and why newer files are not.
+    /// The certificate in use, and why newer files were rejected.
     #[must_use]
     pub fn status(&self) -> TlsStatus {
         self.0.status()
@@ -48,7 +48,7 @@ impl ClientTls {
         self.0.reload()
     }
 
-    /// Reads the files once per interval, until dropped.
+    /// Reloads the files once per interval, until dropped.
     pub async fn follow_files(&self, interval: Duration) {
         Arc::clone(&self.0).follow_files(interval).await;
     }
@@ -59,7 +59,7 @@ fn config(contents: &Contents, files: &TlsFiles) -> Result<ClientConfig, TlsErro
     let cas = contents.cas(files, PURPOSE)?;
     let listed = Listed::<dyn ServerCertVerifier>::new(cas, |roots| {
         let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
-        // It fails only without authorities.
+        // It fails only without CAs.
         builder.build().ok().map(|verifier| verifier as Arc<dyn ServerCertVerifier>)
     });
     let listed = listed.ok_or(TlsError::NoCa { purpose: PURPOSE })?;

@@ -45,7 +45,7 @@ impl Contents {
         Ok((chain, key))
     }
 
-    /// The authorities, as a store and as certificates. `purpose` is for the error without a file.
+    /// The CAs, as a store and as certificates. `purpose` is for the error without a file.
     pub(crate) fn cas(
         &self,
         files: &TlsFiles,

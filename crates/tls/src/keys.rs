@@ -19,7 +19,7 @@ const CURVES: &[(ObjectIdentifier, &str)] = &[
     (ObjectIdentifier::new_unwrap("1.3.132.0.33"), "P-224"),
 ];
 
-/// Refuses a key of an unsupported kind.
+/// Rejects a key of an unsupported kind.
 pub(crate) fn check_usable(
     files: &TlsFiles,
     chain: &[CertificateDer<'_>],

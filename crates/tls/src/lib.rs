@@ -1,6 +1,6 @@
 //! TLS for listeners ([`ServerTls`]) and for connections to peers ([`ClientTls`]), on rustls.
 //!
-//! Both read a certificate, its key, and the authorities for the other side's certificate from
+//! Both read a certificate, its key, and the CAs for the other side's certificate from
 //! files. [`ServerTls::follow_files`] reads the files again at an interval and compares their
 //! contents, so any way of replacing them works. An invalid pair is logged once and reported by
 //! [`TlsStatus`], and the previous pair stays in use. Open connections keep their certificate.

@@ -1,8 +1,8 @@
-//! Trusts a client or server whose own certificate is in the file of authorities.
+//! Trusts a client or server whose own certificate is in the file of CAs.
 //!
 //! A self-signed certificate, as `openssl req -x509` makes it, has the CA flag, and clients and
 //! servers also use it as their own. Go's TLS library, which etcd and its clients use, trusts every
-//! certificate in the list if its dates and purposes fit. webpki never accepts an authority's
+//! certificate in the list if its dates and purposes fit. webpki never accepts a CA's
 //! certificate from a client or server. The handshake still proves possession of the key.
 
 use std::sync::Arc;
@@ -28,17 +28,17 @@ const ANYTHING: ObjectIdentifier = ObjectIdentifier::new_unwrap("2.5.29.37.0");
 const SERVER: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.1");
 const CLIENT: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.6.1.5.5.7.3.2");
 
-/// Trusts the certificates in the file of authorities, and those that they issued.
+/// Trusts the certificates in the CA file, and the certificates that they issued.
 #[derive(Debug)]
 pub(crate) struct Listed<V: ?Sized> {
     certificates: Vec<CertificateDer<'static>>,
-    /// Treats all of them as authorities. Checks the dates and purposes of a certificate in the list.
+    /// Treats all of them as CAs. Checks the dates and purposes of a certificate in the list.
     other: Arc<V>,
     cas: CaBundle<V>,
 }
 
 impl<V: ?Sized> Listed<V> {
-    /// `make` makes a verifier for authorities, and returns `None` without any, as this does.
+    /// `make` makes a verifier for CAs, and returns `None` without any, as this does.
     pub(crate) fn new(
         (roots, certificates): (RootCertStore, Vec<CertificateDer<'static>>),
         make: impl Fn(RootCertStore) -> Option<Arc<V>> + Send + Sync + 'static,
@@ -57,7 +57,7 @@ impl<V: ?Sized> Listed<V> {
         self.cas.at(now).ok_or(unknown)
     }
 
-    /// Whether a certificate in the list was refused only because of its issuer or its CA flag. webpki
+    /// Whether a certificate in the list was rejected only because of its issuer or its CA flag. webpki
     /// checks dates and purposes first.
     fn holds(&self, shown: &CertificateDer<'_>, purpose: ObjectIdentifier, error: &Error) -> bool {
         is_about_issuer(error) && self.certificates.contains(shown) && serves(shown, purpose)

@@ -11,7 +11,7 @@ pub struct TlsFiles {
     pub cert_file: PathBuf,
     /// Its key: PKCS #8, PKCS #1 or SEC 1.
     pub key_file: PathBuf,
-    /// The authorities that may have issued the other side's certificate.
+    /// The CAs that may have issued the other side's certificate.
     pub ca_file: Option<PathBuf>,
     /// Whether a listener checks client certificates.
     pub client_auth: ClientAuth,
@@ -65,7 +65,7 @@ pub enum TlsError {
     /// The certificate and the key do not belong together.
     #[error("the key in {key_file} does not belong to the certificate in {cert_file}: {reason}")]
     Mismatch { cert_file: PathBuf, key_file: PathBuf, reason: String },
-    /// Certificates cannot be checked without authorities.
+    /// Certificates cannot be checked without CAs.
     #[error("{purpose} needs the certificates of their authorities: set ca_file")]
     NoCa { purpose: &'static str },
 }

@@ -10,7 +10,7 @@ use crate::expiry::not_after_s;
 use crate::files::{self, Contents};
 use crate::options::{TlsError, TlsFiles};
 
-/// The certificate in use, and why newer files are not.
+/// The certificate in use, and why newer files were rejected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsStatus {
     /// When the certificate or one of its intermediate certificates expires, in seconds since the
@@ -102,7 +102,7 @@ impl<T> Reloaded<T> {
 }
 
 impl<T: Send + Sync + 'static> Reloaded<T> {
-    /// Reads the files once per interval. Never returns.
+    /// Reloads the files once per interval. Never returns.
     pub(crate) async fn follow_files(self: Arc<Self>, interval: Duration) {
         loop {
             tokio::time::sleep(interval).await;
@@ -122,12 +122,12 @@ impl<T> Current<T> {
     }
 }
 
-/// The only library of ciphers that is compiled in.
+/// The only crypto provider that is compiled in.
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// The error for a certificate and a key that rustls refuses together.
+/// The error for a certificate and a key that rustls rejects together.
 pub(crate) fn mismatch(files: &TlsFiles, error: &rustls::Error) -> TlsError {
     TlsError::Mismatch {
         cert_file: files.cert_file.clone(),

@@ -20,7 +20,7 @@ use crate::options::{ClientAuth, TlsError, TlsFiles};
 use crate::reload::{Reloaded, TlsStatus, mismatch, provider};
 use crate::socket::Socket;
 
-/// How much a refused client may still send, and for how long.
+/// How much a rejected client may still send, and for how long.
 const DRAIN_BYTES_MAX: u64 = 256 << 10;
 const DRAIN_TIME: Duration = Duration::from_secs(1);
 
@@ -87,7 +87,7 @@ impl ServerTls {
         self.0.failures.load(Ordering::Relaxed)
     }
 
-    /// The certificate in use, and why newer files are not.
+    /// The certificate in use, and why newer files were rejected.
     #[must_use]
     pub fn status(&self) -> TlsStatus {
         self.0.reloaded.status()
@@ -98,13 +98,13 @@ impl ServerTls {
         self.0.reloaded.reload()
     }
 
-    /// Reads the files once per interval, until dropped.
+    /// Reloads the files once per interval, until dropped.
     pub async fn follow_files(&self, interval: Duration) {
         Arc::clone(&self.0.reloaded).follow_files(interval).await;
     }
 }
 
-/// Lets a refused client read the reason. Closing the connection with unread data would reset it, and
+/// Lets a rejected client read the reason. Closing the connection with unread data would reset it, and
 /// the client would lose the alert.
 async fn drain(mut stream: TcpStream) {
     let draining = async {
@@ -145,7 +145,7 @@ fn client_verifier(
         if client_auth == ClientAuth::Request {
             builder = builder.allow_unauthenticated();
         }
-        // It fails only without authorities.
+        // It fails only without CAs.
         builder.build().ok()
     });
     let listed = listed.ok_or(TlsError::NoCa { purpose: PURPOSE })?;

@@ -1,6 +1,6 @@
-//! Why a request about users and roles, or a request of a user, is refused.
+//! Why a request about users and roles, or a request of a user, is rejected.
 
-/// The reasons, which are etcd's.
+/// Authentication and authorization errors; the same set as etcd's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AuthError {
     /// Authentication needs the user root.

@@ -18,7 +18,7 @@ struct Interval {
     end: End,
 }
 
-/// What the roles of a user permit together.
+/// The merged permissions of all roles of a user.
 #[derive(Debug, Default)]
 pub(super) struct Grants {
     /// In order. They may overlap.
@@ -55,7 +55,7 @@ impl Grants {
     }
 }
 
-/// Whether neighbouring intervals contain the wanted one without a gap. A wanted interval that ends
+/// Whether neighbouring intervals contain the requested one without a gap. An interval that ends
 /// before it begins is contained in each interval around it, as in etcd.
 fn covers(granted: &[Interval], requested: &Interval) -> bool {
     let mut reached: Option<&End> = None;

@@ -59,7 +59,7 @@ impl User {
 pub struct Role {
     /// The name.
     pub name: String,
-    /// What it permits, ordered by key.
+    /// The role's permissions, ordered by key.
     pub permissions: Vec<Permission>,
 }
 
@@ -91,15 +91,15 @@ pub struct AuthCaller {
     pub name: String,
     /// The revision of the users and roles for which the token is valid; 0 without a user.
     pub revision: u64,
-    /// The request has a token that is invalid. It is refused only after its form was checked.
+    /// The request has a token that is invalid. It is rejected only after its form was checked.
     pub has_invalid_token: bool,
     /// Commands need no permission.
     pub is_unchecked: bool,
-    /// What the caller was admitted by. A command is refused as outdated if it no longer holds.
+    /// The conditions under which the caller was admitted. If they change, its command is rejected.
     pub premises: Vec<Compare>,
 }
 
-/// All users and roles at one moment.
+/// A snapshot of all users and roles.
 #[derive(Debug, Default)]
 pub struct Auth {
     settings: AuthSettings,

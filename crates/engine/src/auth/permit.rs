@@ -29,7 +29,7 @@ impl Auth {
         }
     }
 
-    /// Refuses an invalid token, even if the request needs no permission.
+    /// Rejects an invalid token, even if the request needs no permission.
     pub fn check_token(&self, caller: &AuthCaller) -> Result<(), AuthError> {
         if self.is_enabled() && caller.has_invalid_token {
             return Err(AuthError::InvalidToken);

@@ -7,7 +7,7 @@ use super::AuthChange;
 
 const SECRET_BYTES: usize = 32;
 
-/// The switch, the revision and the secret.
+/// Whether authentication is enabled, with the auth revision and the token secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuthSettings {
     /// See [`super::Auth::is_enabled`].

@@ -76,7 +76,7 @@ impl DumpByRevision {
         self.core.ids()
     }
 
-    /// Everything else: the users and roles, the alarms and the leases.
+    /// The items other than key versions: users and roles, alarms and leases.
     #[must_use]
     pub fn small_items(&self) -> &[DumpItem] {
         &self.small_items

@@ -39,14 +39,14 @@ struct PinState {
     touched: Duration,
 }
 
-/// A pin, held until it is dropped or lost.
+/// Keeps a compaction from dropping history that a reader needs, until dropped or lost.
 #[derive(Debug)]
 pub(crate) struct Pin {
     id: u64,
     pins: Arc<Pins>,
 }
 
-/// The pin was idle and blocked a compaction.
+/// The pin was revoked, because it was idle and blocked a compaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PinLost;
 

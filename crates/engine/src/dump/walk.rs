@@ -12,7 +12,7 @@ use crate::values::OpenFiles;
 /// Keys read before the writer may take the lock.
 const SLICE_KEYS: usize = 1_024;
 
-/// How much history is read.
+/// How much history a dump includes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Extent {
     /// All history that `HashKV` covers.

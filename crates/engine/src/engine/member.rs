@@ -42,8 +42,8 @@ impl Engine {
 
     /// Queues frames of the primary's log. The mailbox receives [`crate::Outcome::Copied`] under
     /// `ticket` when all of them are durable here. Frames that are already here are ignored. The
-    /// answer may be [`Error::FrameGap`], [`Error::FrameUnfit`] or [`Error::NotStandby`]; frames
-    /// before the refused one are kept.
+    /// response may be [`Error::FrameGap`], [`Error::FrameUnfit`] or [`Error::NotStandby`]; frames
+    /// before the rejected one are kept.
     pub fn copy(
         &self,
         frames: Vec<CopiedFrame>,
@@ -66,9 +66,9 @@ impl Engine {
         Ok(self.revision())
     }
 
-    /// Takes over the terms that another member reports. If they are newer than the known ones,
-    /// they are durable when this returns, and a primary has become a standby. Returns whether a
-    /// primary stepped down.
+    /// Adopts the terms that another member reports. If they are newer than the known ones, they
+    /// are durable when this returns, and a primary has become a standby. Returns whether a primary
+    /// stepped down.
     pub fn learn_terms(&self, terms: &[TermStart]) -> Result<bool, Error> {
         // Usually the terms are known, and the lock is not needed.
         if self.member_role().after_learning(terms).is_none() {
@@ -85,8 +85,8 @@ impl Engine {
         Ok(stepped_down)
     }
 
-    /// Takes over the terms of the cluster whose primary is about to seed this empty standby,
-    /// durably, even if higher terms are known from elsewhere. Returns whether the terms changed.
+    /// Adopts the terms of the cluster whose primary is about to seed this empty standby, durably,
+    /// even if higher terms are known from elsewhere. Returns whether the terms changed.
     pub fn adopt_terms(&self, terms: &[TermStart]) -> Result<bool, Error> {
         let _changing = self.core().changing.lock();
         let before = self.member_role();

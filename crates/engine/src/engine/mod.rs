@@ -81,7 +81,7 @@ impl Engine {
         self.core().expiry.recheck();
     }
 
-    /// Queues a command. The mailbox receives the answer under `ticket` when the result is durable.
+    /// Queues a command. The mailbox receives the response under `ticket` when the result is durable.
     /// Invalid requests ([`Error::KeyEmpty`], [`Error::DuplicateKey`], ..) are rejected
     /// immediately, and so is any command while the queue is full ([`Error::TooManyRequests`]).
     pub fn submit(
@@ -93,7 +93,7 @@ impl Engine {
         self.submit_for(None, command, mailbox, ticket)
     }
 
-    /// Submits a command and waits for the answer.
+    /// Submits a command and waits for the response.
     pub fn execute(&self, command: Command) -> Result<Outcome, Error> {
         if let Command::Txn(txn) = &command
             && txn.is_read_only()
@@ -103,8 +103,9 @@ impl Engine {
         BlockingMailbox::wait_for(|mailbox| self.submit(command, mailbox, 0))
     }
 
-    /// Delivers an answer under `ticket` when all versions that a compaction through this revision
-    /// made unreachable are dropped from memory. That is after the compaction itself was answered.
+    /// Delivers a response under `ticket` when all versions that a compaction through this revision
+    /// made unreachable are dropped from memory. That is after the compaction itself was
+    /// acknowledged.
     pub fn notify_when_dropped(
         &self,
         through: Revision,
@@ -114,7 +115,7 @@ impl Engine {
         self.core().compactor.notify_when_dropped(through, (Arc::clone(mailbox), ticket))
     }
 
-    /// Queues internal work and waits for the answer.
+    /// Queues internal work and waits for the response.
     pub(crate) fn ask(&self, work: Work) -> Result<Outcome, Error> {
         BlockingMailbox::wait_for(|mailbox| {
             let reply = Some((Arc::clone(mailbox), 0));
@@ -200,7 +201,7 @@ impl Engine {
         &self.running.core.meters
     }
 
-    /// What open watch streams and dumps hold at this moment.
+    /// The resources that open watch streams and dumps currently hold.
     #[must_use]
     pub fn held(&self) -> Held {
         let core = &self.running.core;
@@ -228,7 +229,7 @@ impl Engine {
         self.running.core.lease_status(id, with_keys)
     }
 
-    /// The first key of the lease that begins with `prefix` and is `predicate`.
+    /// The first key of the lease that begins with `prefix` and satisfies `predicate`.
     #[must_use]
     pub fn find_lease_key(
         &self,
@@ -289,8 +290,8 @@ impl Engine {
         &self.running.recovered
     }
 
-    /// Stops accepting commands, makes queued ones durable and answers them, ends the watches and
-    /// releases the lock file. Later calls fail with [`Error::Closed`]. It is safe to call it
+    /// Stops accepting commands, makes queued ones durable and responds to them, ends the watches
+    /// and releases the lock file. Later calls fail with [`Error::Closed`]. It is safe to call it
     /// twice.
     pub fn close(&self) {
         self.running.close();

@@ -23,7 +23,7 @@ impl Engine {
         Arc::clone(self.core().state.read().auth.published())
     }
 
-    /// Whether requests of clients need a user. Costs nothing.
+    /// Whether authentication is enabled. Cheap enough for every request.
     #[must_use]
     pub fn auth_is_enabled(&self) -> bool {
         self.core().auth_is_enabled.load(Ordering::SeqCst)

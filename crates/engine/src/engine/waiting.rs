@@ -1,4 +1,4 @@
-//! Waiting for the answer to one command.
+//! Waiting for the response to one command.
 
 use std::sync::Arc;
 

@@ -34,7 +34,7 @@ impl CopiedFrame {
         &self.entry
     }
 
-    /// Appends the frame for a log with this salt, at this place in its commit.
+    /// Appends the frame for a log with this salt, at this position in its commit.
     pub(crate) fn encode(&self, out: &mut Vec<u8>, salt: u32, position: u32) {
         frame::reseal(out, salt, &self.header.at_position(position), &self.payload);
     }

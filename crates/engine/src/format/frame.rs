@@ -157,7 +157,7 @@ impl FrameHeader {
         Stamp { sequence, term, wall, revision }
     }
 
-    /// The same header at another place in a commit.
+    /// The same header at another position in a commit.
     pub(crate) fn at_position(self, position: u32) -> Self {
         Self { position, ..self }
     }
@@ -239,7 +239,7 @@ pub(crate) fn payload<'a>(header: &FrameHeader, frame: &'a [u8]) -> Option<&'a [
     whole.then_some(payload)
 }
 
-/// Appends a frame with another salt and place. The payload must be verified.
+/// Appends a frame with another salt and position. The payload must be verified.
 pub(crate) fn reseal(out: &mut Vec<u8>, salt: u32, header: &FrameHeader, payload: &[u8]) {
     out.extend_from_slice(&header.encode(salt));
     out.extend_from_slice(payload);

@@ -27,6 +27,6 @@ pub(crate) use self::header::{
 pub(crate) use self::store_ids::random_salt;
 
 /// The maximum length of an entry's encoded records. Check a command against it before evaluating
-/// it, because [`crate::log::Log::append`] refuses a larger one with
+/// it, because [`crate::log::Log::append`] rejects a larger one with
 /// [`crate::Error::RequestTooLarge`].
 pub const ENTRY_BYTES_MAX: usize = 256 << 20;

@@ -1,7 +1,7 @@
 //! The CRC32C of two parts from the checksums of both.
 //!
 //! Appending zeros to a message multiplies its checksum by a power of x, modulo the polynomial. The
-//! exclusive or with the checksum of the second part then gives that of the whole.
+//! exclusive or with the checksum of the second part then gives the checksum of the whole.
 
 /// CRC32C's polynomial, the lowest bit first.
 const POLYNOMIAL: u32 = 0x82f6_3b78;

@@ -44,7 +44,7 @@ pub struct Installed {
     pub term: u64,
 }
 
-/// A complete dump for the writer.
+/// A complete, verified dump that the writer is to install.
 pub(crate) struct Install {
     pub(crate) purpose: Purpose,
     pub(crate) head: DumpHead,
@@ -56,7 +56,7 @@ pub(crate) struct Install {
     pub(crate) reply: SyncSender<Result<Replaced, InstallError>>,
 }
 
-/// The writer's answer. It includes the old state, so that another thread drops it.
+/// The writer's response. It includes the old state, so that another thread drops it.
 pub(crate) struct Replaced {
     pub(crate) now: Installed,
     pub(crate) before: State,

@@ -14,7 +14,7 @@ use crate::state::Loader;
 use crate::types::Revision;
 use crate::writer::{Queued, Work};
 
-/// Takes the items of a dump in order.
+/// Receives the items of a dump, in order.
 pub(crate) struct Sink {
     engine: Engine,
     purpose: Purpose,
@@ -95,7 +95,7 @@ impl Sink {
         // Other changes of the role see the state before or after the swap.
         let changing = core.changing.lock();
         core.queue.put(Queued { work: Work::Install(Box::new(install)), reply: None })?;
-        // The writer ended without an answer.
+        // The writer ended without a response.
         let gone = |RecvError| core.queue.check_open().err().unwrap_or(Error::Closed);
         let Replaced { now, before } = response.recv().map_err(gone)??;
         drop(changing);

@@ -36,12 +36,12 @@ struct Inner {
 }
 
 impl LeaseClock {
-    /// Stands still until [`LeaseClock::start`].
+    /// Creates a clock that is paused until [`LeaseClock::start`].
     pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, inner: Mutex::default() }
     }
 
-    /// Clients can renew leases from now on.
+    /// Starts the clock, because clients can now renew leases.
     pub(crate) fn start(&self) {
         self.read(|inner| inner.has_started = true);
     }
@@ -50,12 +50,12 @@ impl LeaseClock {
         self.read(|_| ())
     }
 
-    /// The same, for the thread that calls this every [`LOOK_INTERVAL`].
+    /// Reads the clock, for the thread that polls it every [`LOOK_INTERVAL`].
     pub(crate) fn look(&self) -> Duration {
         self.read(|inner| inner.looked_at = Some(inner.latest))
     }
 
-    /// The thread waits without a bound: gaps between its looks mean nothing.
+    /// Suspends pause detection while the polling thread sleeps without a timeout.
     pub(crate) fn stop_looking(&self) {
         self.inner.lock().looked_at = None;
     }

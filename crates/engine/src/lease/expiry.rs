@@ -18,7 +18,7 @@ use crate::writer::{Queued, Work};
 /// delaying other writes.
 const IN_FLIGHT_MAX: usize = 256;
 
-/// The deadlines, and the wake-up of the thread.
+/// The lease deadlines, and the wake-up signal of the expiry thread.
 #[derive(Debug, Default)]
 pub(crate) struct Expiry {
     inner: Mutex<Inner>,
@@ -115,7 +115,7 @@ impl Expiry {
         self.wake.notify_one();
     }
 
-    /// The thread's body.
+    /// The main loop of the expiry thread.
     pub(crate) fn run(&self, core: &Core) {
         while let Some((now, due)) = self.wait_until_due(core) {
             let mut over = Vec::new();

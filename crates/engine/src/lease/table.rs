@@ -17,9 +17,9 @@ use crate::types::{LeaseId, Revision};
 pub(crate) struct Lease {
     /// The granted TTL, after raising it to the minimum.
     pub(crate) ttl_s: i64,
-    /// The moment of expiry on the `LeaseClock`.
+    /// The expiry time on the `LeaseClock`.
     pub(crate) deadline: Duration,
-    /// The moment of expiry on the wall clock, as in the log. Only other programs use it.
+    /// The expiry time on the wall clock, as in the log. Only other programs use it.
     pub(crate) expires_at: Duration,
     /// The log sequence number of its grant. Readers see the lease when that is published.
     pub(crate) granted_sequence: u64,

@@ -3,7 +3,7 @@
 use super::shared::LogFiles;
 use crate::options::Options;
 
-/// A log of few, long entries may grow to this multiple of the usual threshold.
+/// A log of few, long entries may grow to this multiple of the normal threshold.
 const PUT_OFF_FACTOR: u64 = 4;
 
 /// Closing a store writes a final checkpoint if the log since the last one is longer than a dump

@@ -27,7 +27,7 @@ pub(crate) struct NewStore {
 }
 
 impl NewStore {
-    /// Locks the directories, which must be empty, and begins the checkpoint.
+    /// Locks the directories, which must be empty, and starts the first checkpoint.
     pub(crate) fn begin(
         location: &LogLocation,
         cluster_id: u64,

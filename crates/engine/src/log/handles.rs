@@ -37,7 +37,7 @@ impl Journal {
     }
 }
 
-/// The log's housekeeping, for a background thread. Cheap to clone.
+/// Log maintenance (retention, preallocation), run by a background thread. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Maintenance(pub(super) Arc<Shared>);
 

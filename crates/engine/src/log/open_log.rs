@@ -238,7 +238,7 @@ impl Log {
         CheckpointWriter::new(Arc::clone(&self.shared), head, self.log_bytes())
     }
 
-    /// A handle for the log's housekeeping, which should run about every second.
+    /// A handle for log maintenance, which should run about every second.
     #[must_use]
     pub fn maintenance(&self) -> Maintenance {
         Maintenance(Arc::clone(&self.shared))

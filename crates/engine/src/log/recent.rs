@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 /// The limit for kept commits. The last one is kept at any size.
 const BYTES_MAX: usize = 16 << 20;
 
-/// The end of the log.
+/// An in-memory cache of the log's latest commits.
 #[derive(Debug)]
 pub(crate) struct Recent {
     inner: Mutex<Inner>,

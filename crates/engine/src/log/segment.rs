@@ -115,7 +115,7 @@ impl ActiveSegment {
     }
 }
 
-/// A prepared file for a future segment.
+/// A preallocated file for a future segment.
 #[derive(Debug)]
 pub(crate) struct Spare {
     file: Box<dyn VfsFile>,

@@ -162,7 +162,7 @@ impl Shared {
     }
 }
 
-/// See [`Shared::hold_segments`].
+/// A guard that prevents the removal of segments; see [`Shared::hold_segments`].
 pub(crate) struct HeldSegments<'a>(&'a Shared);
 
 impl Drop for HeldSegments<'_> {

@@ -27,7 +27,7 @@ const SUFFIX: &str = ".frames";
 /// Frames are written in pieces of this size.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// The saved end of a log.
+/// The diverged tail of a log, saved in a side file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedTail {
     /// `None` if there were no frames, or none that could be read.
@@ -36,7 +36,7 @@ pub struct SavedTail {
     pub damaged: Vec<LogDamage>,
 }
 
-/// A file with saved frames.
+/// A file with log frames that the new primary did not have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SideFile {
     /// The path of the file.
@@ -65,7 +65,7 @@ pub struct LogDamage {
     pub last: u64,
 }
 
-/// A segment that may contain wanted frames.
+/// A segment that may contain frames to save.
 struct Source {
     /// An error if its header is damaged.
     segment: Result<SegmentFile, OpenError>,

@@ -1,10 +1,10 @@
 //! Replacing the state on disk with a dump.
 //!
 //! The dump is written under a name that recovery removes. When it is complete, durable and
-//! verified, it gets its final numbers and is renamed to `N.install` or `N.reseed`. From that
-//! moment it is valid. The remaining steps can be repeated: remove files that contradict it, create
-//! the next segment, and rename the dump to an ordinary checkpoint. Opening a store that has such a
-//! file completes these steps first.
+//! verified, it gets its final numbers and is renamed to `N.install` or `N.reseed`. From then on it
+//! is valid. The remaining steps can be repeated: remove files that contradict it, create the next
+//! segment, and rename the dump to an ordinary checkpoint. Opening a store that has such a file
+//! completes these steps first.
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! Examines the bytes after the last valid frame: nothing, an unfinished commit, or damage.
 //!
-//! When a process ends, at most one commit is not durable, and its place was zero before. So the
+//! When a process ends, at most one commit is not durable, and its space was zero before. So the
 //! bytes belong to an unfinished commit only if (1) no later commit began, and (2) the first
 //! invalid frame has a sector, or an end, that is still zero. Anything else is damage of
 //! acknowledged data. `docs/internals/store-format.md`, section 6, has the argument.

@@ -10,7 +10,7 @@ use crate::clock::Clock;
 /// The longest pause. If a disk needs longer for one piece, longer pauses do not help.
 const REST_MAX: Duration = Duration::from_millis(100);
 
-/// Whether background IO pauses for others.
+/// Whether background IO is throttled in favour of foreground IO.
 #[derive(Clone)]
 pub(crate) enum Throttle {
     /// A caller waits: write large pieces without pauses.
@@ -46,7 +46,7 @@ impl Throttle {
         }
     }
 
-    /// Pauses for as long as the operation took.
+    /// Sleeps for as long as the operation took.
     pub(crate) fn rest(&self, begun: Duration) {
         if let Self::On(clock) = self {
             thread::park_timeout(clock.monotonic().saturating_sub(begun).min(REST_MAX));

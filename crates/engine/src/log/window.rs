@@ -7,7 +7,7 @@ use crate::vfs::VfsFile;
 /// Bytes read at once.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// A part of a file in memory.
+/// A read buffer over a part of a file.
 #[derive(Debug)]
 pub(crate) struct Window<'a> {
     file: &'a dyn VfsFile,

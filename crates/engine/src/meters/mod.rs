@@ -2,7 +2,7 @@
 //!
 //! The engine itself does not read them. The writer adds up the work of a group in plain numbers
 //! and publishes them once; only its thread updates its histograms. Readers use relaxed loads, so
-//! two numbers may be of slightly different moments.
+//! two numbers may be read at slightly different times.
 
 mod command_kind;
 mod histogram;
@@ -67,7 +67,7 @@ pub(crate) struct Written {
     pub(crate) leases_expired: AtomicU64,
 }
 
-/// All counters except histograms.
+/// The values of all counters, without the histograms.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
     /// Puts, including those in transactions.

@@ -1,8 +1,8 @@
 //! A version as the state keeps it: complete, or without its value.
 //!
 //! The engine `disk` writes messages to value files ([`crate::values`]). In memory remain the key
-//! and the numbers, as at the beginning of the message, then the lease, and the place of the message
-//! in its file:
+//! and the numbers, as at the beginning of the message, then the lease, and a pointer to the
+//! message in its file:
 //!
 //! ```text
 //! | count | mod i64 | sub u32 | tail u32 | length | 1 key, 2 create, 3 mod, 4 version | 6 lease | place
@@ -17,7 +17,7 @@ use crate::wire;
 /// Length of an encoded [`ValuePointer`].
 const POINTER_BYTES: usize = 16;
 
-/// Where a message is.
+/// The location of an encoded version in a value file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ValuePointer {
     /// The number of the file.
@@ -38,7 +38,7 @@ impl ValuePointer {
     }
 }
 
-/// A version in the state. Cheap to clone.
+/// A key version in the index: the whole record, or a pointer to its value. Cheap to clone.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct IndexRecord(Record);
 
@@ -50,7 +50,7 @@ impl From<Record> for IndexRecord {
 }
 
 impl IndexRecord {
-    /// The same version without its value.
+    /// The same version, with its value replaced by a pointer.
     pub(crate) fn stored(record: &Record, pointer: ValuePointer) -> Self {
         let head = record.message().len() - record.tail().len();
         let lease = record.lease();
@@ -62,7 +62,7 @@ impl IndexRecord {
         }))
     }
 
-    /// The same version, whose message was copied to another place.
+    /// The same version with a new pointer, after its message was copied.
     pub(crate) fn moved(&self, pointer: ValuePointer) -> Self {
         let Some(head) = self.0.message().len().checked_sub(POINTER_BYTES) else {
             return self.clone();
@@ -176,7 +176,7 @@ impl Record {
         })
     }
 
-    /// The lease and the place of a record without its value.
+    /// The encoded lease and value pointer of a record without its value.
     pub(super) fn stored_tail(&self) -> (&[u8], &[u8]) {
         let tail = (self.0.header.header.tail & !STORED) as usize;
         let tail = self.message().get(tail..).unwrap_or_default();

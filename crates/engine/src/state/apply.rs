@@ -1,6 +1,6 @@
 //! Applying log entries: in recovery, and on a standby.
 //!
-//! An entry that cannot follow the current state is refused and changes nothing.
+//! An entry that cannot follow the current state is rejected and changes nothing.
 
 use std::time::Duration;
 

@@ -9,7 +9,7 @@ use super::{State, history::Change};
 use crate::record::IndexRecord;
 use crate::types::Revision;
 
-/// The progress of dropping one compaction.
+/// Progress in dropping the versions of one compaction.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retired {
     through: Revision,

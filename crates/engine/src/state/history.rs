@@ -13,7 +13,7 @@ pub(crate) struct Change {
     pub(crate) previous: Option<IndexRecord>,
 }
 
-/// Limits one read of the history, because it holds the lock and one answer to a watcher contains
+/// Limits one read of the history, because it holds the lock and one response to a watcher contains
 /// all of it.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
@@ -49,7 +49,7 @@ impl History {
         self.changes.push_back(change);
     }
 
-    /// Copies the wanted changes from `from` through `through` until a batch is full. It contains
+    /// Copies the matching changes from `from` through `through` until a batch is full. It contains
     /// whole revisions, and at least one if there is one. Returns the changes and the last revision
     /// that was read completely.
     pub(crate) fn read(
@@ -97,7 +97,7 @@ impl History {
         self.changes.get_mut(at)
     }
 
-    /// Removes unwanted changes up to and including revision `through`.
+    /// Removes the changes that are not retained, up to and including revision `through`.
     pub(crate) fn retain_through(
         &mut self,
         through: Revision,

@@ -52,8 +52,8 @@ impl Leaf {
         self.entries.get_mut(slot)
     }
 
-    /// Adds a version at the place that a search returned. If the leaf was full, returns the next
-    /// one.
+    /// Adds a version at the position that a search returned. If the leaf was full, returns the
+    /// next one.
     pub(super) fn push(&mut self, slot: Result<usize, usize>, record: IndexRecord) -> Option<Self> {
         let (is_live, revision) = (!record.is_tombstone(), record.mod_revision());
         let upper = match slot {

@@ -16,7 +16,7 @@ type Order = (Revision, u32);
 /// Values are written to their files in pieces of this size.
 const VALUE_BYTES_AT_ONCE: usize = 1 << 20;
 
-/// Receives recovered data. Refuses entries that cannot follow the state.
+/// Receives recovered data. Rejects entries that cannot follow the state.
 pub(crate) struct Loader {
     state: State,
     /// The changes of a dump, whose records arrive in key order. They are sorted by their order at

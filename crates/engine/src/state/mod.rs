@@ -38,7 +38,7 @@ use crate::types::{LeaseId, Revision};
 use crate::values::Values;
 use crate::wire;
 
-/// What readers may see: the position after the last durable batch.
+/// The state that readers may see: the position after the last durable batch.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Published {
     pub(crate) revision: Revision,
@@ -46,7 +46,7 @@ pub(crate) struct Published {
     pub(crate) sequence: u64,
 }
 
-/// The usual size of a record without its value in a checkpoint.
+/// The typical size of a record without its value in a checkpoint.
 const STORED_RECORD_BYTES: usize = 128;
 
 /// The size of a lease in a dump.
@@ -81,7 +81,7 @@ pub(crate) struct State {
     /// The number of earlier states. A reader that releases the lock between slices uses it to
     /// notice a replacement.
     pub(crate) generation: u64,
-    /// A panic interrupted a change. Reads of single keys continue, but dumps are refused.
+    /// A panic interrupted a change. Reads of single keys continue, but dumps are rejected.
     half_done: bool,
 }
 
@@ -179,7 +179,7 @@ impl State {
     ///
     /// # Panics
     /// If its value cannot be read any more: `txn::values` has read it before, because a command that
-    /// has begun cannot be refused.
+    /// has begun cannot be rejected.
     pub(crate) fn must_load(&self, kept: &IndexRecord) -> Record {
         self.values.load(kept).unwrap_or_else(|error| panic!("{error}"))
     }

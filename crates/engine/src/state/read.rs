@@ -11,7 +11,7 @@ use crate::record::{IndexRecord, Record};
 use crate::types::{KeyRange, RangeRequest, RangeResult, Revision, SortOrder, SortTarget};
 use crate::values::OpenFiles;
 
-/// A [`KeyRange`], resolved.
+/// A [`KeyRange`] with etcd's special notations resolved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Span<'a> {
     /// One key.

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use super::Core;
 use crate::role::{MemberRole, Role};
 
-/// Reasons to refuse writes. One is enough.
+/// Reasons to reject writes. One is enough.
 mod closed {
     /// The role, or a log that has not reached the member's term yet.
     pub(super) const BY_ROLE: u8 = 1;

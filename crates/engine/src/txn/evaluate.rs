@@ -34,7 +34,7 @@ impl<'a> Transaction<'a> {
         self.records
     }
 
-    /// The revision for the answer: that of the writes, or the current one.
+    /// The revision for the response: that of the writes, or the current one.
     pub(crate) fn revision(&self) -> Revision {
         if self.records.is_empty() { self.state.revision } else { self.revision }
     }

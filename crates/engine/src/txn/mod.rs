@@ -1,6 +1,6 @@
 //! Transactions and single writes: validation, planning and execution.
 //!
-//! There are three steps, so that a refused command changes nothing. `validate` checks the form on
+//! There are three steps, so that a rejected command changes nothing. `validate` checks the form on
 //! the caller's thread. `plan` chooses the branches, and checks revisions, leases and `ignore_*`
 //! against the state before the transaction. `evaluate` writes and cannot fail.
 

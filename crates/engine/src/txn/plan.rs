@@ -79,7 +79,7 @@ impl Plan {
     }
 }
 
-/// A put's lease is checked before its key.
+/// Validates a put: first its lease, then its key, as in etcd.
 pub(crate) fn check_put(view: &View<'_>, put: &PutRequest) -> Result<(), Error> {
     if put.lease != LeaseId::NONE && view.state.leases.live(put.lease).is_none() {
         return Err(Error::LeaseNotFound);

@@ -1,4 +1,4 @@
-//! Reading the values that a write will need, while it can still be refused.
+//! Reading the values that a write will need, while it can still be rejected.
 //!
 //! Only values in files can be unreadable, so other stores skip this.
 

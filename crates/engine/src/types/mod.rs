@@ -41,7 +41,7 @@ pub struct KeyRange {
 /// The kinds of alarms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum AlarmKind {
-    /// A write exceeded the quota. While it is raised, writes that need space are refused.
+    /// A write exceeded the quota. While it is raised, writes that need space are rejected.
     NoSpace,
     /// The member's data differs from that of others. The engine neither raises it nor reacts to
     /// it.

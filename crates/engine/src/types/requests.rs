@@ -1,4 +1,4 @@
-//! What callers ask for.
+//! The request types of the engine.
 
 use bytes::Bytes;
 
@@ -153,12 +153,11 @@ pub struct TxnRequest {
     pub success: Vec<Operation>,
     /// The operations if they do not.
     pub failure: Vec<Operation>,
-    /// Whether it is executed although the quota is exhausted. For a few rows of the server itself,
-    /// without which nobody could free space.
+    /// Whether it bypasses the quota. For the few internal rows that are needed to free space.
     pub beyond_quota: bool,
 }
 
-/// Everything that the writer executes.
+/// A request that the writer thread executes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Writes one key.

@@ -1,9 +1,9 @@
-//! The answers to requests.
+//! The result types of the engine.
 
 use super::{Alarm, LeaseId, Revision};
 use crate::record::Record;
 
-/// The answer to a [`RangeRequest`].
+/// The response to a [`RangeRequest`].
 #[derive(Clone, Debug, Default)]
 pub struct RangeResult {
     /// The store's current revision, not the requested one.
@@ -74,35 +74,35 @@ pub struct LeaseStatus {
     pub keys: Vec<Vec<u8>>,
 }
 
-/// The writer's answer to a [`Command`] or to internal work.
+/// The writer's response to a [`Command`] or to internal work.
 #[derive(Clone, Debug)]
 pub enum Outcome {
-    /// Answer to a put.
+    /// Response to a put.
     Put(PutResult),
-    /// Answer to a delete.
+    /// Response to a delete.
     DeleteRange(DeleteRangeResult),
-    /// Answer to a transaction.
+    /// Response to a transaction.
     Txn(TxnResult),
-    /// Answer to a compaction: the store's current revision.
+    /// Response to a compaction: the store's current revision.
     Compact { revision: Revision },
-    /// Answer to a grant: the lease, its TTL after raising it to the minimum, the current revision.
+    /// Response to a grant: the lease, its TTL after raising it to the minimum, the current revision.
     LeaseGrant { id: LeaseId, ttl_s: i64, revision: Revision },
-    /// Answer to a revocation: the revision of its deletes, or the current one if it had no keys.
+    /// Response to a revocation: the revision of its deletes, or the current one if it had no keys.
     LeaseRevoke { revision: Revision },
-    /// Answer to a keep-alive: the new remaining TTL, or 0 if the lease does not exist.
+    /// Response to a keep-alive: the new remaining TTL, or 0 if the lease does not exist.
     LeaseKeepAlive { id: LeaseId, ttl_s: i64, revision: Revision },
-    /// Answer to an alarm command: the alarm, if it is raised now or was raised before.
+    /// Response to an alarm command: the alarm, if it is raised now or was raised before.
     Alarm { alarm: Option<Alarm>, revision: Revision },
-    /// Answer to a change of users and roles.
+    /// Response to a change of users and roles.
     Auth { revision: Revision },
-    /// Answer to copied frames: the last sequence number that is durable here.
+    /// Response to copied frames: the last sequence number that is durable here.
     Copied { sequence: u64 },
-    /// Answer to a copied revision that this standby already has.
+    /// Response to a copied revision that this standby already has.
     AlreadyThere,
-    /// Answer to an expiry on a standby, where the primary ends the leases.
+    /// Response to an expiry on a standby, where the primary ends the leases.
     Ignored,
-    /// Answer to a change of the member's role, which is now durable.
+    /// Response to a change of the member's role, which is now durable.
     RoleChanged,
-    /// Answer to a barrier: all earlier work is done.
+    /// Response to a barrier: all earlier work is done.
     Reached,
 }

@@ -34,7 +34,7 @@ use crate::options::{Options, Storage};
 use crate::record::{IndexRecord, Record};
 use crate::state::Change;
 
-/// What is used of each file, by its number.
+/// The bytes in use in each value file, by file number.
 #[derive(Debug, Default)]
 pub(crate) struct Usage(BTreeMap<u32, FileUsage>);
 
@@ -83,7 +83,7 @@ impl Values {
         }
     }
 
-    /// For another state of the same store.
+    /// Creates an instance for another state of the same store.
     pub(crate) fn for_next_state(&self) -> Self {
         match (&self.output, &self.directory) {
             (Some(_), Some(directory)) => Self::within(Arc::clone(directory)),
@@ -165,7 +165,7 @@ impl Values {
         Some(output.take(self.files.clone()))
     }
 
-    /// The number from which on files may be incomplete.
+    /// The lowest number of a value file that may be incomplete.
     pub(crate) fn unfinished(&self) -> u32 {
         self.output.as_ref().map_or(0, Output::unfinished)
     }

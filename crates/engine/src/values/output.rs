@@ -1,6 +1,6 @@
 //! Appending messages to value files.
 //!
-//! The place of a message is known at once. Its bytes are written later, outside of all locks.
+//! A message gets its pointer at once. Its bytes are written later, outside of all locks.
 
 use std::mem;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use super::reader::OpenFiles;
 use crate::error::{IoFailure, Named};
 use crate::record::{Record, ValuePointer};
 
-/// What precedes a message: its sub-revision, length and CRC32C.
+/// The size of a message's header: its sub-revision, length and CRC32C.
 pub(super) const HEAD_BYTES: usize = 12;
 
 /// The end of the current file.
@@ -34,7 +34,7 @@ struct Piece {
     bytes: Vec<u8>,
 }
 
-/// Messages that have a place but are not in their files yet.
+/// Messages that have a pointer but are not in their files yet.
 #[derive(Debug)]
 pub(crate) struct Unwritten {
     directory: Arc<ValueDirectory>,
@@ -52,7 +52,7 @@ impl Output {
         !record.is_tombstone() && record.value().len() >= self.directory.value_bytes_min
     }
 
-    /// Chooses the place of a message.
+    /// Buffers a message, and returns its future location.
     pub(super) fn append(&mut self, sub_revision: u32, message: &[u8]) -> ValuePointer {
         let full = |piece: &Piece| piece.end() >= self.directory.file_bytes;
         if self.last.as_ref().is_some_and(full) {

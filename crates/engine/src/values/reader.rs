@@ -51,7 +51,7 @@ impl OpenFiles {
         }
     }
 
-    /// Fails if a file is too short for this place.
+    /// Fails if the pointer is beyond the end of its file.
     pub(super) fn check(&self, pointer: ValuePointer) -> Result<(), IoFailure> {
         let end = u64::from(pointer.offset) + u64::from(pointer.length);
         match self.get(pointer.file) {

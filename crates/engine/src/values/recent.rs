@@ -7,7 +7,7 @@ use crate::record::{Record, ValuePointer};
 /// Enough for the watchers and for transactions that read what was just written.
 const BYTES_MAX: usize = 16 << 20;
 
-/// Complete records in the order of their places.
+/// A cache of recently written records, in the order of their pointers.
 #[derive(Debug, Default)]
 pub(super) struct Recent {
     records: VecDeque<((u32, u32), Record)>,

@@ -64,7 +64,8 @@ impl References {
     ) -> Result<(), IoFailure> {
         let directory = core.state.read().values.directory.clone();
         self.0.retain(|checkpoint, _| checkpoints.contains(checkpoint));
-        // What a checkpoint from before the start needs is unknown until it is gone.
+        // The files that a checkpoint of an earlier process refers to are unknown until it is
+        // removed.
         let are_known = checkpoints.iter().all(|checkpoint| self.0.contains_key(checkpoint));
         let Some(directory) = directory.filter(|_| are_known) else { return Ok(()) };
         directory.remove_unused(|number| self.0.values().any(|usage| usage.0.contains_key(&number)))
@@ -103,7 +104,7 @@ fn move_out(core: &Core, file: &Arc<ValueFile>, end: u64) -> Result<(), IoFailur
         }
         throttle.rest(begun);
     }
-    // Reads in several slices may have seen the old places.
+    // Reads in several slices may have seen the old pointers.
     let _pin = core.pin.write();
     let mut state = core.state.write();
     if state.generation == generation {

@@ -16,9 +16,9 @@ pub struct WatchId(pub i64);
 pub struct WatchRequest {
     /// The keys. An interval that cannot contain any is an error.
     pub range: KeyRange,
-    /// The first wanted revision; 0 means the next one.
+    /// The first revision to watch; 0 means the next one.
     pub start_revision: Revision,
-    /// The wanted id; `None` lets the stream choose one.
+    /// The requested watch id; `None` lets the stream choose one.
     pub id: Option<WatchId>,
     /// Include each key's previous version.
     pub prev_kv: bool,
@@ -63,7 +63,7 @@ pub enum WatchItem {
     /// The events of whole revisions, oldest first. `revision` is the store's revision when they
     /// were collected.
     Events { id: WatchId, revision: Revision, events: Events },
-    /// All events up to and including `revision` were returned. `id` is `None` in the answer to a
+    /// All events up to and including `revision` were returned. `id` is `None` in the response to a
     /// request about the whole stream.
     Progress { id: Option<WatchId>, revision: Revision },
     /// The watcher needs history that is compacted. It receives nothing more until it is cancelled.
@@ -92,8 +92,8 @@ impl WatchItem {
     }
 }
 
-/// Is notified when an empty stream has items again. The engine's threads call it: it must return
-/// quickly, never block and never call the engine.
+/// A callback for when an empty stream has items again. The engine's threads call it: it must
+/// return quickly, never block and never call the engine.
 pub trait Notify: Send + Sync + 'static {
     /// The stream has items.
     fn notify(&self);

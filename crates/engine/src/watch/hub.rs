@@ -45,7 +45,7 @@ pub(crate) struct HistoryCursor {
 }
 
 impl Hub {
-    /// The thread's body.
+    /// The main loop of the watch hub's thread.
     pub(crate) fn run(&self, core: &Core) {
         let _ = self.thread.set(thread::current());
         loop {
@@ -127,7 +127,7 @@ impl Hub {
 
     /// Makes a new watcher synced if it wants future events only. Otherwise, if `start` is already
     /// published, it returns no slot, because the watcher must read history first. Also returns the
-    /// published revision at that moment. `None` if all streams have ended.
+    /// published revision at that time. `None` if all streams have ended.
     pub(crate) fn join_now(
         &self,
         core: &Core,
@@ -191,7 +191,7 @@ impl Hub {
         }
     }
 
-    /// Answers a progress request if all these watchers are synced and have started.
+    /// Handles a progress request if all these watchers are synced and have started.
     pub(crate) fn progress(
         &self,
         core: &Core,

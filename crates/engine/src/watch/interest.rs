@@ -7,14 +7,14 @@ use crate::state::{Change, Span};
 use crate::types::{KeyRange, Revision};
 use crate::values::OpenFiles;
 
-/// The constant part of a request.
+/// The filter of a watcher: the part of its request that never changes.
 #[derive(Debug)]
 pub(crate) struct Interest {
     pub(crate) range: KeyRange,
     pub(crate) kinds: Kinds,
 }
 
-/// The wanted kinds of changes.
+/// The kinds of events that a watcher receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Kinds {
     prev_kv: bool,

@@ -12,7 +12,7 @@ use smallvec::{SmallVec, smallvec};
 use crate::state::Span;
 use crate::types::KeyRange;
 
-/// Finds watchers, which are identified by numbers.
+/// Finds the watchers whose ranges contain a key. Watchers are identified by numbers.
 #[derive(Debug, Default)]
 pub(crate) struct Matcher {
     keys: HashMap<Bytes, Watchers>,

@@ -61,7 +61,7 @@ pub(crate) struct OutboxWriter<'a> {
     added: bool,
 }
 
-/// The replacement of the store's state.
+/// Records that the store's state was replaced, which ends all watchers.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Ended {
     /// Watchers of states before this generation end.
@@ -92,7 +92,7 @@ impl Outbox {
         OutboxWriter { outbox: self, inner: self.inner.lock(), added: false }
     }
 
-    /// Adds the answer to a progress request. If there is no room, it is omitted.
+    /// Adds the response to a progress request. If there is no room, it is omitted.
     pub(crate) fn push_progress(&self, id: Option<WatchId>, revision: Revision) {
         let mut inner = self.inner.lock();
         if inner.has_room(ITEM_BYTES, self.bytes_max) {
@@ -187,7 +187,7 @@ impl Outbox {
         inner.fallen_behind.retain(|(other, _)| *other != id);
     }
 
-    /// Drops waiting answers to progress requests about the whole stream.
+    /// Drops waiting responses to progress requests about the whole stream.
     pub(crate) fn drop_stream_progress(&self) {
         let of_stream = |item: &WatchItem| matches!(item, WatchItem::Progress { id: None, .. });
         self.inner.lock().retain(|item| !of_stream(item));

@@ -90,7 +90,7 @@ impl WatchStream {
         let joined = self.core.hub.join_now(&self.core, self.joining(id, &interest), start);
         let (slot, revision) = joined.ok_or(WatchRejection::Closed)?;
         if start.0 > 0 {
-            // A waiting answer would seem to include this watcher, which has yet to read history.
+            // A waiting response would seem to include this watcher, which has yet to read history.
             self.outbox.drop_stream_progress();
         }
         let phase = slot.map_or(Phase::Behind(start), Phase::Synced);
@@ -119,9 +119,9 @@ impl WatchStream {
         true
     }
 
-    /// Requests progress of one watcher, or of the whole stream with `None`. The answer follows all
-    /// events that it covers. As in etcd there is no answer if the stream has no watcher, or while
-    /// a requested one is behind or starts in the future. A waiting answer is dropped when such a
+    /// Requests progress of one watcher, or of the whole stream with `None`. The response follows all
+    /// events that it covers. As in etcd there is no response if the stream has no watcher, or while
+    /// a requested one is behind or starts in the future. A waiting response is dropped when such a
     /// watcher is created.
     pub fn request_progress(&self, id: Option<WatchId>) {
         let control = self.control.lock();

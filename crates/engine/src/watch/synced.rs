@@ -14,7 +14,7 @@ use crate::state::Change;
 use crate::types::Revision;
 use crate::values::OpenFiles;
 
-/// The data that the hub's lock protects.
+/// The synced watchers and their streams, protected by the hub's lock.
 #[derive(Default)]
 pub(super) struct Synced {
     /// All events up to here were sent. Undefined while there are no synced watchers.

@@ -31,7 +31,7 @@ pub(super) fn change(state: &mut State, request: &AuthRequest) -> ApplyResult {
     Ok((Outcome::Auth { revision: state.revision }, entry))
 }
 
-/// Refuses a command that the caller may not execute. Both branches of a transaction count.
+/// Rejects a command that the caller may not execute. Both branches of a transaction count.
 pub(super) fn check(state: &State, caller: &AuthCaller, command: &Command) -> Result<(), Error> {
     let view = View::applied(state);
     for premise in &caller.premises {

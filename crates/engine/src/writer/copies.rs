@@ -21,7 +21,7 @@ pub(crate) struct Copies {
 
 /// The result of applying some frames.
 pub(crate) enum Applied {
-    /// All frames are applied, or the next one is refused.
+    /// All frames are applied, or the next one is rejected.
     Done(Result<Outcome, Error>),
     /// Readers should get the lock before the next frame.
     More,

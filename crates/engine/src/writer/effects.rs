@@ -1,4 +1,4 @@
-//! What other threads need to know about a published group.
+//! The side effects of a group commit, passed to other threads after it is published.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use crate::state::State;
 use crate::store::Core;
 use crate::types::{LeaseId, Revision};
 
-/// The effects of a group.
+/// The side effects of a group commit.
 #[derive(Default)]
 pub(crate) struct Effects {
     commands: u64,

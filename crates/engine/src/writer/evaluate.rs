@@ -1,4 +1,4 @@
-//! Evaluating one command against the writer's view: its answer and its log entry.
+//! Evaluating one command against the writer's view: its response and its log entry.
 
 use std::hash::{BuildHasher, RandomState};
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::types::{
 
 /// The result of evaluating a command.
 pub(crate) enum Evaluated {
-    /// The answer, and the log entry if anything changed.
+    /// The response, and the log entry if anything changed.
     Done(Result<Outcome, Error>, Option<Entry>),
     /// Earlier commands must be published first.
     Later,
@@ -98,7 +98,7 @@ impl Evaluator {
         })
     }
 
-    /// The reason to refuse a command that is denied. As in etcd, a full store comes first.
+    /// The reason to reject a command that is denied. As in etcd, a full store comes first.
     fn reject(&self, state: &State, command: &Command, denied: Error) -> Error {
         let cost = match command {
             Command::Put(put) => sizes::put_cost(put),
@@ -197,7 +197,7 @@ impl Evaluator {
     }
 
     /// The first command that exceeds the quota raises an alarm. Until it is cleared, further ones
-    /// are refused even if there is space again.
+    /// are rejected even if there is space again.
     fn raise_no_space(&self, state: &mut State) -> Option<Entry> {
         let alarm = Alarm { member_id: self.member_id, kind: AlarmKind::NoSpace };
         if state.alarms.no_space() {

@@ -1,8 +1,8 @@
 //! The writer: the only thread that changes the store, with group commit.
 //!
 //! It takes all waiting commands, evaluates them in order above the published revision, logs the
-//! changes with one write and one `fdatasync`, publishes them, and then answers. An IO error or a
-//! panic latches the store: queued and later commands are refused, but reads continue.
+//! changes with one write and one `fdatasync`, publishes them, and then responds. An IO error or a
+//! panic latches the store: queued and later commands are rejected, but reads continue.
 
 mod auth;
 mod copies;
@@ -54,7 +54,7 @@ pub(crate) struct Writer {
     log: Option<Log>,
     evaluator: Evaluator,
     batch_commands_max: usize,
-    /// The answers of the group that is being committed.
+    /// The responses of the group that is being committed.
     responses: PendingResponses,
     effects: Effects,
 }
@@ -87,7 +87,7 @@ impl Writer {
         }
     }
 
-    /// The thread's body. It ends when the queue is closed and empty.
+    /// The writer thread's main loop. It ends when the queue is closed and empty.
     pub(crate) fn run(mut self) {
         let mut batch = VecDeque::new();
         loop {
@@ -313,7 +313,7 @@ impl Writer {
         Some(CheckpointRequest { writer: log.begin_checkpoint(*walk.head()), walk, unfinished })
     }
 
-    /// Refuses all work that is evaluated but unpublished, taken, or queued.
+    /// Rejects all work that is evaluated but unpublished, taken, or queued.
     fn latch(&mut self, error: &Error, batch: &mut VecDeque<Queued>) {
         self.core.queue.reject(error.clone());
         let meters = &self.core.meters;
@@ -332,7 +332,7 @@ impl Writer {
     }
 }
 
-/// The state already contains the refused change, so the store must stop.
+/// The state already contains the rejected change, so the store must stop.
 fn rejected_by_log(error: Error) -> Error {
     match error {
         Error::Latched { .. } => error,

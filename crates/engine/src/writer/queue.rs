@@ -13,7 +13,7 @@ use crate::mailbox::Mailbox;
 use crate::role::MemberRole;
 use crate::types::{Command, LeaseId, Revision, TxnRequest};
 
-/// The kinds of work.
+/// The kinds of work items in the writer's queue.
 #[derive(Debug)]
 pub(crate) enum Work {
     /// A command, and the user whose permissions are checked; `None` for the server itself.
@@ -26,13 +26,13 @@ pub(crate) enum Work {
     CopyRevision(Revision, TxnRequest),
     /// A change of the member's role, between two groups.
     SetRole(MemberRole),
-    /// No effect. Its answer means that all earlier work is done.
+    /// No effect. Its response means that all earlier work is done.
     Barrier,
     /// A replacement of the state, between two groups.
     Install(Box<Install>),
 }
 
-/// The mailbox and the ticket of an answer.
+/// The mailbox and the ticket of a response.
 pub(crate) type Reply = (Arc<dyn Mailbox>, u64);
 
 /// One piece of work. Internal work may have no reply.
@@ -73,7 +73,7 @@ impl Queue {
         Self { length_max, bytes_max, inner: Mutex::default(), wake: Condvar::new() }
     }
 
-    /// Adds an item. Refuses clients' commands if the queue is full, except that an empty queue
+    /// Adds an item. Rejects clients' commands if the queue is full, except that an empty queue
     /// accepts a command of any size. Internal work always fits.
     pub(crate) fn put(&self, item: Queued) -> Result<(), Error> {
         let bytes = item.work.bytes();

@@ -1,4 +1,4 @@
-//! The answers of one group commit, kept until it is durable.
+//! The responses of one group commit, kept until it is durable.
 
 use std::collections::HashMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -10,7 +10,7 @@ use crate::error::Error;
 use crate::mailbox::{CommandResponse, Mailbox};
 use crate::types::Outcome;
 
-/// Answers in submission order.
+/// Responses in submission order.
 #[derive(Default)]
 pub(crate) struct PendingResponses {
     pending: Vec<(Reply, Result<Outcome, Error>)>,
@@ -21,7 +21,7 @@ impl PendingResponses {
         self.pending.extend(reply.map(|reply| (reply, result)));
     }
 
-    /// Replaces all answers with the same error. Returns their number.
+    /// Replaces all responses with the same error. Returns their number.
     pub(crate) fn reject(&mut self, error: &Error) -> u64 {
         for (_, result) in &mut self.pending {
             *result = Err(error.clone());
@@ -29,7 +29,7 @@ impl PendingResponses {
         self.pending.len() as u64
     }
 
-    /// Delivers all answers, with one call for each mailbox. A panic in one mailbox does not affect
+    /// Delivers all responses, with one call for each mailbox. A panic in one mailbox does not affect
     /// the others. The first panic is returned.
     pub(crate) fn deliver(&mut self) -> thread::Result<()> {
         let mut groups: Vec<(Arc<dyn Mailbox>, Vec<CommandResponse>)> = Vec::new();

@@ -23,18 +23,18 @@ pub(super) fn txn_cost(txn: &TxnRequest) -> usize {
     usize::max(of_branch(&txn.success), of_branch(&txn.failure))
 }
 
-/// Refuses a transaction whose log entry would be too large.
+/// Rejects a transaction whose log entry would be too large.
 pub(super) fn check_txn(state: &State, txn: &TxnRequest, plan: &Plan) -> Result<(), Error> {
     let put_bytes = plan_put_log_bytes(state, txn, plan);
     check_log_bytes(state, put_bytes, |state| plan_delete_bytes(state, txn, plan))
 }
 
-/// Refuses a delete whose log entry would be too large.
+/// Rejects a delete whose log entry would be too large.
 pub(super) fn check_delete(state: &State, delete: &DeleteRangeRequest) -> Result<(), Error> {
     check_log_bytes(state, 0, |state| delete_bytes(state, delete))
 }
 
-/// Refuses an entry that is too large for the log before it is applied, because a refusal by the
+/// Rejects an entry that is too large for the log before it is applied, because a rejection by the
 /// log would stop the store. Deletes can reach the limit only if the store itself is that large.
 /// Their exact size, which requires reading the ranges, is computed only then.
 fn check_log_bytes(

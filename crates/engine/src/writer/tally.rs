@@ -8,7 +8,7 @@ use crate::meters::Meters;
 use crate::record::Record;
 use crate::types::{OperationResult, Outcome, TxnResult};
 
-/// See [`crate::meters::Counts`].
+/// The writer's local counters for one group commit; see [`crate::meters::Counts`].
 #[derive(Default)]
 pub(crate) struct Tally {
     done: Operations,

@@ -144,7 +144,7 @@ struct Trap {
 struct SlowPayload(Arc<AtomicBool>);
 
 impl Drop for SlowPayload {
-    /// Gives a waiting caller time to receive a wrong answer.
+    /// Gives a waiting caller time to receive a wrong response.
     fn drop(&mut self) {
         for _ in 0..300 {
             if self.0.load(Ordering::SeqCst) {

@@ -88,7 +88,7 @@ pub(crate) fn keys(engine: &Engine, key: &str, end: &str) -> Vec<String> {
     result.records.iter().map(|record| String::from_utf8_lossy(record.key()).into()).collect()
 }
 
-/// Collects answers. It can block the writer in a delivery.
+/// Collects responses. It can block the writer in a delivery.
 #[derive(Default)]
 pub(crate) struct Collector {
     batches: Mutex<Vec<Vec<CommandResponse>>>,

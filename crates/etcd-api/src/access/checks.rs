@@ -1,7 +1,7 @@
 //! Applies the rules to calls on an embedded store.
 //!
 //! Protection may begin while a request is executed. So a write is executed only if the protection
-//! is still that of its check, and a read is checked again after it.
+//! is unchanged since its check, and a read is checked again after it.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::status;
 use crate::store::Store;
 
 impl Caller {
-    /// The current protection of the store, and what this caller is under it.
+    /// The store's current key protection, and this caller's principal under it.
     pub(crate) fn standing(&self, store: &Store) -> (Protection, Principal) {
         let secrets = secrets(&store.engine);
         let has_job_rows = Protection::depends_on_job_rows(store.options.guard, &secrets)
@@ -37,7 +37,7 @@ impl Caller {
         if !request.reaches_root() {
             return execute(Arc::clone(store), request).await;
         }
-        // Rare, and boxed so that its state does not enlarge that of other calls.
+        // Rare, and boxed so that its state does not enlarge the futures of other calls.
         Box::pin(self.execute_below_root(store, request, execute)).await
     }
 

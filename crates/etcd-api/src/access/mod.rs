@@ -51,7 +51,7 @@ static PROOF: HeaderName = HeaderName::from_static("decube-etcd-proof");
 /// The group of administrators, an organization in their certificates.
 const ADMINISTRATORS: &str = "system:masters";
 
-/// What the headers say about an etcd user.
+/// The credentials of an etcd user, from the request headers.
 struct Credentials {
     token: Option<HeaderValue>,
     /// The user that a standby read from its client's certificate.
@@ -91,7 +91,7 @@ impl Caller {
         }));
     }
 
-    /// What this caller has proved. `secret` is that of the store's servers.
+    /// The caller's authenticated identity. `secret` is the secret that the store's servers share.
     pub(crate) fn principal(&self, secret: Option<&[u8]>, options: &ServeOptions) -> Principal {
         let shows = |header: &Option<HeaderValue>, expected: Option<&[u8]>| {
             let both = header.as_ref().zip(expected);
@@ -183,7 +183,7 @@ pub(crate) fn vouch_for(principal: Principal, secret: Option<&[u8]>, headers: &m
     headers.insert(&SECRET, secret);
 }
 
-/// Compares in a time that depends only on the lengths.
+/// Compares in constant time, which depends only on the lengths.
 pub(crate) fn are_equal(shown: &[u8], secret: &[u8]) -> bool {
     let differences = shown.iter().zip(secret).fold(0, |all, (a, b)| all | (a ^ b));
     !secret.is_empty() && shown.len() == secret.len() && differences == 0

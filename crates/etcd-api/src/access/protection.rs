@@ -16,7 +16,7 @@ use crate::grpc::Method;
 use crate::options::GuardMode;
 use crate::status;
 
-/// What the sender of a call has proved.
+/// The authenticated identity of a caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Principal {
     /// Nothing. This includes etcd's users, and certificates of other groups.
@@ -29,7 +29,7 @@ pub(crate) enum Principal {
     Administrator,
 }
 
-/// The state of a store on which the rules depend.
+/// The state of the store that decides which keys are protected.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Protection {
     mode: GuardMode,
@@ -100,7 +100,7 @@ impl Protection {
         }
     }
 
-    /// Whether some key would keep the principal from a lease.
+    /// Whether the principal may be denied a lease because of a protected key on it.
     pub(crate) fn restricts_leases(self, principal: Principal) -> bool {
         self.denies_lease_with(principal, KUBERNETES)
     }

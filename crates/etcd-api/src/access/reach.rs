@@ -1,4 +1,4 @@
-//! Which keys and leases a request uses.
+//! Enumerates the keys and leases that a request accesses.
 
 use decube_engine::LeaseId;
 
@@ -35,7 +35,7 @@ impl<'a> KeyAccess<'a> {
     }
 }
 
-/// A request that names keys.
+/// A request whose key accesses can be enumerated.
 pub(crate) trait Reach: Clone {
     /// The first result for an access of the request, in both branches of all its transactions.
     fn find_map<T>(&self, test: &mut impl FnMut(KeyAccess<'_>) -> Option<T>) -> Option<T>;

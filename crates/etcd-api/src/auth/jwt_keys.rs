@@ -18,7 +18,7 @@ use super::jwt::JwtError;
 /// A PEM file and its content.
 type File = (PathBuf, Vec<u8>);
 
-/// An algorithm.
+/// A JWT signing algorithm.
 pub(super) struct SignMethod {
     pub(super) name: &'static str,
     family: Family,

@@ -25,7 +25,7 @@ use crate::options::ServeOptions;
 use crate::status;
 use crate::store::Store;
 
-/// What all workers share about users.
+/// The authentication state that all workers share.
 pub(crate) struct Users {
     pub(crate) tokens: Tokens,
     pub(crate) passwords: Passwords,
@@ -61,7 +61,7 @@ impl Deref for ForCall<'_> {
     }
 }
 
-/// Who may call a method, whatever the request says.
+/// The privilege that a method requires, regardless of the request's content.
 enum Required {
     Nothing,
     User,
@@ -163,7 +163,7 @@ impl Store {
         self.engine.check_leases(user, leases).map_err(|error| status::rejection(&error))
     }
 
-    /// Refuses an invalid token.
+    /// Rejects an invalid token.
     pub(crate) fn check_token(&self) -> Result<(), Status> {
         match &self.user {
             Some(user) if user.has_invalid_token => Err(status::auth(AuthError::InvalidToken)),
@@ -178,13 +178,13 @@ impl Store {
     }
 }
 
-/// The text by which servers of a store prove themselves to each other.
+/// The token with which the servers of a store authenticate to each other.
 pub(crate) fn proof(auth: &Auth) -> Option<String> {
     let secret = auth.secret();
     (!secret.is_empty()).then(|| simple::encode(secret))
 }
 
-/// The same text, for the server that owns the engine; `None` while authentication is off.
+/// The same token, for the server that owns the engine; `None` while authentication is off.
 #[must_use]
 pub fn server_proof(engine: &Engine) -> Option<String> {
     proof(&engine.auth())

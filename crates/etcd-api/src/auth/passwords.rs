@@ -1,4 +1,4 @@
-//! Hashes of passwords, computed on other threads than those that serve the port.
+//! Password hashing, on a separate thread pool so that it does not block the port.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,7 +10,7 @@ use tonic::Status;
 
 use crate::status;
 
-/// bcrypt uses no more bytes of a password. etcd refuses longer ones.
+/// bcrypt uses no more bytes of a password. etcd rejects longer ones.
 const PASSWORD_BYTES_MAX: usize = 72;
 
 /// Requests that may wait for a thread. A hash takes about 60 ms.

@@ -1,4 +1,4 @@
-//! Counts the open calls of a connection, from their headers to the last frame of their answers.
+//! Counts the open calls of a connection, from their headers to the last frame of their responses.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ impl OpenCalls {
     }
 }
 
-/// The body of an answer; its call is open until the body is dropped.
+/// The body of a response; its call is open until the body is dropped.
 pub(super) struct ResponseBody {
     pub(super) body: ReplyBody,
     pub(super) _call: OpenCalls,

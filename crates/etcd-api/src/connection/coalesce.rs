@@ -1,9 +1,9 @@
 //! A connection's socket that combines the writes of one poll into one system call.
 //!
-//! h2 flushes before each frame it does not copy, that is once for every answer above 256 bytes;
-//! these `writev` calls took nearly half of the processor time of a read. Here a write only appends
+//! h2 flushes before each frame it does not copy, that is once for every response above 256 bytes;
+//! these `writev` calls took nearly half of the CPU time of a read. Here a write only appends
 //! to a buffer, and a flush does nothing. The task that polls the connection calls
-//! [`Coalesced::poll_drain`] after each poll, which writes all answers that are ready. All bytes
+//! [`Coalesced::poll_drain`] after each poll, which writes all responses that are ready. All bytes
 //! pass through here, so pings are counted here too, and headers are changed that h2 would reject
 //! without need.
 

@@ -13,7 +13,7 @@ pub(super) const PING: u8 = 0x6;
 pub(super) const GOAWAY: u8 = 0x7;
 pub(super) const CONTINUATION: u8 = 0x9;
 
-/// Flag of a `PING` that answers another one.
+/// The flag of a `PING` that acknowledges another one.
 pub(super) const ACK: u8 = 0x1;
 /// Flags of `HEADERS`; the first also of `CONTINUATION`.
 pub(super) const END_HEADERS: u8 = 0x4;

@@ -1,7 +1,7 @@
 //! One connection: HTTP/1.1 or HTTP/2, distinguished by its first bytes, with or without TLS.
 //!
-//! Limits from h2 against hostile clients: streams reset before their answer, headers, buffered
-//! frames, and unread answers to pings. gRPC's `too_many_pings` is implemented in `pings.rs`.
+//! Limits from h2 against hostile clients: streams reset before their response, headers, buffered
+//! frames, and unread responses to pings. gRPC's `too_many_pings` is implemented in `pings.rs`.
 
 mod calls;
 mod coalesce;
@@ -77,9 +77,9 @@ impl<Router: Handler> Connections<Router> {
         }
     }
 
-    /// Serves one connection until it ends or, while draining, until its calls are answered.
+    /// Serves one connection until it ends or, while draining, until its calls are complete.
     pub(crate) async fn serve(self: Arc<Self>, stream: TcpStream) {
-        // The last frame of an answer is short and must not wait for an acknowledgement.
+        // The last frame of a response is short and must not wait for an acknowledgement.
         if let Err(error) = stream.set_nodelay(true) {
             tracing::debug!(%error, "cannot set TCP_NODELAY");
         }

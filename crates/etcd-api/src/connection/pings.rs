@@ -5,7 +5,7 @@
 //! ping after the server sent headers or data of a call is not a strike and clears earlier ones,
 //! because clients measure the connection with such pings. The third strike ends the connection.
 //!
-//! Pings and answers are counted in the socket's data, calls where they are served. HTTP/1.1
+//! Pings and responses are counted in the socket's data, calls where they are served. HTTP/1.1
 //! connections are not checked.
 
 use std::time::Duration;
@@ -38,7 +38,7 @@ enum Preface {
     Other,
 }
 
-/// Watches the pings of one connection.
+/// Enforces the keepalive ping policy on one connection.
 pub(super) struct PingWatch {
     preface: Preface,
     received: FrameScanner,

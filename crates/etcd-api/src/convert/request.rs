@@ -14,7 +14,7 @@ use tonic::Status;
 use crate::status;
 use crate::wire::etcdserverpb as pb;
 
-/// Converts a read; refuses an unknown sort option.
+/// Converts a read; rejects an unknown sort option.
 pub(crate) fn range(request: pb::RangeRequest) -> Result<RangeRequest, Status> {
     // The engine reports an empty key, which comes before a bad sort option.
     let sort = sort_option(&request)

@@ -34,7 +34,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 << 20;
 /// The body of a forwarded call: streamed, or already read.
 pub(crate) type Body = Either<WithoutTrailers, Full<Bytes>>;
 
-/// See the module. It connects on demand, to one server at a time.
+/// A connection for forwarded calls. It connects on demand, to one server at a time.
 pub(crate) struct Link {
     /// If this port uses TLS, the other one does too.
     tls: Option<ClientTls>,
@@ -63,7 +63,7 @@ impl Link {
         Self { tls, cannot_verify, connection: Mutex::new(None) }
     }
 
-    /// Sends a call, and returns the answer.
+    /// Sends a call, and returns the response.
     pub(crate) async fn send(
         &self,
         Connection { address, mut requests }: Connection,

@@ -105,7 +105,7 @@ impl FrontRouter {
         grpc::unary(body, &self.limits, self.counted(method), handler, grpc::message_response).await
     }
 
-    /// Refuses a write above the request limit, or on protected keys. Returns its premises.
+    /// Rejects a write above the request limit, or on protected keys. Returns its premises.
     async fn check(
         &self,
         request: &(impl prost::Message + Reach),

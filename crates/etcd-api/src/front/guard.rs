@@ -19,7 +19,7 @@ use crate::access::{Caller, Principal, Protection, Reach, SECRETS, vouch_for};
 use crate::options::GuardMode;
 use crate::status;
 
-/// What a call may reach.
+/// Decides which keys a call may access.
 #[derive(Clone, Copy)]
 pub(super) struct Guard {
     principal: Principal,

@@ -33,7 +33,7 @@ impl FrontRouter {
     }
 
     /// Lists, raises and ends alarms. There is no quota, so only operators raise the alarm NOSPACE,
-    /// to refuse writes.
+    /// to reject writes.
     pub(super) async fn alarm(
         &self,
         request: pb::AlarmRequest,
@@ -73,7 +73,7 @@ impl FrontRouter {
         Ok(pb::AuthStatusResponse { header, enabled: false, auth_revision: 1 })
     }
 
-    /// Only this server: the others are not known here, and each answers everything.
+    /// Lists only this server: the others are not known here, and each serves all calls.
     pub(super) async fn members(&self) -> Result<pb::MemberListResponse, Status> {
         let own = pb::Member {
             id: self.front.server_id(),

@@ -1,8 +1,8 @@
 //! The port of a server without data of its own ([`FrontEnd`]).
 //!
-//! Ranges are read here. All other calls on data need the server that orders the writes: it
-//! answers them, and the others forward them to it. The answers are those of the other kind of
-//! store; only what needs etcd's members, users or locks is not served.
+//! Ranges are read here. All other calls on data need the server that orders the writes: it handles
+//! them, and the others forward them to it. The responses are the same as the built-in engine's;
+//! only what needs etcd's members, users or locks is not served.
 
 mod calls;
 mod guard;
@@ -187,7 +187,7 @@ impl Handler for FrontRouter {
     }
 }
 
-/// Whether only the server that orders the writes can answer.
+/// Whether only the server that orders the writes can respond.
 fn needs_writer(method: Method) -> bool {
     matches!(
         method,
@@ -224,7 +224,7 @@ fn rejection(error: &Error) -> Status {
     }
 }
 
-/// Refuses a call that this kind of store does not have.
+/// Rejects a call that this kind of store does not have.
 fn unsupported(method: Method) -> Status {
     let name = method.name();
     Status::new(

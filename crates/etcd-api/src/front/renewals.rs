@@ -1,4 +1,4 @@
-//! The stream that renews leases. Each renewal is answered before the next one is read.
+//! The stream that renews leases. Each renewal gets its response before the next one is read.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ struct Renewals {
     ended: bool,
 }
 
-/// Answers a call until the client or the server ends it.
+/// Handles a call until the client or the server ends it.
 pub(super) async fn renew(
     router: &Arc<FrontRouter>,
     body: RequestBody,

@@ -34,13 +34,13 @@ pub struct ClusterOptions {
 /// Why a front end does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum FrontEndError {
-    /// The operating system refused a thread.
+    /// The operating system rejected a thread.
     #[error("cannot start the threads of the store")]
     Threads(#[from] io::Error),
     /// The certificates for the cluster cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The cluster does not answer.
+    /// The cluster does not respond.
     #[error("the storage cluster cannot be used: {0}")]
     Cluster(decube_front_end::Error),
     /// The port cannot be served.
@@ -99,7 +99,7 @@ impl FrontEndServer {
         self.port.local_address()
     }
 
-    /// What clients show to reach stored objects.
+    /// The secret with which clients get access to stored objects.
     #[must_use]
     pub fn secret(&self) -> &[u8] {
         self.front.secret()
@@ -111,7 +111,7 @@ impl FrontEndServer {
         self.port.tls()
     }
 
-    /// Answers the calls in progress, then lets another server write. Calling it twice is allowed.
+    /// Finishes the calls in progress, then lets another server write. Calling it twice is allowed.
     pub fn stop(&self, grace: Duration) -> bool {
         let drained = self.port.stop(grace);
         self.stopping.send_replace(true);

@@ -40,7 +40,7 @@ struct Stream {
     ended: bool,
 }
 
-/// Answers a Watch call, until the client or the server ends it.
+/// Handles a Watch call, until the client or the server ends it.
 pub(super) fn watch(
     router: &Arc<FrontRouter>,
     body: RequestBody,
@@ -80,7 +80,7 @@ pub(super) fn watch(
     })))
 }
 
-/// What a stream waits for.
+/// The event that wakes a stream.
 enum Next {
     Request(Option<Result<Bytes, Status>>),
     Items,

@@ -16,7 +16,7 @@ use super::json;
 use super::values::Values;
 use crate::grpc::{self, ReceiveLimits, RequestBody};
 
-/// Begins headers that are metadata of the call.
+/// The prefix of HTTP headers that become gRPC metadata.
 const METADATA: &str = "grpc-metadata-";
 
 static TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
@@ -39,7 +39,7 @@ pub(super) async fn unary(
 }
 
 /// A call with any number of messages, each converted when it has arrived. As in etcd, invalid JSON
-/// ends the requests, and the answers continue.
+/// ends the requests, and the responses continue.
 pub(super) fn stream(
     method: &MethodDescriptor,
     request: Request<RequestBody>,

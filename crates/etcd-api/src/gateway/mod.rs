@@ -1,7 +1,7 @@
 //! etcd's JSON gateway, below `/v3/`: the same calls as over gRPC, with JSON instead of protobuf.
 //!
 //! A request becomes a gRPC call of the same router, so that limits, metrics, access control and
-//! forwarding apply to it without code of their own. Its answer is converted back. Streams have one
+//! forwarding apply to it without code of their own. Its response is converted back. Streams have one
 //! JSON object per line.
 
 mod call;
@@ -25,7 +25,7 @@ use crate::router::Handler;
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 
-/// Answers a request to the gateway.
+/// Handles a request to the gateway.
 pub(crate) async fn handle(
     router: Arc<impl Handler>,
     request: Request<RequestBody>,

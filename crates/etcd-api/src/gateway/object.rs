@@ -126,7 +126,7 @@ fn write_base64(bytes: &[u8], json: &mut Vec<u8>) {
     let start = json.len();
     json.resize(start + bytes.len().div_ceil(3) * 4, 0);
     if let Some(target) = json.get_mut(start..) {
-        // The place has the length of the text.
+        // The slice has the length of the encoded text.
         let _ = BASE64_STANDARD.encode_slice(bytes, target);
     }
     json.push(b'"');
@@ -197,7 +197,7 @@ mod tests {
             }
         }
         routes::all().for_each(|method| {
-            // A transaction contains answers of transactions.
+            // A transaction contains responses of transactions.
             if method.name() != "Txn" {
                 check(&method.output());
             }

@@ -14,7 +14,7 @@ use super::{json, respond};
 use crate::grpc::ReplyBody;
 use crate::options::ServeOptions;
 
-/// Refuses requests of foreign web pages.
+/// Rejects requests of foreign web pages.
 #[expect(clippy::result_large_err, reason = "it is sent once")]
 pub(super) fn check<B>(
     request: &Request<B>,

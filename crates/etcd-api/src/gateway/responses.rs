@@ -1,6 +1,6 @@
-//! Converts the answers of a gRPC call to JSON.
+//! Converts the responses of a gRPC call to JSON.
 //!
-//! A long answer is written while it is read, so that a list of any length takes the memory of one
+//! A long response is written while it is read, so that a list of any length takes the memory of one
 //! key and one piece, as over gRPC.
 
 use bytes::{Buf, Bytes, BytesMut};
@@ -18,23 +18,23 @@ use crate::grpc::{CONTENT_TYPE, PREFIX_BYTES, ReplyBody};
 /// A piece of this size is sent.
 const PIECE_BYTES: usize = 64 << 10;
 
-/// The answers that are not read yet.
+/// The responses that are not read yet.
 pub(super) struct JsonResponses {
     of: MessageDescriptor,
     body: ReplyBody,
     received: BytesMut,
-    /// The answer that is being written, and the length of its rest.
+    /// The response that is being written, and the length of its rest.
     open: Option<(Object, usize)>,
     /// How the call ended.
     status: Option<Status>,
 }
 
-/// What was written.
+/// The result of one write step.
 #[derive(PartialEq, Eq)]
 enum Written {
-    /// A part of an answer.
+    /// A part of a response.
     Piece,
-    /// An answer, or the rest of one.
+    /// A response, or the rest of one.
     Message,
     /// Nothing: the call has succeeded.
     End,
@@ -47,7 +47,7 @@ impl JsonResponses {
         Self { of, body, received: BytesMut::new(), open: None, status }
     }
 
-    /// The response of a unary call.
+    /// The HTTP response of a unary call.
     pub(super) async fn single(mut self) -> Response<ReplyBody> {
         let mut json = Vec::new();
         match self.write(&mut json).await {
@@ -58,7 +58,7 @@ impl JsonResponses {
         }
     }
 
-    /// The body of a long answer. An error breaks the connection, because the status is sent.
+    /// The body of a long response. An error breaks the connection, because the status is sent.
     fn rest(self, first: Vec<u8>) -> ReplyBody {
         let state = (self, Some(first), Written::Piece);
         stream(unfold(state, |(mut responses, first, mut written)| async move {
@@ -76,8 +76,8 @@ impl JsonResponses {
         }))
     }
 
-    /// The response of a stream. As in etcd, it begins with the first answer, because its status
-    /// depends on it.
+    /// The HTTP response of a stream. As in etcd, it waits for the first message, because its
+    /// status depends on it.
     pub(super) async fn stream(mut self) -> Response<ReplyBody> {
         let first = match self.line().await {
             Ok(Some(line)) => line,
@@ -97,7 +97,7 @@ impl JsonResponses {
         })))
     }
 
-    /// The next answer of a stream as a line; `None`: the call has succeeded. The line of an error
+    /// The next response of a stream as a line; `None`: the call has succeeded. The line of an error
     /// is the last one.
     async fn line(&mut self) -> Result<Option<Vec<u8>>, (Vec<u8>, Code)> {
         let mut line = br#"{"result":"#.to_vec();
@@ -116,7 +116,7 @@ impl JsonResponses {
         Ok(Some(line))
     }
 
-    /// Writes the next answer, up to a full piece.
+    /// Writes the next response, up to a full piece.
     async fn write(&mut self, json: &mut Vec<u8>) -> Result<Written, Status> {
         loop {
             if self.open.is_none() {
@@ -153,7 +153,7 @@ impl JsonResponses {
         }
     }
 
-    /// Starts an answer when its prefix has arrived. The server does not compress it, because the
+    /// Starts a response when its prefix has arrived. The server does not compress it, because the
     /// call did not ask for it.
     fn begin(&mut self) -> Option<(Object, usize)> {
         let mut length = self.received.get(1..PREFIX_BYTES)?;
@@ -172,7 +172,7 @@ where
     ReplyBody::Tonic(tonic::body::Body::new(StreamBody::new(frames)))
 }
 
-/// A response with the header that etcd has on answers to calls that succeed.
+/// An HTTP response with the header that etcd sets for successful calls.
 fn succeeded(body: ReplyBody) -> Response<ReplyBody> {
     let mut response = respond(StatusCode::OK, Vec::new());
     *response.body_mut() = body;

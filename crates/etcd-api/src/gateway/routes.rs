@@ -70,7 +70,7 @@ const ROUTES: &[(&str, &str, &str)] = &[
 static TYPES: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(crate::wire::DESCRIPTORS).unwrap_or_default());
 
-/// Whether the gateway answers this path.
+/// Whether the gateway serves this path.
 pub(crate) fn has(path: &str) -> bool {
     below_root(path).is_some()
 }

@@ -26,7 +26,7 @@ pub(crate) enum ReplyBody {
     Pieces(Box<Pieces>),
     /// Several messages, then trailers with the status.
     Chunked(Box<Chunked>),
-    /// Answers to several requests of a call, then trailers with the status.
+    /// Responses to several requests of a call, then trailers with the status.
     Replies(Box<Replies>),
     /// Trailers that report success.
     Trailers,

@@ -1,6 +1,6 @@
-//! An answer in chunks, each read when the client has taken the previous one.
+//! A response in chunks, each read when the client has taken the previous one.
 //!
-//! A chunk is encoded in pieces, like a long answer. So a list of any length takes the memory of
+//! A chunk is encoded in pieces, like a long response. So a list of any length takes the memory of
 //! one chunk's references and one piece.
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -19,10 +19,10 @@ use crate::wire::etcdserverpb::RangeResponse;
 /// Field number of `RangeStreamResponse.range_response`.
 const RANGE_RESPONSE_TAG: u32 = 1;
 
-/// The chunks of an answer; an error is the last item.
+/// The chunks of a response; an error is the last item.
 pub(crate) type Chunks = Box<dyn Iterator<Item = Result<RangeResponse, Status>> + Send>;
 
-/// The unsent part of an answer.
+/// The unsent part of a response.
 pub(crate) struct Chunked {
     chunks: Chunks,
     /// The unsent part of the current chunk.

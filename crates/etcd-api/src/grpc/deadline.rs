@@ -5,7 +5,7 @@ use std::time::Duration;
 use http::HeaderMap;
 use tonic::Status;
 
-/// The time limit of a call; `None`: unlimited. Invalid and expired limits are refused with the
+/// The time limit of a call; `None`: unlimited. Invalid and expired limits are rejected with the
 /// texts of etcd's gRPC library.
 pub(crate) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
     let Some(timeout) = headers.get("grpc-timeout") else { return Ok(None) };
@@ -15,7 +15,7 @@ pub(crate) fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
     if limit <= Duration::from_nanos(1) { Err(exceeded()) } else { Ok(Some(limit)) }
 }
 
-/// The time limit is over.
+/// The `DEADLINE_EXCEEDED` status.
 pub(crate) fn exceeded() -> Status {
     Status::deadline_exceeded("context deadline exceeded")
 }

@@ -1,6 +1,6 @@
 //! Decompresses gzip, which etcd accepts and every gRPC client supports.
 //!
-//! Answers are not compressed; every client accepts that.
+//! Responses are not compressed; every client accepts that.
 
 use std::io::Read;
 

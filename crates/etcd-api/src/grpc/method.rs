@@ -1,4 +1,4 @@
-//! The served methods. Other etcd methods answer UNIMPLEMENTED.
+//! The served methods. Other etcd methods return UNIMPLEMENTED.
 
 macro_rules! methods {
     ($($method:ident = $kind:literal $service:literal $name:literal,)*) => {

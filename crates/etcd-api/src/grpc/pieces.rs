@@ -1,4 +1,4 @@
-//! Encodes the answer to a long range in pieces, as the client reads it.
+//! Encodes the response to a long range in pieces, as the client reads it.
 //!
 //! Encoding 200 MB at once would block all connections of the worker, and hold the data twice until
 //! a slow client has read it. The pieces together are one message.
@@ -11,13 +11,13 @@ use prost::{Message, encoding};
 use crate::wire::KeyValue;
 use crate::wire::etcdserverpb::RangeResponse;
 
-/// A shorter answer is encoded at once.
+/// A shorter response is encoded at once.
 pub(super) const PIECE_BYTES: usize = 64 << 10;
 
 /// Field number of `RangeResponse.kvs`.
 const KVS_TAG: u32 = 2;
 
-/// The unsent part of an answer.
+/// The unsent part of a response.
 pub(crate) struct Pieces {
     left: usize,
     /// Encoded data before the next key.

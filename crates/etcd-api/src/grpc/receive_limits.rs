@@ -31,7 +31,7 @@ impl ReceiveLimits {
         Self { message_bytes_max, room, timeout }
     }
 
-    /// Refuses a message above the size limit.
+    /// Rejects a message above the size limit.
     pub(crate) fn check_length(&self, length: usize) -> Result<(), Status> {
         if length > self.message_bytes_max {
             return Err(status::message_too_large(length, self.message_bytes_max));

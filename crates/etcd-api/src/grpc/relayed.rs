@@ -1,4 +1,4 @@
-//! Passes on an answer from another server.
+//! Passes on a response from another server.
 //!
 //! The status of a call is in the trailers. If the other server disconnects before it sends them,
 //! this server adds trailers with an error. Without trailers, the client would see a protocol error
@@ -16,7 +16,7 @@ use tonic::Status;
 use super::body::GRPC_STATUS;
 use super::chunked::trailers;
 
-/// The body of an answer from another server.
+/// The body of a response from another server.
 pub(crate) struct Relayed {
     /// `None`: it has ended.
     body: Option<Incoming>,
@@ -26,10 +26,10 @@ pub(crate) struct Relayed {
 }
 
 impl Relayed {
-    /// `headers` are those of the answer; `broken_off` is the status to send if the answer is
+    /// `headers` are those of the response; `broken_off` is the status to send if the response is
     /// incomplete.
     pub(crate) fn new(headers: &HeaderMap, body: Incoming, broken_off: Status) -> Self {
-        // An answer with only an error has its status in the headers.
+        // A response with only an error has its status in the headers.
         let has_status = headers.contains_key(&GRPC_STATUS);
         Self { body: Some(body), has_status, broken_off }
     }

@@ -1,4 +1,4 @@
-//! A call with several answers, each sent when it is ready.
+//! A call with several responses, each sent when it is ready.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -16,10 +16,10 @@ use super::error_response;
 use super::unary::{encoded, prefix, response};
 use crate::metrics::Call;
 
-/// Encoded answers with their prefixes; an error is the last item.
+/// Encoded responses with their prefixes; an error is the last item.
 pub(crate) type ReplyStream = Pin<Box<dyn Stream<Item = Result<Bytes, Status>> + Send>>;
 
-/// The answers that are not sent yet.
+/// The responses that are not sent yet.
 pub(crate) struct Replies {
     first: Option<Bytes>,
     rest: ReplyStream,
@@ -40,13 +40,13 @@ impl Replies {
     }
 }
 
-/// A response whose headers are sent immediately, for clients that wait for them before the first
-/// request.
+/// A streaming response whose headers are sent immediately, for clients that wait for them before
+/// the first request.
 pub(crate) fn replies_response(responses: ReplyStream) -> Response<ReplyBody> {
     response(ReplyBody::Replies(Box::new(Replies { first: None, rest: responses })))
 }
 
-/// A response whose headers are sent with the first answer, so that a call with one request needs
+/// A response whose headers are sent with the first message, so that a call with one request needs
 /// one write.
 pub(crate) async fn replies_response_with_first(mut responses: ReplyStream) -> Response<ReplyBody> {
     match responses.next().await {
@@ -59,7 +59,7 @@ pub(crate) async fn replies_response_with_first(mut responses: ReplyStream) -> R
     }
 }
 
-/// Encodes an answer with its prefix.
+/// Encodes a response with its prefix.
 pub(crate) fn reply(reply: &impl Message, call: Call<'_>) -> Result<Bytes, Status> {
     let length = reply.encoded_len();
     Ok(encoded(prefix(length, call)?, length, reply))

@@ -1,4 +1,4 @@
-//! Unary calls: one request, one answer.
+//! Unary calls: one request, one response.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ use super::{CONTENT_TYPE, error_response};
 use crate::metrics::{Call, OpenStream};
 use crate::wire::etcdserverpb::RangeResponse;
 
-/// Reads the request from `body`, calls `handler`, and converts its answer with `respond`.
+/// Reads the request from `body`, calls `handler`, and converts its result with `respond`.
 pub(crate) async fn unary<B, Request, Reply>(
     body: B,
     limits: &Arc<ReceiveLimits>,
@@ -47,7 +47,7 @@ where
     }
 }
 
-/// A response with an answer that is encoded immediately.
+/// A response with a message that is encoded immediately.
 #[expect(clippy::needless_pass_by_value, reason = "an answer is used up by sending it")]
 pub(crate) fn message_response(reply: impl Message, call: Call<'_>) -> Response<ReplyBody> {
     let length = reply.encoded_len();
@@ -57,7 +57,7 @@ pub(crate) fn message_response(reply: impl Message, call: Call<'_>) -> Response<
     }
 }
 
-/// A response with an answer that may be long.
+/// A response with a range result, which may be long.
 pub(crate) fn range_response(reply: RangeResponse, call: Call<'_>) -> Response<ReplyBody> {
     let length = reply.encoded_len();
     match prefix(length, call) {

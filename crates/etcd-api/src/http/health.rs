@@ -65,7 +65,7 @@ impl Check {
 }
 
 /// The result of `/health`. It fails if there is an alarm that `?exclude` does not name, or if the
-/// store does not answer. With `?serializable=true`, a store that takes no writes is healthy.
+/// store does not respond. With `?serializable=true`, a store that takes no writes is healthy.
 pub(super) fn healthy(store: &Store, uri: &Uri) -> Result<(), String> {
     let alarms = store.engine.status().alarms;
     let mut names = alarms.into_iter().map(|alarm| alarm_name(alarm.kind));
@@ -76,14 +76,14 @@ pub(super) fn healthy(store: &Store, uri: &Uri) -> Result<(), String> {
     if serializable { read(store) } else { read_latest(store) }
 }
 
-/// Checks that the store answers and takes writes. In etcd a linearizable read needs the same as a
+/// Checks that the store responds and takes writes. In etcd a linearizable read needs the same as a
 /// write, so a store that takes no writes must not be ready.
 fn read_latest(store: &Store) -> Result<(), String> {
     read(store)?;
     store.engine.check_writes().map_err(|error| format!("RANGE ERROR:{error}"))
 }
 
-/// Checks that the store answers.
+/// Checks that the store responds.
 fn read(store: &Store) -> Result<(), String> {
     let range = KeyRange { key: Bytes::from_static(b"\0"), end: Bytes::new() };
     let request = RangeRequest { range, limit: 1, keys_only: true, ..RangeRequest::default() };

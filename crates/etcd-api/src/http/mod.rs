@@ -31,7 +31,7 @@ impl Pages {
         Self { store, shared: shared.clone() }
     }
 
-    /// Answers a request that is not gRPC.
+    /// Handles a request that is not gRPC.
     pub(crate) fn handle(
         &self,
         method: &Method,

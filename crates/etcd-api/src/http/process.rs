@@ -1,11 +1,11 @@
-//! Metrics of this process from the operating system, with Prometheus' usual names.
+//! Metrics of this process from the operating system, with Prometheus' standard names.
 
 use std::fs;
 
 /// Name, help text, value.
 pub(super) type ProcessMetric = (&'static str, &'static str, f64);
 
-/// On all supported platforms, Linux reports processor time in ticks of 10 ms and memory in pages
+/// On all supported platforms, Linux reports CPU time in ticks of 10 ms and memory in pages
 /// of 4 KiB.
 const TICKS_PER_SECOND: f64 = 100.0;
 const PAGE_BYTES: f64 = 4096.0;

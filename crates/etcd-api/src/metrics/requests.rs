@@ -43,7 +43,7 @@ impl RequestKind {
 
 /// The latencies of one worker.
 pub(crate) struct RequestTimes {
-    /// Latencies until the answer, of failed and of successful requests.
+    /// Latencies until the response, of failed and of successful requests.
     requests: [[Histogram<14>; 2]; 2 + CommandKind::ALL.len()],
     ranges: [Histogram<20>; 2],
     pub(crate) slow_reads: Counter,

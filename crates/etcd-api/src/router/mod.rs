@@ -32,17 +32,17 @@ use crate::service;
 use crate::status;
 use crate::store::Store;
 
-/// The answer to one request.
+/// The future response to one request.
 pub(crate) type ResponseFuture =
     Pin<Box<dyn Future<Output = Result<Response<ReplyBody>, Infallible>> + Send>>;
 
-/// Answers the requests of a port. There is one implementation for each kind of store.
+/// Handles the requests of a port. There is one implementation for each kind of store.
 pub(crate) trait Handler: Send + Sync + 'static {
     fn options(&self) -> &ServeOptions;
 
     fn limits(&self) -> &Arc<ReceiveLimits>;
 
-    /// Answers any request. `name` is the user in the client's certificate. The future is boxed
+    /// Handles any request. `name` is the user in the client's certificate. The future is boxed
     /// here, while it is small, because the transport moves it several times before the first poll.
     fn handle(
         self: &Arc<Self>,
@@ -89,7 +89,7 @@ impl Router {
         })
     }
 
-    /// Answers a call with a client's time limit. Clients end streams themselves.
+    /// Handles a call with a client's time limit. Clients end streams themselves.
     fn respond_within(
         self: &Arc<Self>,
         client_timeout: Duration,
@@ -198,7 +198,7 @@ impl Router {
         service::health_watch(&self.store, body, self.draining.clone(), open).await
     }
 
-    /// Counts an answered call; streamed answers are counted when they end.
+    /// Counts a completed call; streamed responses are counted when they end.
     fn count(&self, method: Method, response: &Response<ReplyBody>) {
         if !matches!(response.body(), ReplyBody::Chunked(_)) {
             self.counters.handle(method, code(response.headers()));

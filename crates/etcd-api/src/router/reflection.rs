@@ -30,7 +30,7 @@ type TonicFuture = Pin<Box<dyn Future<Output = Response<Body>> + Send>>;
 /// A generated tonic service of any type.
 type TonicService = Arc<dyn Fn(Request<Body>) -> TonicFuture + Send + Sync>;
 
-/// Both versions of the protocol that clients use.
+/// gRPC server reflection, in both protocol versions that clients use.
 pub(super) struct Reflection {
     v1: TonicService,
     alpha: TonicService,
@@ -45,7 +45,7 @@ impl Reflection {
         Ok(Self { v1: erased(v1), alpha: erased(alpha), room })
     }
 
-    /// Answers in the protocol version of `method`.
+    /// Responses in the protocol version of `method`.
     ///
     /// This worker has too many open reflection streams.
     pub(super) fn handle(

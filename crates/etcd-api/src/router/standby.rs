@@ -18,7 +18,7 @@ const EMPTY_STORE: Revision = Revision(1);
 const HEADER_BYTES: usize = 96;
 
 impl Router {
-    /// Answers a call that may need the primary.
+    /// Handles a call that may need the primary.
     pub(super) async fn handle_as_standby(
         &self,
         method: Method,
@@ -55,7 +55,7 @@ impl Router {
         response
     }
 
-    /// A standby answers only serializable reads itself, and none before it has any data.
+    /// A standby serves only serializable reads itself, and none before it has any data.
     async fn range_as_standby(
         &self,
         method: Method,

@@ -18,10 +18,10 @@ use crate::store::Store;
 use crate::wire::etcdserverpb as pb;
 use crate::wire::health;
 
-/// Not sent by etcd, so it shows which program answers. Clients ignore unknown metadata.
+/// Not sent by etcd, so it shows which program responds. Clients ignore unknown metadata.
 const VERSION_HEADER: HeaderName = HeaderName::from_static("decube-version");
 
-/// Adds our own version to an answer whose message has that of the API.
+/// Adds the product's version as a header; the message has the etcd API's version.
 pub(crate) fn name_product<B>(response: &mut Response<B>, version: &str) {
     if let Ok(version) = HeaderValue::from_str(version) {
         response.headers_mut().insert(VERSION_HEADER, version);
@@ -52,13 +52,13 @@ impl Router {
                 let txn = async |store: Arc<Store>, r| service::txn(&store, r).await;
                 self.call_on_keys(store, method, body, caller, txn).await
             }
-            // Other calls are rare. They are boxed so that their state does not enlarge that of
-            // frequent calls.
+            // Other calls are rare. They are boxed so that their state does not enlarge the futures
+            // of frequent calls.
             _ => Box::pin(self.rare_unary(store, method, body, caller)).await,
         }
     }
 
-    /// Answers a range from the data of this member.
+    /// Handles a range from the data of this member.
     pub(super) async fn range<B>(
         &self,
         method: Method,
@@ -165,7 +165,7 @@ impl Router {
         }
     }
 
-    /// Answers calls of the Lock and Election services.
+    /// Handles calls of the Lock and Election services.
     async fn coordinate(
         &self,
         store: &Arc<Store>,
@@ -197,7 +197,7 @@ impl Router {
         }
     }
 
-    /// Answers a call that names keys.
+    /// Handles a call that names keys.
     async fn call_on_keys<Message, Reply>(
         &self,
         store: &Arc<Store>,

@@ -11,7 +11,7 @@ use crate::store::Store;
 use crate::wire::etcdserverpb as pb;
 
 impl Router {
-    /// Answers a call about users, roles and tokens.
+    /// Handles a call about users, roles and tokens.
     pub(super) async fn auth(
         &self,
         method: Method,

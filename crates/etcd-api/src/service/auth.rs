@@ -12,7 +12,7 @@ use crate::store::Store;
 use crate::wire::authpb;
 use crate::wire::etcdserverpb::{self as pb, ResponseHeader};
 
-/// Executes a change of users or roles, and returns the header of the answer.
+/// Executes a change of users or roles, and returns the header of the response.
 pub(crate) async fn change_auth(
     store: &Store,
     request: AuthRequest,
@@ -145,7 +145,7 @@ pub(crate) fn grant(request: pb::AuthRoleGrantPermissionRequest) -> Result<AuthR
     Ok(AuthRequest::GrantPermission { role: request.name, permission })
 }
 
-/// What etcd answers for the role root, which has no permissions of its own.
+/// The permission that etcd reports for the role root, which has none of its own.
 fn everything() -> authpb::Permission {
     let range_end = b"\0"[..].into();
     let perm_type = authpb::permission::Type::Readwrite as i32;

@@ -1,5 +1,5 @@
-//! The Cluster service. The store has one member, so a change that needs another one is refused as
-//! etcd refuses it when that member is missing.
+//! The Cluster service. The store has one member, so a change that needs another one is rejected as
+//! etcd rejects it when that member is missing.
 
 use decube_engine::Revision;
 use tonic::Status;
@@ -16,7 +16,7 @@ pub(crate) fn member_list(store: &Store) -> pb::MemberListResponse {
 }
 
 /// Adds a learner. etcd also adds a voting member, and then waits for it with every write: here it
-/// can never start, so it is refused.
+/// can never start, so it is rejected.
 pub(crate) fn member_add(
     store: &Store,
     request: &pb::MemberAddRequest,
@@ -114,7 +114,7 @@ fn listed(Learner { id, peer_urls }: Learner) -> pb::Member {
     pb::Member { id, peer_ur_ls: peer_urls, is_learner: true, ..pb::Member::default() }
 }
 
-/// Refuses the peer URLs of another member.
+/// Rejects the peer URLs of another member.
 fn check_free(store: &Store, peer_urls: &[String], changed: Option<u64>) -> Result<(), Status> {
     let others = members(store).into_iter().filter(|member| Some(member.id) != changed);
     if others.flat_map(|member| member.peer_ur_ls).any(|url| peer_urls.contains(&url)) {

@@ -1,5 +1,5 @@
-//! gRPC health checks, with the answers of etcd's gRPC library. There is one service, the server
-//! itself; it is healthy while it answers.
+//! gRPC health checks, with the responses of etcd's gRPC library. There is one service, the server
+//! itself; it is healthy while it responds.
 
 use std::collections::HashMap;
 

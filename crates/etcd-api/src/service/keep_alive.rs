@@ -1,4 +1,4 @@
-//! The stream that renews leases. Each renewal is answered before the next one is read.
+//! The stream that renews leases. Each renewal gets its response before the next one is read.
 
 use std::sync::Arc;
 
@@ -48,7 +48,7 @@ impl Renewals {
         }
     }
 
-    /// Answers until the client sends no more or the server stops.
+    /// Responses until the client sends no more or the server stops.
     fn responses(self) -> grpc::ReplyStream {
         Box::pin(unfold(self, |mut renewals| async move {
             let response = renewals.next().await?;

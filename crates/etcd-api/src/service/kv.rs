@@ -76,7 +76,7 @@ pub(crate) fn is_key_not_found(rejection: &Status) -> bool {
         && rejection.message() == status::rejection(&Error::KeyNotFound).message()
 }
 
-/// Removes old versions. With `physical`, the answer waits until their memory is freed.
+/// Removes old versions. With `physical`, the response waits until their memory is freed.
 pub(crate) async fn compact(
     store: &Store,
     request: pb::CompactionRequest,

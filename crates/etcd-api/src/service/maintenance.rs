@@ -47,7 +47,7 @@ pub(crate) fn member_status(store: &Store) -> pb::StatusResponse {
     }
 }
 
-/// Lists, raises and clears alarms. Unknown types and actions are refused; etcd stores such a type
+/// Lists, raises and clears alarms. Unknown types and actions are rejected; etcd stores such a type
 /// and panics on such an action.
 pub(crate) async fn alarm(
     store: &Store,
@@ -85,7 +85,7 @@ pub(crate) fn alarm_kind(request: &pb::AlarmRequest) -> Result<Option<AlarmKind>
     }
 }
 
-/// As in etcd, the answer has the alarms of all members, whichever member the request names.
+/// As in etcd, the response has the alarms of all members, whichever member the request names.
 fn alarms(store: &Store, kind: Option<AlarmKind>) -> pb::AlarmResponse {
     let status = store.engine.status();
     let predicate = |alarm: &Alarm| kind.is_none_or(|kind| alarm.kind == kind);

@@ -35,7 +35,7 @@ pub(crate) use range_stream::{check_stream, in_chunks, range_stream};
 pub(crate) use snapshot::snapshot;
 pub(crate) use watch::{Outgoing, ProgressNotices, rejection as watch_rejection, split, watch};
 
-/// The engine's answer belongs to another command, which is a bug.
+/// The engine's response belongs to another command, which is a bug.
 pub(crate) fn mismatched(outcome: &Outcome) -> Status {
     tracing::error!(?outcome, "the engine's answer does not fit the command");
     Status::internal("the store's answer does not fit the request")

@@ -1,8 +1,8 @@
 //! `RangeStream`: a range in chunks, for lists that are too long for one message.
 //!
-//! The chunks together are the answer of Range. All but the last contain only keys; the last also
+//! The chunks together are the response of Range. All but the last contain only keys; the last also
 //! has the header, the count and `more`. The number of keys in a chunk follows etcd's rule, so that
-//! clients receive the usual sizes.
+//! clients receive the same sizes.
 
 use std::iter;
 use std::sync::Arc;
@@ -51,17 +51,17 @@ pub(crate) fn range_stream(
         read: 0,
         ended: false,
     };
-    // The first chunk is read now, because a refused call must not start an answer.
+    // The first chunk is read now, because a rejected call must not start a response.
     let first = reading.chunk()?;
     Ok(Box::new(iter::once(Ok(first)).chain(reading)))
 }
 
-/// Refuses the requests that `range_stream` refuses.
+/// Rejects the requests that `range_stream` rejects.
 pub(crate) fn check_stream(request: &pb::RangeRequest) -> Result<(), Status> {
     check(&convert::range(request.clone())?, is_filtered(request))
 }
 
-/// Returns the answer of Range in chunks.
+/// Returns the response of Range in chunks.
 pub(crate) fn in_chunks(whole: pb::RangeResponse, bytes_target: usize) -> Chunks {
     let pb::RangeResponse { header, kvs, more, count } = whole;
     let (mut kvs, mut keys, mut ended) = (kvs.into_iter(), FIRST_KEYS, false);
@@ -80,7 +80,7 @@ pub(crate) fn in_chunks(whole: pb::RangeResponse, bytes_target: usize) -> Chunks
     }))
 }
 
-/// Refuses what etcd refuses, in the same order.
+/// Rejects what etcd rejects, in the same order.
 fn check(request: &RangeRequest, filtered: bool) -> Result<(), Status> {
     if request.range.key.is_empty() {
         return Err(status::rejection(&Error::KeyEmpty));

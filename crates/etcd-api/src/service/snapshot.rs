@@ -92,7 +92,7 @@ async fn next(
 /// Produces the messages; an empty one follows the digest.
 async fn produce(store: Arc<Store>, caller: Caller, sender: Sender<Message>) {
     if let Err(failed) = send(&store, &caller, &sender).await {
-        // Fails if the client is gone, which needs no answer.
+        // Fails if the client is gone, which needs no response.
         let _ = sender.try_send(Err(failed));
     }
 }

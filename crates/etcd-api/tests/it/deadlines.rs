@@ -18,8 +18,8 @@ use crate::served::{Served, owned, serve, within};
 
 const EXCEEDED: &str = "context deadline exceeded";
 
-/// Sends half a message, and returns code and text of the answer. Does not use a gRPC client,
-/// because that applies `grpc-timeout` itself and ignores the server's answer.
+/// Sends half a message, and returns code and text of the response. Does not use a gRPC client,
+/// because that applies `grpc-timeout` itself and ignores the server's response.
 async fn half_a_call(served: &Served, method: &str, timeout: &str) -> (Code, String) {
     let stream = tokio::net::TcpStream::connect(served.server.local_address()).await;
     let stream = TokioIo::new(stream.expect("a connection"));

@@ -28,7 +28,7 @@ fn of_election() -> LeaderRequest {
     LeaderRequest { name: owned("e") }
 }
 
-/// The leader's key and value, and the revision of the answer.
+/// The leader's key and value, and the revision of the response.
 fn shown(response: &LeaderResponse) -> (String, i64) {
     let leader = response.kv.as_ref().expect("a leader");
     let [key, value] = [leader.key(), leader.value()].map(String::from_utf8_lossy);

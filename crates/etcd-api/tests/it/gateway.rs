@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::served::{Served, serve};
 use crate::standby::pair;
 
-/// Sends a request, and returns a reader of the answer.
+/// Sends a request, and returns a reader of the response.
 fn send(served: &Served, path: &str, headers: &str, body: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(served.server.local_address()).expect("a connection");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
@@ -22,7 +22,7 @@ fn send(served: &Served, path: &str, headers: &str, body: &str) -> BufReader<Tcp
     BufReader::new(stream)
 }
 
-/// The status and body of the answer to a request.
+/// The status and body of the response to a request.
 fn post(served: &Served, path: &str, headers: &str, body: &str) -> (u16, String) {
     let mut response = String::new();
     send(served, path, headers, body).read_to_string(&mut response).expect("an answer");

@@ -9,7 +9,7 @@ use decube_engine::{Alarm, AlarmKind, Command, CommandResponse, Error, Mailbox};
 
 use crate::served::{Served, serve};
 
-/// Status line and body of an answer.
+/// Status line and body of a response.
 pub(crate) fn request(served: &Served, method: &str, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(served.server.local_address()).expect("a connection");
     stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
@@ -65,7 +65,7 @@ async fn an_alarm_is_unhealthy_unless_it_is_excluded() {
     check(&served, "/readyz", 200, "ok\n");
 }
 
-/// A mailbox that panics when it receives answers.
+/// A mailbox that panics when it receives responses.
 struct Panics;
 
 impl Mailbox for Panics {

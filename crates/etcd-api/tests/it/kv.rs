@@ -1,4 +1,4 @@
-//! The KV service: answers to reads and writes.
+//! The KV service: responses to reads and writes.
 
 use decube_etcd_api::wire::etcdserverpb::range_request::{SortOrder, SortTarget};
 use decube_etcd_api::wire::etcdserverpb::{

@@ -130,7 +130,7 @@ async fn garbage_only_ends_its_own_connection() {
         let mut stream = TcpStream::connect(address).expect("a connection");
         stream.set_read_timeout(Some(Duration::from_secs(20))).expect("a timeout");
         stream.write_all(bytes).expect("data is sent");
-        // The server closes the connection, with or without an answer, or resets it.
+        // The server closes the connection, with or without a response, or resets it.
         let closed = stream.read_to_end(&mut Vec::new());
         let timed_out = |error: &Error| error.kind() == ErrorKind::WouldBlock;
         assert!(!closed.as_ref().is_err_and(timed_out), "left open after {bytes:x?}");

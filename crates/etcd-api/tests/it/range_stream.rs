@@ -1,4 +1,4 @@
-//! `RangeStream`: the chunks together are the answer of Range.
+//! `RangeStream`: the chunks together are the response of Range.
 
 use decube_etcd_api::wire::etcdserverpb::range_request::{SortOrder, SortTarget};
 use decube_etcd_api::wire::etcdserverpb::{CompactionRequest, RangeRequest, RangeResponse};
@@ -110,7 +110,7 @@ async fn a_stream_does_not_contain_later_writes() {
 async fn a_compaction_during_a_stream_ends_it_with_etcds_error() {
     let served = serve_with(|options| options.request_bytes_max = 64 << 10);
     fill(&served, 400, 10_000).await;
-    // The transport buffers only a part of the answer, so most of it is still to be read.
+    // The transport buffers only a part of the response, so most of it is still to be read.
     let mut stream = served.kv().range_stream(all_keys()).await.expect("a stream").into_inner();
     stream.message().await.expect("a chunk").expect("a chunk");
     served.put("0399", "changed").await;

@@ -71,7 +71,7 @@ async fn a_write_that_meets_the_begin_of_the_protection_is_rejected() {
                 range_end: owned("/decube0"),
                 ..Default::default()
             };
-            // Refused while the key exists.
+            // Rejected while the key exists.
             let _ = served.kv().delete_range(delete).await;
         }
     };

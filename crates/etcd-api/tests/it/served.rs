@@ -107,7 +107,7 @@ pub(crate) fn revision(header: Option<&ResponseHeader>) -> i64 {
     header.expect("every response has a header").revision
 }
 
-/// Checks that the answer is exactly this error.
+/// Checks that the response is exactly this error.
 pub(crate) fn check_rejected<T: std::fmt::Debug>(
     response: Result<Response<T>, Status>,
     code: Code,

@@ -1,4 +1,4 @@
-//! The port of a standby. Values show whether an answer comes from the standby or from its primary.
+//! The port of a standby. Values show whether a response comes from the standby or from its primary.
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};
@@ -153,7 +153,7 @@ async fn leases_are_kept_alive_through_a_standby() {
     assert!(responses.message().await.expect("an end").is_none());
 }
 
-/// It answered like an empty store.
+/// It responded like an empty store.
 #[tokio::test]
 async fn a_standby_without_data_forwards_serializable_reads() {
     let primary = serve();
@@ -251,7 +251,7 @@ async fn a_write_with_an_unknown_outcome_is_not_reported_as_rejected() {
     }
 }
 
-/// A primary whose answers have headers and these bytes, but no end.
+/// A primary whose responses have headers and these bytes, but no end.
 async fn primary_with_incomplete_responses(bytes: &'static [u8], resets: bool) -> Served {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let etcd_address = listener.local_addr().expect("its address").to_string();

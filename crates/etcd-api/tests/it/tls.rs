@@ -27,7 +27,7 @@ pub(crate) struct Connector {
 }
 
 impl Connector {
-    /// A client with a certificate of this authority.
+    /// A client with a certificate of this CA.
     fn new(ca: &TestCa, address: SocketAddr) -> Self {
         Self::of_group(ca, address, "")
     }
@@ -64,7 +64,7 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// A server with a certificate of the authority, and a client that trusts it.
+/// A server with a certificate of the CA, and a client that trusts it.
 fn serve_tls(ca: &TestCa) -> (Served, TlsFiles) {
     let files = ca.issue("server", &LOCALHOST);
     let mut served = serve_with(|options| {

@@ -16,7 +16,7 @@ use crate::protocol::{Action, Protocol};
 
 /// A packet needs at most this time.
 const LATENCY_MAX: Duration = Duration::from_micros(800);
-/// A connection without an answer fails after this time.
+/// A connection without a response fails after this time.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(5);
 
 enum Event {
@@ -164,7 +164,7 @@ impl Simulator {
         self.members[member].protocol.as_mut().expect("it runs")
     }
 
-    /// How `member` sees `other`: its state, card and silence.
+    /// How `member` sees `other`: its state, metadata and silence.
     pub(crate) fn view(
         &mut self,
         member: usize,
@@ -178,7 +178,7 @@ impl Simulator {
         Some((peer.state, peer.current_metadata(), silent))
     }
 
-    /// Whether all running members see each other alive, with the current cards.
+    /// Whether all running members see each other alive, with the current metadata.
     pub(crate) fn is_agreed(&mut self) -> bool {
         let running: Vec<usize> =
             (0..self.members.len()).filter(|member| self.is_running(*member)).collect();
@@ -330,7 +330,7 @@ impl Simulator {
         })
     }
 
-    /// A closed port refuses at once, silence takes longer.
+    /// A closed port rejects at once, silence takes longer.
     fn fail(&mut self, contact: Contact) {
         let is_rejected = contact.to.is_none_or(|to| self.members[to].protocol.is_none());
         let delay = if is_rejected { LATENCY_MAX } else { CONNECTION_TIME_MAX };

@@ -10,7 +10,7 @@ use crate::Error;
 const DELAY_FIRST: Duration = Duration::from_millis(2);
 const DELAY_MAX: Duration = Duration::from_millis(200);
 
-/// The attempts of one operation, with growing pauses until its time is over.
+/// The retries of one operation, with backoff until its deadline.
 pub(super) struct Attempts {
     ends: Instant,
     delay: Duration,

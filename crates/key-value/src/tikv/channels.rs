@@ -110,7 +110,7 @@ pub(super) async fn client(channel: Channel) -> Result<Grpc<Channel>, Status> {
     Ok(client)
 }
 
-/// Sends one request and returns the answer.
+/// Sends one request and returns the response.
 pub(super) async fn call<Reply: Message + Default + 'static>(
     channel: Channel,
     path: &'static str,

@@ -1,6 +1,6 @@
 //! The client of the placement driver.
 //!
-//! Only the leader of its members answers. It is found on the first call, and again after a failed
+//! Only the leader of its members responds. It is found on the first call, and again after a failed
 //! one. All members are asked at once, so that a silent one delays nothing.
 
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub(super) struct Driver {
     leader: Mutex<Option<Leader>>,
 }
 
-/// The member that answers.
+/// The member that responds.
 #[derive(Clone)]
 pub(super) struct Leader {
     pub(super) channel: Channel,
@@ -119,7 +119,7 @@ impl Driver {
         check(reply.header.as_ref())
     }
 
-    /// Calls the leader until it answers.
+    /// Calls the leader until it responds.
     async fn call<Request: Message + 'static, Reply: Message + Default + 'static>(
         &self,
         path: &'static str,

@@ -1,7 +1,7 @@
 //! Finds the regions of keys, and sends requests to the stores that lead them.
 //!
-//! What is known about a region is kept until a store disagrees. So a request may arrive at the
-//! wrong store or with an old range; the store then executes nothing, and the keys are located again.
+//! A region's location is cached until a store disagrees. So a request may arrive at the wrong
+//! store or with an old range; the store then executes nothing, and the keys are located again.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt;
@@ -29,7 +29,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Size of the keys and values in one request, unless a single pair is larger.
 const REQUEST_BYTES_MAX: usize = 2 << 20;
 
-/// What a store adds to each key in its log, whose entries have a limit.
+/// The bytes that a store adds to each key in its log, whose entries have a size limit.
 const KEY_OVERHEAD_BYTES: usize = 128;
 
 /// Calls of one operation at the same time. Further ones would spend their time limit in a queue.
@@ -58,12 +58,12 @@ impl Region {
     }
 }
 
-/// Why a region did not answer.
+/// Why a region did not respond.
 #[derive(Debug)]
 pub(super) enum RegionFailure {
     /// It executed nothing.
     Nothing(String),
-    /// The answer was lost, so the request may have been executed.
+    /// The response was lost, so the request may have been executed.
     Lost(String),
     /// The request is too large.
     TooLarge,
@@ -78,7 +78,7 @@ impl fmt::Display for RegionFailure {
     }
 }
 
-/// Something that belongs to the region of a key.
+/// An item that is routed to the region of its key.
 pub(super) trait Located {
     fn key(&self) -> &Bytes;
     fn size_bytes(&self) -> usize;
@@ -104,7 +104,7 @@ impl Located for Write {
     }
 }
 
-/// The regions that were used, by their encoded start.
+/// The region cache, by encoded start key.
 pub(super) struct Regions {
     driver: Arc<Driver>,
     channels: Arc<Channels>,
@@ -190,7 +190,7 @@ impl Regions {
         }
     }
 
-    /// Sends a request for the part of a range in its first region, until it is answered. Also
+    /// Sends a request for the part of a range in its first region, until it gets a response. Also
     /// returns where the rest of the range starts, if there is any. An empty `end` is infinite.
     pub(super) async fn send_first<Request: ToRegion>(
         &self,
@@ -212,7 +212,7 @@ impl Regions {
         }
     }
 
-    /// Sends the items to their regions, at the same time, until all are answered.
+    /// Sends the items to their regions, at the same time, until all have responded.
     pub(super) async fn send_all<Item: Located, Request: ToRegion>(
         &self,
         items: Vec<Item>,

@@ -18,10 +18,10 @@ use super::driver::{Driver, Leader, describe};
 use super::wire::pdpb::{TsoRequest, TsoResponse};
 use crate::{Error, Timestamp};
 
-/// Callers that may wait; further ones wait for a place in the queue.
+/// Callers that may wait; further ones wait for a slot in the queue.
 const WAITING_MAX: usize = 10_000;
 
-/// Time limit of one answer.
+/// Time limit of one response.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The number of bits of the logical part.
@@ -122,7 +122,7 @@ async fn fetch(driver: &Driver, stream: &mut Option<Stream>, count: u32) -> Resu
     Ok((physical << LOGICAL_BITS) + u64::try_from(timestamp.logical).unwrap_or_default())
 }
 
-/// Opens the stream. Its first request precedes the answer's headers.
+/// Opens the stream. Its first request precedes the response's headers.
 async fn open(driver: &Driver, count: u32) -> Result<Stream, Status> {
     let leader = driver.leader().await?;
     let (requests, receiver) = mpsc::channel(1);

@@ -27,7 +27,7 @@ pub(super) trait ToRegion: Message + 'static {
     fn for_region(self, context: Context) -> Self;
 }
 
-/// A store's answer.
+/// A store's response.
 pub(super) trait FromRegion: Message + Default + 'static {
     fn take_failure(&mut self) -> Option<RegionError>;
 }

@@ -20,7 +20,7 @@ pub(crate) struct TxnArguments<'a, 'py> {
     pub(crate) failure: &'a Bound<'py, PyList>,
 }
 
-/// Converts a transaction. Refuses one above the request limit.
+/// Converts a transaction. Rejects one above the request limit.
 pub(crate) fn read_txn(
     arguments: &TxnArguments<'_, '_>,
     request_bytes_max: usize,

@@ -1,4 +1,4 @@
-//! Converts the engine's answers to Python's tuples (see `_native.pyi`).
+//! Converts the engine's responses to Python's tuples (see `_native.pyi`).
 
 use decube_engine::{
     CommandResponse, DeleteRangeResult, Event, OperationResult, Outcome, PutResult, RangeResult,
@@ -10,7 +10,7 @@ use pyo3::{IntoPyObjectExt, intern};
 
 use crate::errors;
 
-/// Answers by ticket. A refused command has an exception object.
+/// Responses by ticket. A rejected command has an exception object.
 pub(crate) fn responses(
     py: Python<'_>,
     responses: Vec<CommandResponse>,

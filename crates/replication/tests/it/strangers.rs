@@ -52,7 +52,7 @@ fn a_change_during_a_failing_session_starts_another_session_at_once() {
         stranger = listener.accept().ok();
         stranger.is_some()
     });
-    // The session has begun, but the peer does not answer.
+    // The session has begun, but the peer does not respond.
     member.replication().promote(true).unwrap();
     drop(stranger);
     wait_until("the peer is dialed again", &[&member], || listener.accept().is_ok());

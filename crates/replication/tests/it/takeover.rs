@@ -10,7 +10,7 @@ use crate::held::Held;
 use crate::link::Link;
 use crate::member::{Member, pair, running_pair, wait_until, wait_until_equal};
 
-/// Why a promotion is refused.
+/// Why a promotion is rejected.
 fn rejection(standby: &Member) -> String {
     let missing = standby.status().missing.expect("the status says so before");
     match standby.replication().promote(false) {
@@ -87,7 +87,7 @@ fn an_old_primary_is_not_promoted_before_it_has_the_data_of_the_new_term() {
     assert_eq!(old.status().missing, None);
 }
 
-/// The refusal ended 90 s after the primary died or was demoted.
+/// The rejection ended 90 s after the primary died or was demoted.
 #[test]
 fn a_standby_with_the_data_of_another_cluster_is_not_promoted() {
     let (mut primary, mut standby) = pair(74);

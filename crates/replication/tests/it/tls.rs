@@ -6,7 +6,7 @@ use decube_tls::{ClientAuth, TlsFiles};
 use crate::ca::{LOCALHOST, TestCa, trusting};
 use crate::member::{Member, pair, wait_until, wait_until_equal};
 
-/// A certificate of an authority that also requires one from peers.
+/// A certificate of a CA that also requires one from peers.
 fn mutual(ca: &TestCa, name: &str) -> TlsFiles {
     let files = trusting(ca.issue(name, &LOCALHOST), &ca.ca_file());
     TlsFiles { client_auth: ClientAuth::Require, ..files }

@@ -1,7 +1,7 @@
 //! SHA-256 of a stream and, in the same pass, of each of its parts.
 //!
 //! A snapshot has the digest of the whole dump and of each chunk. Uncompressed chunks are parts of the
-//! dump. In SHA-256 every step needs the result of the one before, which leaves the processor's SHA
+//! dump. In SHA-256 every step needs the result of the one before, which leaves the CPU's SHA
 //! unit idle half of the time. Two digests of the same blocks use it fully and share the message
 //! schedule, so both take about as long as one ([`pair`]).
 

@@ -35,10 +35,10 @@ struct Halves {
     cdgh: __m128i,
 }
 
-/// Updates both states with the blocks. Returns false if this processor cannot.
+/// Updates both states with the blocks. Returns false if this CPU cannot.
 pub(crate) fn compress(first: &mut State, second: &mut State, blocks: &[Block]) -> bool {
     if *SUPPORTED {
-        // SAFETY: the processor has the features.
+        // SAFETY: the CPU has the features.
         unsafe { compress_both(first, second, blocks) };
     }
     *SUPPORTED

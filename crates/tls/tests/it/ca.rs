@@ -8,7 +8,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, SanType, date_time_ymd,
 };
 
-/// An authority with its own directory.
+/// A CA with its own directory.
 pub(crate) struct TestCa {
     directory: tempfile::TempDir,
     issuer: Issuer<'static, KeyPair>,
@@ -30,7 +30,7 @@ impl TestCa {
         Self::with(name, |_| {})
     }
 
-    /// An authority whose certificate has changed parameters.
+    /// A CA whose certificate has changed parameters.
     pub(crate) fn with(name: &str, change: impl FnOnce(&mut CertificateParams)) -> Self {
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -73,7 +73,7 @@ impl TestCa {
     }
 }
 
-/// Adds authorities for the other side's certificate.
+/// Adds CAs for the other side's certificate.
 pub(crate) fn trusting(files: TlsFiles, ca_file: &Path) -> TlsFiles {
     TlsFiles { ca_file: Some(ca_file.to_owned()), ..files }
 }

@@ -24,7 +24,7 @@ async fn connected() -> (TcpStream, TcpStream) {
     (client.expect("a connection"), server.expect("a connection").0)
 }
 
-/// Makes a handshake and exchanges a word: a TLS 1.3 server refuses a client only after the client
+/// Makes a handshake and exchanges a word: a TLS 1.3 server rejects a client only after the client
 /// has finished its part.
 pub(crate) async fn talk(
     server: &ServerTls,
@@ -56,7 +56,7 @@ fn server(files: TlsFiles) -> ServerTls {
     ServerTls::open(files, ServerLimits::default()).expect("good files")
 }
 
-/// A client of one authority that trusts another.
+/// A client of one CA that trusts another.
 fn client(own: &TestCa, trusted: &TestCa) -> ClientTls {
     let files = trusting(own.issue("client", &LOCALHOST), &trusted.ca_file());
     ClientTls::open(files).expect("good files")
@@ -105,13 +105,13 @@ async fn a_required_certificate_is_checked() {
     assert!(accepted.is_err() && connected.is_err(), "issued by another authority");
 }
 
-/// An authority's own certificate, used by a client or a server.
+/// A CA's own certificate, used by a client or a server.
 fn own_certificate(ca: &TestCa) -> TlsFiles {
     let (cert_file, key_file) = (ca.ca_file(), ca.path("ca.key"));
     TlsFiles { cert_file, key_file, ca_file: None, client_auth: ClientAuth::None }
 }
 
-/// Uses an authority's own certificate for a client and for a server. The other side trusts `trusted`.
+/// Uses a CA's own certificate for a client and for a server. The other side trusts `trusted`.
 /// Returns whether the client and the server were accepted.
 async fn shown_by(shown: &TestCa, trusted: &TestCa) -> (bool, bool) {
     let others = TestCa::new("others");
@@ -148,7 +148,7 @@ async fn a_ca_certificate_is_accepted_only_within_its_dates_and_purposes() {
     assert_eq!(shown_by(&elsewhere, &elsewhere).await, (true, false));
 }
 
-/// Issues certificates for a client and a server. The other side trusts `authority`. Returns whether
+/// Issues certificates for a client and a server. The other side trusts `CA`. Returns whether
 /// the client and the server were accepted.
 async fn issued_by(ca: &TestCa) -> (bool, bool) {
     let others = TestCa::new("others");

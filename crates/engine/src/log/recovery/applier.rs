@@ -35,7 +35,7 @@ enum Batch {
     Settle(SyncSender<Option<ReplayError>>),
 }
 
-/// The sending end, for recovery.
+/// The handle through which recovery sends entries to the thread that applies them.
 pub(crate) struct Applier {
     batches: SyncSender<Batch>,
     items: Vec<DumpItem>,
@@ -82,7 +82,7 @@ impl Applier {
         self.send(Batch::Restart);
     }
 
-    /// Waits until everything added is applied, or returns the first misfit.
+    /// Waits until everything added is applied, or returns the first error.
     pub(crate) fn settle(&mut self) -> Result<(), ReplayError> {
         self.flush();
         let (reply, response) = sync_channel(1);

@@ -1,4 +1,4 @@
-//! The model: for each key, the list of its changes. Answers are text, which is easy to compare and
+//! The model: for each key, the list of its changes. Responses are text, which is easy to compare and
 //! to read in a failure.
 
 mod transactions;

@@ -20,10 +20,10 @@ pub(super) use self::unfinished::HeaderRoom;
 use self::unfinished::Unfinished;
 use super::frames::{CONTINUATION, FrameHead, FrameScanner, HEADERS};
 
-/// Longer frames are passed on unchanged; h2 refuses them.
+/// Longer frames are passed on unchanged; h2 rejects them.
 const FRAME_BYTES_MAX: u32 = 16 << 10;
 
-/// A client's data on its way to h2.
+/// Checks and repairs a client's header frames before h2 reads them.
 pub(super) struct Headers {
     scanner: FrameScanner,
     /// The first part of an incomplete header frame.
@@ -139,7 +139,7 @@ mod tests {
         Headers::new(0, Arc::new(HeaderRoom::new(1, Duration::from_secs(1))))
     }
 
-    /// What h2 receives when the bytes arrive in parts.
+    /// The bytes that h2 receives when the input arrives in parts.
     fn handed_on(bytes: &[u8], mut cuts: impl Iterator<Item = usize>) -> Vec<u8> {
         let mut headers = headers();
         let (mut rest, mut all) = (bytes, Vec::new());

@@ -19,7 +19,7 @@ use crate::service;
 use crate::store::Store;
 use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 
-/// The whole page.
+/// Renders the whole `/metrics` page.
 pub(super) fn page(store: &Store, shared: &Shared) -> String {
     let counters = &*shared.counters;
     let mut page = Page::default();

@@ -32,7 +32,7 @@ struct Observer {
     ended: bool,
 }
 
-/// Answers an Observe call.
+/// Handles an Observe call.
 pub(crate) async fn observe(
     store: Arc<Store>,
     body: RequestBody,
@@ -59,7 +59,7 @@ pub(crate) async fn observe(
 }
 
 impl Observer {
-    /// The next answer; an error is the last one.
+    /// The next response; an error is the last one.
     async fn next(&mut self) -> Option<Result<Bytes, Status>> {
         if self.ended {
             return None;

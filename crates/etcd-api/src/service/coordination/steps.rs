@@ -20,7 +20,7 @@ use pb::request_op::Request;
 /// The time of a lease that a call creates because the client has none.
 const LEASE_TTL_S: i64 = 60;
 
-/// Executes requests for one caller.
+/// Executes the store requests of a lock or an election for one caller.
 #[derive(Clone, Copy)]
 pub(crate) struct Steps<'a> {
     pub(crate) store: &'a Arc<Store>,
@@ -91,7 +91,7 @@ fn rejected(status: &Status) -> Status {
     Status::new(code, status.message())
 }
 
-/// Begins the keys of a lock or an election.
+/// The key prefix of a lock or an election.
 pub(super) fn prefix(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
@@ -165,7 +165,7 @@ pub(super) fn first_key(response: &pb::TxnResponse, operation: usize) -> Option<
     }
 }
 
-/// The revision of an answer.
+/// The revision of a response.
 pub(super) fn revision(header: Option<&pb::ResponseHeader>) -> i64 {
     header.map_or(0, |header| header.revision)
 }

@@ -26,7 +26,7 @@ use crate::grpc::{self, Messages, ReplyBody, RequestBody};
 use crate::metrics::OpenStream;
 use crate::store::Store;
 
-/// Answers a Watch call, until the client or the server ends it.
+/// Handles a Watch call, until the client or the server ends it.
 pub(crate) fn watch(
     store: Arc<Store>,
     body: RequestBody,

@@ -12,7 +12,7 @@ use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 /// etcd's lower bound.
 const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// The notices of one stream.
+/// The periodic progress notifications of one watch stream.
 pub(crate) struct ProgressNotices {
     interval: Duration,
     /// Starts with the first watcher that requests notices.

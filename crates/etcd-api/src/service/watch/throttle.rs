@@ -20,7 +20,7 @@ const BURST: Duration = Duration::from_millis(10);
 /// The longest pause, after any number of messages.
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 
-/// The limit of one stream.
+/// The rate limit of one watch stream.
 #[derive(Default)]
 pub(super) struct Throttle {
     /// When all sent messages would have been sent at the average rate.

@@ -44,7 +44,7 @@ const TAKE_BYTES_MAX: usize = 256 << 10;
 /// Requests handled before their responses are sent.
 const RESPONSES_QUEUED_MAX: usize = 64;
 
-/// The response stream; see the module.
+/// The response stream of one Watch call.
 pub(super) struct WatchResponses {
     store: Arc<Store>,
     watchers: WatchStream,

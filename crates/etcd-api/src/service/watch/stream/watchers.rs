@@ -59,7 +59,7 @@ impl WatchResponses {
 
     /// Checks whether the user may read the keys, and returns the user.
     fn check_user(&self, request: &WatchRequest) -> Result<Option<Arc<AuthCaller>>, Status> {
-        // This is refused for another reason.
+        // This is rejected for another reason.
         if request.start_revision < Revision(0) {
             return Ok(None);
         }
@@ -68,7 +68,7 @@ impl WatchResponses {
         Ok(store.user.clone())
     }
 
-    /// Answers a request for a watcher that is not created.
+    /// Handles a request for a watcher that is not created.
     fn reject(&mut self, cancel_reason: String) {
         self.reply(pb::WatchResponse {
             header: self.store.header(self.store.engine.revision()),
@@ -122,7 +122,7 @@ impl WatchResponses {
     }
 }
 
-/// The reason for a refused watcher, with etcd's text where etcd has one.
+/// The reason for a rejected watcher, with etcd's text where etcd has one.
 pub(crate) fn rejection(rejected: WatchRejection) -> &'static str {
     match rejected {
         WatchRejection::EmptyRange => "mvcc: watcher range is empty",
