@@ -1,4 +1,4 @@
-//! Compiles what members say to each other.
+//! Compiles the protobuf messages of the replication protocol.
 
 use std::error::Error;
 use std::path::Path;

@@ -1,6 +1,6 @@
 """The engine and its etcd listener, which only `decube.store.embedded` uses, and gossip.
 
-Every call releases the GIL while the engine works. Writes are queued with a ticket. Their answers
+Every call releases the GIL while the engine works. Writes are queued with a ticket. Their responses
 arrive through `Engine.take`, and `Engine.fileno` is readable when there are any.
 
 Every call raises only `StoreError`, with kind `forked` in a process that did not open the engine
@@ -67,7 +67,7 @@ _Operation: TypeAlias = (
     # compares, success, failure
     | tuple[Literal["txn"], list[_Compare], list[_Operation], list[_Operation]]
 )
-_OperationAnswer: TypeAlias = (
+_OperationResponse: TypeAlias = (
     # revision, previous
     tuple[Literal["put"], int, _KeyValue | None]
     # revision, records, count, more
@@ -75,13 +75,13 @@ _OperationAnswer: TypeAlias = (
     # revision, deleted, previous
     | tuple[Literal["delete"], int, int, list[_KeyValue]]
     # revision, succeeded, results
-    | tuple[Literal["txn"], int, bool, list[_OperationAnswer]]
+    | tuple[Literal["txn"], int, bool, list[_OperationResponse]]
 )
 # revision, succeeded, results
-_TxnAnswer: TypeAlias = tuple[int, bool, list[_OperationAnswer]]
-# A transaction's answer; the revision for a compaction or a revocation; the lease and its TTL for a
+_TxnResponse: TypeAlias = tuple[int, bool, list[_OperationResponse]]
+# A transaction's result; the revision for a compaction or a revocation; the lease and its TTL for a
 # grant; the TTL for a keep-alive, 0 without such a lease.
-_Answer: TypeAlias = _TxnAnswer | int | tuple[int, int] | StoreError
+_Response: TypeAlias = _TxnResponse | int | tuple[int, int] | StoreError
 # record, deleted, previous
 _Event: TypeAlias = tuple[_KeyValue, bool, _KeyValue | None]
 _WatchItem: TypeAlias = (
@@ -148,8 +148,8 @@ class Engine:
     def fileno(self) -> int:
         """Return a descriptor that is readable while `take` has data. Never read it."""
 
-    def take(self) -> tuple[list[tuple[int, _Answer]], list[int]]:
-        """Take new answers by ticket, and the ids of watches with events."""
+    def take(self) -> tuple[list[tuple[int, _Response]], list[int]]:
+        """Take new responses by ticket, and the ids of watches with events."""
 
     def server_proof(self) -> str | None:
         """Return what identifies a server of this store to another one, if etcd has users."""
@@ -170,7 +170,7 @@ class Engine:
         failure: list[_Operation],
         beyond_quota: bool = False,
     ) -> None:
-        """Queue a transaction. Raises errors of its form; the answer has the others.
+        """Queue a transaction. Raises errors of its form; the response has the others.
 
         Kinds here: `key_empty`, `too_many_operations`, `duplicate_key`, `request_too_large`
         (limit_bytes), `too_many_requests`, `bad_argument` (field).
@@ -207,7 +207,7 @@ class Engine:
         """Return whether the store has the role of a primary, which it keeps across restarts."""
 
     def troubles(self) -> tuple[str | None, str | None]:
-        """Return why writes are refused, and the last failure of a checkpoint or of log cleanup."""
+        """Return why writes are rejected, and the last failure of a checkpoint or log cleanup."""
 
     def hash_kv(self, revision: int) -> tuple[int, int, int, int]:
         """Return hash, hash revision, compact revision and revision, as etcd's HashKV.
@@ -251,13 +251,13 @@ class EtcdListener:
         """The address as host:port, with the selected port."""
 
     def tls_status(self) -> tuple[int, str | None, int] | None:
-        """Return the end of the certificate in use, a refusal, and the failed handshakes.
+        """Return the end of the certificate in use, a rejection, and the failed handshakes.
 
-        In seconds since the epoch; the refusal is of the files as they are now. None without TLS.
+        In seconds since the epoch; the rejection is of the files as they are now. None without TLS.
         """
 
     def stop(self, grace_s: float) -> None:
-        """Refuse new connections and end the open ones after the grace. Blocks. Twice is fine."""
+        """Reject new connections and end the open ones after the grace. Blocks. Twice is fine."""
 
 class _PeerTls(Protocol):
     """See `decube.store.embedded.replication.PeerTls`."""
@@ -340,7 +340,7 @@ class Replication:
 
 @final
 class RangeAnswer:
-    """The answer to a range. Its records become Python objects page by page."""
+    """The response to a range. Its records become Python objects page by page."""
 
     @property
     def revision(self) -> int:
@@ -352,7 +352,7 @@ class RangeAnswer:
 
     @property
     def more(self) -> bool:
-        """Whether the limit cut the answer."""
+        """Whether the limit cut the response."""
 
     def take(self, records_max: int) -> list[_KeyValue]:
         """Take the next records; an empty list after the last."""

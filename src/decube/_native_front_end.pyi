@@ -33,7 +33,7 @@ class FrontEnd:
 
     @staticmethod
     def open(options: _FrontEndOptions, listener: EtcdListenerOptions) -> FrontEnd:
-        """Connect to the cluster and serve the port. Blocks until the cluster answers.
+        """Connect to the cluster and serve the port. Blocks until the cluster responds.
 
         Kinds: `unreachable`, `address_in_use` (address), `io` (errno), `bad_argument` (field).
         """

@@ -40,25 +40,25 @@ class Gossip:
         """The port as host:port, with the selected port."""
 
     def fileno(self) -> int:
-        """Return the descriptor that is readable after a member, its state or card changed."""
+        """Return the descriptor that is readable after a member, its state or metadata changed."""
 
     def hush(self) -> None:
         """Make the descriptor unreadable until the next change. Call it before `peers`."""
 
     def publish(self, card: bytes) -> None:
-        """Replace this member's card. Kinds: `request_too_large`."""
+        """Replace this member's metadata. Kinds: `request_too_large`."""
 
     def join(self, addresses: list[str]) -> None:
         """Replace the addresses that this member connects to until their members are known."""
 
     def peers(self) -> list[tuple[str, _State, bytes, float]]:
-        """Return the other members: address, state, card, seconds since the last sign of life."""
+        """Return the other members: address, state, metadata, seconds since last heard."""
 
     def set_keys(self, keys: list[bytes]) -> None:
         """Replace the keys: the first encrypts, all decrypt. Kinds: `bad_argument`."""
 
     def statistics(self) -> tuple[int, int, dict[str, int]]:
-        """Return the frames sent and received, and those refused by reason."""
+        """Return the frames sent and received, and those rejected by reason."""
 
     def close(self) -> None:
         """Leave the cluster. Blocks for a second at most. Closing twice is fine."""

@@ -21,7 +21,6 @@ pub(crate) const FREELIST: u16 = 0x10;
 /// The flag of an item whose value is a bucket.
 pub(crate) const IS_BUCKET: u32 = 1;
 
-/// A page's header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PageHeader {
     pub(crate) id: u64,

@@ -46,7 +46,6 @@ enum BucketRoot {
     },
 }
 
-/// An item of a leaf.
 struct Item<'a> {
     is_bucket: bool,
     key: &'a [u8],
@@ -114,7 +113,7 @@ impl Database {
         }
     }
 
-    /// Passes on the items of the tree with this root.
+    /// Calls `take` with each item of the tree with this root.
     fn walk<E: From<Error>>(&mut self, root: u64, take: &mut Visitor<'_, E>) -> Result<(), E> {
         let mut last = None;
         // The pages that follow, the next one last.
@@ -174,7 +173,6 @@ impl Database {
 /// A page to read, and the key that its parent has for it.
 type Child = (u64, Option<Vec<u8>>);
 
-/// A node of a tree.
 struct Node<'a> {
     page: u64,
     header: PageHeader,

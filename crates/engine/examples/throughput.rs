@@ -12,8 +12,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use decube_engine::vfs::Disk;
 use decube_engine::{
-    Command, CommandResponse, Engine, KeyRange, LogLocation, Mailbox, Options, PutRequest,
-    RangeRequest, Storage,
+    Command, Completion, Engine, KeyRange, LogLocation, Mailbox, Options, PutRequest, RangeRequest,
+    Storage,
 };
 
 const OUTSTANDING: usize = 1_000;
@@ -22,7 +22,7 @@ const OUTSTANDING: usize = 1_000;
 struct Window(Sender<usize>);
 
 impl Mailbox for Window {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         for response in &responses {
             response.result.as_ref().expect("a put is answered");
         }

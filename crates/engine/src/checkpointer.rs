@@ -1,4 +1,4 @@
-//! The storage thread. It keeps the log short: checkpoints and housekeeping.
+//! The storage thread. It keeps the log short: checkpoints and log maintenance.
 //!
 //! A checkpoint is a dump of one published revision, read while writes continue
 //! ([`crate::dump::Walk`]). The storage thread reads and takes the state's lock for one slice at a

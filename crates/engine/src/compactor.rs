@@ -8,7 +8,7 @@ use parking_lot::{Condvar, Mutex, RwLockWriteGuard};
 
 use crate::error::Error;
 use crate::hash_kv::REMEMBERED_MAX;
-use crate::mailbox::CommandResponse;
+use crate::mailbox::Completion;
 use crate::state::Retired;
 use crate::store::Core;
 use crate::types::{Outcome, Revision};
@@ -98,7 +98,7 @@ impl Compactor {
         self.end(&Error::Closed);
     }
 
-    /// Handles all current and future callers with the reason. The first reason is kept.
+    /// Fails all current and future waiters with this reason. The first reason is kept.
     fn end(&self, reason: &Error) {
         let mut inner = self.inner.lock();
         inner.ended.get_or_insert_with(|| reason.clone());
@@ -201,7 +201,7 @@ impl Compactor {
 }
 
 impl Inner {
-    /// Removes the callers whose wait is over.
+    /// Removes and returns the waiters whose compaction is complete.
     fn take_completed(&mut self) -> Vec<(Revision, Reply)> {
         let idle = !self.is_dropping && self.waiting.is_empty();
         let dropped = |through: Revision| idle || through <= self.dropped_through;
@@ -212,7 +212,7 @@ impl Inner {
 fn respond(waiters: Vec<(Revision, Reply)>, result: impl Fn() -> Result<(), Error>) {
     for (revision, (mailbox, ticket)) in waiters {
         let result = result().map(|()| Outcome::Compact { revision });
-        mailbox.deliver(vec![CommandResponse { ticket, result }]);
+        mailbox.deliver(vec![Completion { ticket, result }]);
     }
 }
 

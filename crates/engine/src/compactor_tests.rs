@@ -43,12 +43,12 @@ fn latched(error: &Error) -> bool {
 struct UntilLatched(Arc<Core>, Arc<dyn Mailbox>);
 
 impl Mailbox for UntilLatched {
-    fn deliver(&self, _: Vec<CommandResponse>) {
+    fn deliver(&self, _: Vec<Completion>) {
         let Self(core, next) = self;
         let grant = Command::LeaseGrant { id: LeaseId::NONE, ttl_s: 60 };
         let (work, reply) = (Work::Command(grant, None), Some((Arc::clone(next), 1)));
         if let Err(rejected) = core.queue.put(Queued { work, reply }) {
-            next.deliver(vec![CommandResponse { ticket: 1, result: Err(rejected) }]);
+            next.deliver(vec![Completion { ticket: 1, result: Err(rejected) }]);
         }
         while core.queue.check_open().is_ok() {
             thread::yield_now();
@@ -56,10 +56,10 @@ impl Mailbox for UntilLatched {
     }
 }
 
-struct ChannelMailbox(Mutex<Sender<CommandResponse>>);
+struct ChannelMailbox(Mutex<Sender<Completion>>);
 
 impl Mailbox for ChannelMailbox {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         for response in responses {
             let _ = self.0.lock().send(response);
         }

@@ -62,7 +62,7 @@ pub use format::{
 pub use import::Import;
 pub use install::{InstallMode, Installed, Installer};
 pub use log::{read_log, read_side_file};
-pub use mailbox::{CommandResponse, Mailbox};
+pub use mailbox::{Completion, Mailbox};
 pub use meters::{CommandKind, Counts, Histogram, Meters, Observed};
 pub use offline::{Created, NewNumbers, OfflineError, OfflineRestore, Point, ReplayTo};
 pub use options::{LogLocation, Options, Storage};

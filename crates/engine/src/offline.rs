@@ -40,7 +40,7 @@ pub enum NewNumbers {
     /// older compacted. No client sees an old revision with a new meaning.
     FarAbove,
     /// The numbers of the dump and the log.
-    IndexRecord,
+    Kept,
 }
 
 /// A position in the history of a store.
@@ -234,7 +234,7 @@ impl ReplayTo {
 fn new_head(point: &Point, term: u64, numbers: NewNumbers) -> DumpHead {
     let (revisions, sequences) = match numbers {
         NewNumbers::FarAbove => (REVISIONS_ABOVE, SEQUENCES_ABOVE),
-        NewNumbers::IndexRecord => (0, 0),
+        NewNumbers::Kept => (0, 0),
     };
     let revision = Revision(point.revision.0 + revisions);
     DumpHead {

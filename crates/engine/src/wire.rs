@@ -20,7 +20,6 @@ pub(crate) fn put_varint(out: &mut Vec<u8>, field: u8, number: i64) {
     }
 }
 
-/// Appends a varint.
 pub(crate) fn write_varint(out: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         out.push(number.to_le_bytes()[0] | 0x80);

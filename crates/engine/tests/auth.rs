@@ -9,9 +9,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use decube_engine::vfs::{Crash, Faulty, Vfs as _};
 use decube_engine::{
-    Access, AuthCaller, AuthChange, AuthError, AuthRequest, AuthRole, Command, CommandResponse,
-    Engine, Error, InstallMode, KeyRange, LeaseId, LogLocation, Mailbox, Operation, Options,
-    Permission, PutRequest, ROOT, Storage, TxnRequest, User,
+    Access, AuthCaller, AuthChange, AuthError, AuthRequest, AuthRole, Command, Completion, Engine,
+    Error, InstallMode, KeyRange, LeaseId, LogLocation, Mailbox, Operation, Options, Permission,
+    PutRequest, ROOT, Storage, TxnRequest, User,
 };
 use parking_lot::Mutex;
 use support::{put, put_request, range, range_to};
@@ -53,10 +53,10 @@ fn contents(engine: &Engine) -> Vec<AuthChange> {
 }
 
 #[derive(Default)]
-struct TestMailbox(Mutex<Vec<CommandResponse>>);
+struct TestMailbox(Mutex<Vec<Completion>>);
 
 impl Mailbox for TestMailbox {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         self.0.lock().extend(responses);
     }
 }

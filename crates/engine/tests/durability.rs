@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use decube_engine::vfs::{Errno, Fault, Faulty, Vfs as _};
 use decube_engine::{
-    Clock, Command, CommandResponse, Engine, Error, LeaseId, LogLocation, Mailbox, Operation,
-    Options, RangeRequest, Record, Revision, Role, Storage,
+    Clock, Command, Completion, Engine, Error, LeaseId, LogLocation, Mailbox, Operation, Options,
+    RangeRequest, Record, Revision, Role, Storage,
 };
 use parking_lot::{Condvar, Mutex};
 use support::{Collector, engine, get, put, put_request, range_to, txn, wait_until};
@@ -279,7 +279,7 @@ fn a_queue_is_full_by_the_bytes_in_it_too_but_an_empty_one_takes_any_command() {
 fn a_panic_in_the_writer_is_reported_and_stops_all_writes() {
     struct Panics;
     impl Mailbox for Panics {
-        fn deliver(&self, _: Vec<CommandResponse>) {
+        fn deliver(&self, _: Vec<Completion>) {
             panic!("a mailbox broke");
         }
     }

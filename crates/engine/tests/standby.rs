@@ -9,9 +9,9 @@ use std::time::Duration;
 use decube_engine::log::FollowError;
 use decube_engine::vfs::{Crash, Errno, Fault, Faulty};
 use decube_engine::{
-    Command, CommandResponse, CopiedFrame, Counts, Engine, Error, FrameReader, InstallMode,
-    KeyRange, LeaseId, LogLocation, Mailbox, ManualClock, MemberRole, Notify, Operation, Options,
-    Outcome, PutRequest, Revision, Role, Storage, TermStart, TxnRequest, WatchItem, WatchRequest,
+    Command, Completion, CopiedFrame, Counts, Engine, Error, FrameReader, InstallMode, KeyRange,
+    LeaseId, LogLocation, Mailbox, ManualClock, MemberRole, Notify, Operation, Options, Outcome,
+    PutRequest, Revision, Role, Storage, TermStart, TxnRequest, WatchItem, WatchRequest,
 };
 use parking_lot::{Condvar, Mutex};
 use support::{bytes, delete, get, put, put_request, txn};
@@ -25,12 +25,12 @@ impl Notify for NoopNotifier {
 /// Waits for a single response.
 #[derive(Default)]
 struct BlockingMailbox {
-    response: Mutex<Option<CommandResponse>>,
+    response: Mutex<Option<Completion>>,
     came: Condvar,
 }
 
 impl Mailbox for BlockingMailbox {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         *self.response.lock() = responses.into_iter().next();
         self.came.notify_all();
     }

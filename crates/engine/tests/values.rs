@@ -63,12 +63,8 @@ fn either_engine_opens_what_the_other_wrote() {
     let mut disk = Faulty::new(1);
     let (keys, mut writes) = (100, 0);
     for turn in 0..8 {
-        let log_location = location(&disk);
-        let engine = open(if turn % 3 == 2 {
-            Storage::Log(log_location)
-        } else {
-            Storage::Disk(log_location)
-        });
+        let dirs = location(&disk);
+        let engine = open(if turn % 3 == 2 { Storage::Log(dirs) } else { Storage::Disk(dirs) });
         if writes > 0 {
             check(&engine, keys, writes);
         }

@@ -60,7 +60,7 @@ impl fmt::Debug for FindPrimary {
 
 /// Whether a standby forwards calls of this method. For ranges it depends on the request.
 pub(crate) fn may_need_primary(method: Method) -> bool {
-    method.is_about_users()
+    method.is_auth_method()
         || matches!(
             method,
             Method::Range

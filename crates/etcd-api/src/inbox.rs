@@ -3,8 +3,8 @@
 //! own tasks, which needs no system call.
 //!
 //! A ticket is the index of a slot. A slot is taken before the command is submitted. It is free
-//! again when the caller has taken the response or, if the caller is gone, when the response arrives.
-//! So a ticket never refers to two commands at the same time.
+//! again when the caller has taken the response or, if the caller is gone, when the response
+//! arrives. So a ticket never refers to two commands at the same time.
 //!
 //! Lock order: `delivered` and `slots` are never held together. Only the worker's thread locks
 //! `slots`, and it calls wakers after unlocking.
@@ -16,21 +16,20 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use decube_engine::{CommandResponse, Error, Mailbox, Outcome};
+use decube_engine::{Completion, Error, Mailbox, Outcome};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
-/// One worker's inbox.
 #[derive(Default)]
 pub(crate) struct Inbox {
     delivered: Mutex<Delivered>,
     slots: Mutex<Slots>,
-    stream_waker: Notify,
+    wakeup: Notify,
 }
 
 #[derive(Default)]
 struct Delivered {
-    responses: Vec<CommandResponse>,
+    responses: Vec<Completion>,
     streams: Vec<Arc<StreamWaker>>,
 }
 
@@ -66,7 +65,7 @@ impl Inbox {
     pub(crate) async fn dispatch(self: Arc<Self>) {
         let mut wakers = Vec::new();
         loop {
-            self.stream_waker.notified().await;
+            self.wakeup.notified().await;
             let delivered = mem::take(&mut *self.delivered.lock());
             {
                 let mut slots = self.slots.lock();
@@ -83,7 +82,7 @@ impl Inbox {
 }
 
 impl Mailbox for Inbox {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         let mut delivered = self.delivered.lock();
         if delivered.responses.is_empty() {
             delivered.responses = responses;
@@ -91,7 +90,7 @@ impl Mailbox for Inbox {
             delivered.responses.extend(responses);
         }
         drop(delivered);
-        self.stream_waker.notify_one();
+        self.wakeup.notify_one();
     }
 }
 
@@ -114,7 +113,7 @@ impl Slots {
         }
     }
 
-    fn respond(&mut self, response: CommandResponse) -> Option<Waker> {
+    fn respond(&mut self, response: Completion) -> Option<Waker> {
         let index = usize::try_from(response.ticket).ok()?;
         let slot = self.slots.get_mut(index)?;
         match slot {
@@ -199,15 +198,15 @@ impl StreamWaker {
 
 /// The engine's side of a [`StreamWaker`].
 pub(crate) struct StreamNotifier {
-    pub(crate) stream_waker: Arc<StreamWaker>,
+    pub(crate) waker: Arc<StreamWaker>,
     pub(crate) inbox: Arc<Inbox>,
 }
 
 impl decube_engine::Notify for StreamNotifier {
     fn notify(&self) {
-        if !self.stream_waker.is_notified.swap(true, Ordering::AcqRel) {
-            self.inbox.delivered.lock().streams.push(Arc::clone(&self.stream_waker));
-            self.inbox.stream_waker.notify_one();
+        if !self.waker.is_notified.swap(true, Ordering::AcqRel) {
+            self.inbox.delivered.lock().streams.push(Arc::clone(&self.waker));
+            self.inbox.wakeup.notify_one();
         }
     }
 }

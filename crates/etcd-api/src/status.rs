@@ -183,7 +183,6 @@ pub(crate) fn request_too_large() -> Status {
     Status::invalid_argument("etcdserver: request is too large")
 }
 
-/// A member that does not exist.
 pub(crate) fn member_not_found() -> Status {
     Status::not_found("etcdserver: member not found")
 }

@@ -119,7 +119,7 @@ impl Store {
         submit: impl FnOnce(u64) -> Result<(), decube_engine::Error>,
     ) -> Result<Outcome, Status> {
         let outcome = match self.inbox.submit(submit) {
-            Ok(completed) => completed.await,
+            Ok(pending) => pending.await,
             Err(error) => Err(error),
         };
         outcome.map_err(|error| status::rejection(&error))
@@ -151,12 +151,9 @@ impl Store {
     pub(crate) fn watch_stream(
         &self,
     ) -> Result<(decube_engine::WatchStream, Arc<StreamWaker>), Status> {
-        let stream_waker = Arc::new(StreamWaker::default());
-        let notifier = StreamNotifier {
-            stream_waker: Arc::clone(&stream_waker),
-            inbox: Arc::clone(&self.inbox),
-        };
+        let waker = Arc::new(StreamWaker::default());
+        let notifier = StreamNotifier { waker: Arc::clone(&waker), inbox: Arc::clone(&self.inbox) };
         let stream = self.engine.watch_stream(Arc::new(notifier));
-        Ok((stream.map_err(|error| status::rejection(&error))?, stream_waker))
+        Ok((stream.map_err(|error| status::rejection(&error))?, waker))
     }
 }

@@ -25,7 +25,6 @@ pub(crate) struct Accepted {
 /// the listener's backlog.
 const ACCEPTED_WAITING_MAX: usize = 256;
 
-/// The parts of a worker.
 pub(crate) struct Worker {
     pub(crate) options: Arc<ServeOptions>,
     pub(crate) counters: Arc<Counters>,

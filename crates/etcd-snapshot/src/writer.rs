@@ -12,7 +12,6 @@ use decube_snapshot::Digest;
 
 use crate::{schema, users};
 
-/// The items of a bucket.
 type Items = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// Produces a snapshot piece by piece. It blocks, and holds a few pages and 8 bytes for each key.

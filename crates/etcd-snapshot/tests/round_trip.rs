@@ -1,4 +1,4 @@
-//! A snapshot contains the store at one revision, and other files are rejected for the right reason.
+//! A snapshot contains the store at one revision; other files are rejected for the right reason.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test fails by panicking")]
 
 use std::path::Path;

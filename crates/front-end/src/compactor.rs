@@ -35,7 +35,7 @@ pub(crate) async fn collect_garbage(storage: Storage, prefix: Bytes) {
     }
 }
 
-/// Follows the compactions of a term, until its feed ends. `done` is the last complete one.
+/// Follows the compactions of a term, until the term ends. `done` is the last complete one.
 pub(crate) async fn run(
     storage: Storage,
     mut published: watch::Receiver<Published>,

@@ -41,7 +41,6 @@ struct RangeCount {
     count: usize,
 }
 
-/// The counts of one server.
 pub(crate) struct Counts {
     cached: Mutex<CountCache>,
     turns: [Turn<()>; TURNS],

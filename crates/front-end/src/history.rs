@@ -19,8 +19,7 @@ const EVENTS: u32 = 1_000;
 const SLICE_EVENTS: usize = 50;
 
 impl Snapshot {
-    /// A batch of the matching changes from a revision on, and the revision up to which it is
-    /// complete.
+    /// A batch of matching changes from a revision on, and the revision up to which it is complete.
     pub(crate) async fn changes_from(
         &self,
         next: Revision,

@@ -26,7 +26,6 @@ impl Lease {
     }
 }
 
-/// All live leases.
 #[derive(Debug, Default)]
 pub(crate) struct Leases(Mutex<BTreeMap<LeaseId, Lease>>);
 

@@ -73,8 +73,7 @@ pub struct Options {
     pub seat_time: Duration,
     /// Maximum number of compares, of success operations and of failure operations.
     pub txn_operations_max: usize,
-    /// The secret that authenticates servers to each other. All use the first server's, which is
-    /// stored.
+    /// Authenticates servers to each other. All use the first server's, which is stored.
     pub secret: Bytes,
 }
 
@@ -151,7 +150,7 @@ impl FrontEnd {
 
     /// Campaigns for leadership. Other servers reach it at `address`. The task ends after `stop`
     /// became true, and then it resigns at once.
-    pub fn take_part(
+    pub fn campaign(
         self: &Arc<Self>,
         address: String,
         stop: watch::Receiver<bool>,

@@ -1,4 +1,4 @@
-//! Chooses the server that writes.
+//! Leader election: chooses the server that writes.
 //!
 //! It holds the seat: a key that it changes several times within the seat's time. The others read
 //! this key. If it does not change for that time, one of them takes the seat and begins a new term,
@@ -24,7 +24,7 @@ const BEATS: u32 = 4;
 
 const PAGE_OF_LEASES: u32 = 1_000;
 
-/// A seat that was seen, and since when it has not changed.
+/// An observed leader record, and since when it is unchanged.
 #[derive(Debug)]
 struct Watched {
     seat: Seat,
@@ -80,7 +80,7 @@ impl Storage {
 }
 
 impl Candidate {
-    /// Waits until the seat is free and takes it. `look` is called with the seat of another server.
+    /// Waits until there is no leader, and takes over. `look` is called with each other leader.
     pub(crate) async fn take(&mut self, look: impl Fn(&Seat)) -> Head {
         let mut watched: Option<Watched> = None;
         loop {
@@ -126,7 +126,7 @@ impl Candidate {
         }
     }
 
-    /// Keeps the seat of a term until it is lost, or gives it up when `done` returns.
+    /// Renews the leadership of a term until it is lost, or resigns when `done` returns.
     pub(crate) async fn hold(&self, term: u64, done: impl Future<Output = ()>) {
         let (mut done, mut last_beat) = (pin!(done), Instant::now());
         while timeout(self.time / BEATS, &mut done).await.is_err() {
@@ -144,7 +144,7 @@ impl Candidate {
         }
     }
 
-    /// Shows that the writer of a term lives. Without an address it gives up the seat.
+    /// Writes the leader's heartbeat. Without an address it resigns.
     async fn beat(&self, term: u64, address: &str) -> Result<(), Error> {
         let (snapshot, seat) = self.storage.seat().await?;
         if snapshot.head.term != term {

@@ -55,7 +55,7 @@ impl Storage {
 
 /// The records that a range finds, in key order, and the number of all its keys.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct RangeRecords {
     pub(crate) records: Vec<Record>,
     pub(crate) count: usize,
 }
@@ -74,13 +74,13 @@ impl Snapshot {
         revision.0 <= 0 || revision == self.head.revision
     }
 
-    /// Handles a read of one key at the current revision, whose latest version is known.
+    /// Serves a read of one key at the current revision, whose latest version is known.
     pub(crate) fn range_of_latest(
         &self,
         request: &RangeRequest,
         latest: Option<&Bytes>,
     ) -> Result<RangeResult, Error> {
-        let found = Found::of(latest.map(to_record).transpose()?.into_iter().collect());
+        let found = RangeRecords::of(latest.map(to_record).transpose()?.into_iter().collect());
         Ok(select(request, found.records, found.count, self.head.revision))
     }
 
@@ -106,9 +106,11 @@ impl Snapshot {
         let found = match Span::of(&request.range) {
             Span::Key(key) if revision == self.head.revision => {
                 let found = self.latest(vec![Bytes::copy_from_slice(key)]).await?;
-                Found::of(found.into_iter().flatten().collect())
+                RangeRecords::of(found.into_iter().flatten().collect())
             }
-            Span::Key(key) => Found::of(self.version(key, revision).await?.into_iter().collect()),
+            Span::Key(key) => {
+                RangeRecords::of(self.version(key, revision).await?.into_iter().collect())
+            }
             Span::Interval(from, end) => {
                 return self.list(request, (from, end), revision, current).await;
             }
@@ -264,7 +266,7 @@ impl Snapshot {
     }
 }
 
-impl Found {
+impl RangeRecords {
     fn of(records: Vec<Record>) -> Self {
         Self { count: records.len(), records }
     }

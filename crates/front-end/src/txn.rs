@@ -180,14 +180,12 @@ fn branch(txn: &TxnRequest, succeeded: bool) -> &[Operation] {
 fn holds_for(compare: &Compare, record: Option<&Record>) -> bool {
     let number = |of: fn(&Record) -> i64| record.map_or(0, of);
     let order = match &compare.target {
-        CompareTarget::Version(requested) => number(Record::version).cmp(requested),
-        CompareTarget::CreateRevision(requested) => {
-            number(|r| r.create_revision().0).cmp(requested)
-        }
-        CompareTarget::ModRevision(requested) => number(|r| r.mod_revision().0).cmp(requested),
-        CompareTarget::Lease(requested) => number(|r| r.lease().0).cmp(requested),
-        CompareTarget::Value(requested) => match record {
-            Some(record) => record.value().cmp(requested),
+        CompareTarget::Version(target) => number(Record::version).cmp(target),
+        CompareTarget::CreateRevision(target) => number(|r| r.create_revision().0).cmp(target),
+        CompareTarget::ModRevision(target) => number(|r| r.mod_revision().0).cmp(target),
+        CompareTarget::Lease(target) => number(|r| r.lease().0).cmp(target),
+        CompareTarget::Value(target) => match record {
+            Some(record) => record.value().cmp(target),
             None => return false,
         },
     };

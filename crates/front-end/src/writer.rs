@@ -100,7 +100,7 @@ impl Writer {
 
     /// Serves the queue until another server writes, or until `stop`. Then it gives up the seat.
     ///
-    /// The seat is renewed during slow batches too. Neither work is cancelled: the outcome of its
+    /// Leadership is renewed during slow batches too. Neither work is cancelled: the outcome of its
     /// batch would be unknown.
     pub(crate) async fn run(
         self,
@@ -221,7 +221,7 @@ impl Writer {
                 Ok(_) => {}
                 Err(EngineError::Conflict) => return Err(Error::NotLeader),
                 Err(error @ EngineError::Unknown { .. }) => {
-                    self.find_out(&draft.head, error.into()).await?;
+                    self.check_outcome(&draft.head, error.into()).await?;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -231,8 +231,8 @@ impl Writer {
         Ok(())
     }
 
-    /// Finds out whether a batch was written. Returns `unknown` if that is impossible.
-    async fn find_out(&self, written: &Head, unknown: Error) -> Result<(), Error> {
+    /// Determines whether a batch was written. Returns `unknown` if that is impossible.
+    async fn check_outcome(&self, written: &Head, unknown: Error) -> Result<(), Error> {
         for _ in 0..QUESTIONS {
             match self.storage.snapshot().await {
                 Ok(now) if now.head.term != self.term => return Err(unknown),

@@ -28,7 +28,7 @@ pub(crate) struct MetadataVersion {
 
 /// The opaque bytes that a member publishes about itself, with their version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct MemberMetadata {
+pub(crate) struct Metadata {
     pub(crate) version: MetadataVersion,
     pub(crate) content: Bytes,
 }
@@ -51,7 +51,7 @@ pub(crate) struct Batch {
     /// Messages of the protocol that got no response over UDP, or the responses to them.
     pub(crate) messages: Vec<Vec<u8>>,
     /// Metadata with their owners' addresses.
-    pub(crate) metadata_list: Vec<(Arc<str>, MemberMetadata)>,
+    pub(crate) metadata_list: Vec<(Arc<str>, Metadata)>,
 }
 
 impl Batch {
@@ -91,10 +91,7 @@ impl Batch {
     }
 }
 
-pub(crate) fn encode_metadata(
-    owner: &Arc<str>,
-    metadata: &MemberMetadata,
-) -> Result<Vec<u8>, Malformed> {
+pub(crate) fn encode_metadata(owner: &Arc<str>, metadata: &Metadata) -> Result<Vec<u8>, Malformed> {
     let mut buffer = Vec::with_capacity(metadata.content.len() + owner.len() + 32);
     put_id(
         &mut buffer,
@@ -105,14 +102,14 @@ pub(crate) fn encode_metadata(
     Ok(buffer)
 }
 
-pub(crate) fn decode_metadata(mut buffer: &[u8]) -> Result<(Arc<str>, MemberMetadata), Malformed> {
+pub(crate) fn decode_metadata(mut buffer: &[u8]) -> Result<(Arc<str>, Metadata), Malformed> {
     let MemberId { address, generation } = get_id(&mut buffer)?;
     let counter = buffer.try_get_u64()?;
     if buffer.len() > METADATA_BYTES_MAX {
         return Err(Malformed);
     }
     let version = MetadataVersion { generation, counter };
-    Ok((address, MemberMetadata { version, content: Bytes::copy_from_slice(buffer) }))
+    Ok((address, Metadata { version, content: Bytes::copy_from_slice(buffer) }))
 }
 
 fn put_version(buffer: &mut Vec<u8>, version: MetadataVersion) {

@@ -49,7 +49,6 @@ impl Side {
     }
 }
 
-/// One direction of a connection.
 struct Direction {
     sender: Side,
     frames: u32,
@@ -93,7 +92,7 @@ impl Connection {
         let mut buffer = Vec::new();
         self.put_frame(&mut buffer, Kind::Members, &batch.encode_members()?);
         for (owner, metadata) in &batch.metadata_list {
-            self.put_frame(&mut buffer, Kind::MemberMetadata, &encode_metadata(owner, metadata)?);
+            self.put_frame(&mut buffer, Kind::Metadata, &encode_metadata(owner, metadata)?);
         }
         self.stream.write_all(&buffer).await?;
         Ok(1 + batch.metadata_list.len() as u64)
@@ -104,7 +103,7 @@ impl Connection {
         let Some(members) = self.get_frame(Kind::Members).await? else { return Ok(None) };
         let (mut batch, metadata_list) = Batch::decode_members(&members)?;
         for _ in 0..metadata_list {
-            let metadata = self.get_frame(Kind::MemberMetadata).await?.ok_or(Rejection::Malformed);
+            let metadata = self.get_frame(Kind::Metadata).await?.ok_or(Rejection::Malformed);
             batch.metadata_list.push(decode_metadata(&metadata.map_err(Failure::Rejected)?)?);
         }
         Ok(Some(batch))

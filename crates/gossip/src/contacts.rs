@@ -1,7 +1,7 @@
 //! Schedules the TCP connections to other members.
 //!
-//! A connection has a reason: the peer lacks this member's metadata, is suspected, did not respond over
-//! UDP, or is not known yet. If the reason remains after a connection, the next one waits longer.
+//! A connection has a reason: the peer lacks this member's metadata, is suspected, did not respond
+//! over UDP, or is not known yet. If the reason remains afterwards, the next one waits longer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use crate::batch::MetadataVersion;
 
 /// The longest pause is this many times the first.
 const PAUSES_MAX: u32 = 5;
-/// Batches that one connection sends. Metadata that the other side still lacks after them, it cannot keep.
+/// Batches per connection. If the other side still lacks metadata after them, it cannot store it.
 const BATCHES_MAX: u32 = 2;
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Buf;
 use foca::{Codec, Incarnation, Member, State};
 
-use crate::batch::{Batch, Entry, MEMBERS_MAX, MemberMetadata, MetadataVersion};
+use crate::batch::{Batch, Entry, MEMBERS_MAX, Metadata, MetadataVersion};
 use crate::codec::SwimCodec;
 use crate::effects::{Capture, Ping};
 use crate::fields::get_member;
@@ -46,14 +46,14 @@ impl Protocol {
         let mut response = self.batch();
         if !self.has_left {
             response.metadata_list = self.newer_metadata(&peer_versions);
-            // The responses to its messages use the connection, because UDP may not reach the sender.
+            // Responses to its messages use the connection, because UDP may not reach the sender.
             response.messages = self.effects.take_messages_to(&sender);
         }
         response
     }
 
-    /// Reads the response on a connection that this member made to `address`. Returns the metadata that
-    /// the other member lacks. Without any, the connection is done.
+    /// Reads the response on a connection that this member made to `address`. Returns the metadata
+    /// that the other member lacks. Without any, the connection is done.
     pub(crate) fn conclude(&mut self, now: Duration, address: &str, batch: Batch) -> Option<Batch> {
         self.set_time(now);
         if self.has_left {
@@ -105,7 +105,7 @@ impl Protocol {
         }
     }
 
-    /// Ends the participation. Returns the members that should know it: connect to each.
+    /// Leaves the cluster. Returns the members to notify: connect to each.
     pub(crate) fn leave(&mut self) -> Vec<Arc<str>> {
         self.has_left = true;
         let peers = self.peers.by_address.values().filter(|peer| peer.state.is_active());
@@ -176,11 +176,11 @@ impl Protocol {
         SwimCodec.decode_header(&*capture.0).map_or(0, |header| header.src_incarnation)
     }
 
-    /// Metadata that are newer than these versions.
+    /// The metadata that is newer than these versions.
     fn newer_metadata(
         &self,
         peer_versions: &[(Arc<str>, MetadataVersion)],
-    ) -> Vec<(Arc<str>, MemberMetadata)> {
+    ) -> Vec<(Arc<str>, Metadata)> {
         let peers = self.peers.by_address.values();
         let metadata_list = peers.map(|peer| (&peer.id.address, &peer.metadata));
         let own = (&self.foca.identity().address, &self.metadata);
@@ -194,7 +194,7 @@ impl Protocol {
             .collect()
     }
 
-    /// Takes over what another member knows.
+    /// Merges another member's state into this one's.
     fn learn(&mut self, batch: Batch) {
         if self.has_left {
             return;
@@ -249,8 +249,8 @@ impl Protocol {
         }
     }
 
-    /// The updates that foca may get: no other life of this member, no member that would be forgotten
-    /// again, and not too many.
+    /// The updates that foca may get: no other generation of this member, no member that would be
+    /// forgotten again, and not too many.
     fn acceptable(&self, entries: &[Entry]) -> Vec<Member<MemberId>> {
         let own = self.foca.identity();
         let mut room = MEMBERS_MAX.saturating_sub(self.peers.by_address.len());

@@ -31,7 +31,7 @@ pub(crate) enum Kind {
     /// The members of a batch.
     Members = 2,
     /// The metadata of one member.
-    MemberMetadata = 3,
+    Metadata = 3,
 }
 
 /// Seals and opens the frames of one cluster. The first key seals, all keys open.

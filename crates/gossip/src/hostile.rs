@@ -8,7 +8,7 @@ use foca::{Codec, Header, Member, Message, State};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use crate::batch::{Batch, Entry, MEMBERS_MAX, MemberMetadata, MetadataVersion, decode_metadata};
+use crate::batch::{Batch, Entry, MEMBERS_MAX, Metadata, MetadataVersion, decode_metadata};
 use crate::codec::SwimCodec;
 use crate::frames::{Kind, Sealer};
 use crate::identity::MemberId;
@@ -73,7 +73,7 @@ fn batch() -> impl Strategy<Value = Batch> {
         Entry { member, silent: Duration::from_millis(silent.into()), metadata }
     });
     let metadata = (0..70u64, version).prop_map(|(owner, version)| {
-        (address(owner), MemberMetadata { version, content: Bytes::from_static(b"card") })
+        (address(owner), Metadata { version, content: Bytes::from_static(b"card") })
     });
     (entry.clone(), vec(entry, 0..64), vec(message(), 0..3), vec(metadata, 0..5)).prop_map(
         |(sender, others, messages, metadata_list)| Batch {
@@ -160,12 +160,12 @@ proptest! {
     #[test]
     fn a_changed_frame_is_rejected(message in vec(any::<u8>(), 0..50), at: usize, bit in 0..8u32) {
         let sealer = Sealer::new("label", &[[1; 32], [2; 32]]);
-        let mut frame = sealer.seal(Kind::MemberMetadata, b"context", &message);
-        prop_assert_eq!(sealer.open(Kind::MemberMetadata, b"context", &frame), Ok(message));
+        let mut frame = sealer.seal(Kind::Metadata, b"context", &message);
+        prop_assert_eq!(sealer.open(Kind::Metadata, b"context", &frame), Ok(message));
         prop_assert!(sealer.open(Kind::Members, b"context", &frame).is_err());
-        prop_assert!(sealer.open(Kind::MemberMetadata, b"another", &frame).is_err());
+        prop_assert!(sealer.open(Kind::Metadata, b"another", &frame).is_err());
         let at = at % frame.len();
         frame[at] ^= 1u8 << bit;
-        prop_assert!(sealer.open(Kind::MemberMetadata, b"context", &frame).is_err());
+        prop_assert!(sealer.open(Kind::Metadata, b"context", &frame).is_err());
     }
 }

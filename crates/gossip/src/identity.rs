@@ -7,7 +7,7 @@ use foca::Identity;
 /// The longest address: a host name and a port.
 pub(crate) const ADDRESS_BYTES_MAX: usize = 255;
 
-/// One life of a member. Of two identities with one address, the greater generation is the current.
+/// One generation of a member. Of two with the same address, the greater one is current.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MemberId {
     /// The advertised address, `host:port`.

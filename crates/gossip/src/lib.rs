@@ -1,7 +1,7 @@
 //! Gossip between the managers of an etcd cluster: liveness and member metadata.
 //!
-//! [`Gossip`] is a member. `foca` decides who is alive, over UDP. Metadata travel over TCP, on the same port
-//! number. `docs/internals/gossip.md` has the wire format and what the encryption covers.
+//! [`Gossip`] is a member. `foca` decides who is alive, over UDP. Metadata travels over TCP, on the
+//! same port number. `docs/internals/gossip.md` has the wire format and what the encryption covers.
 //!
 //! # Structure
 //! `protocol.rs` and `exchange.rs` are a state machine without sockets and clocks, which the tests run in

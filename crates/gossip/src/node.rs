@@ -66,7 +66,7 @@ impl Node {
         loop {
             let deadline = self.act(&udp, &mut changes);
             tokio::select! {
-                // Messages first: after a pause of this process the responses to its probes are there.
+                // Messages first: after a pause of this process, its probes have responses.
                 biased;
                 _ = &mut stop => break,
                 readable = udp.readable() => {

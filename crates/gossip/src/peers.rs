@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use foca::{Incarnation, Member, State};
 
-use crate::batch::{MEMBERS_MAX, MemberMetadata, MetadataVersion};
+use crate::batch::{MEMBERS_MAX, Metadata, MetadataVersion};
 use crate::identity::MemberId;
 use crate::window::Window;
 
@@ -54,7 +54,7 @@ pub(crate) struct Peer {
     pub(crate) state: PeerState,
     /// The last sign of life that any member reported.
     pub(crate) heard_at: Duration,
-    pub(crate) metadata: MemberMetadata,
+    pub(crate) metadata: Metadata,
     /// The version of this member's metadata that the peer has.
     pub(crate) has: MetadataVersion,
     pub(crate) window: Window,
@@ -106,7 +106,7 @@ impl Peers {
         self.get(address).is_some_and(|peer| peer.state.is_active())
     }
 
-    /// Takes over the protocol's view of a member. Returns whether it is a new life of the member.
+    /// Copies foca's view of a member. Returns whether the member has a new generation.
     pub(crate) fn observe(&mut self, member: &Member<MemberId>, now: Duration) -> bool {
         let (id, state) = (member.id(), PeerState::of(member));
         if let Some(peer) = self.by_address.get_mut(&id.address) {
@@ -129,7 +129,7 @@ impl Peers {
             id: id.clone(),
             state,
             heard_at: now,
-            metadata: MemberMetadata::default(),
+            metadata: Metadata::default(),
             has: MetadataVersion::default(),
             window: Window::default(),
             datagrams_lost: 0,
@@ -140,7 +140,7 @@ impl Peers {
     }
 
     /// Stores metadata if it is newer and its owner is known.
-    pub(crate) fn store_metadata(&mut self, owner: &str, metadata: MemberMetadata) {
+    pub(crate) fn store_metadata(&mut self, owner: &str, metadata: Metadata) {
         if let Some(peer) = self.by_address.get_mut(owner)
             && metadata.version > peer.metadata.version
         {

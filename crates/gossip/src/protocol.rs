@@ -1,8 +1,8 @@
 //! The protocol as a state machine, without sockets and clocks.
 //!
-//! foca decides who is alive (SWIM with suspicion). This module adds what foca leaves open: metadata,
-//! members that left, signs of life over TCP, and limits. Callers pass the time and all input, and then
-//! take the [`Action`]s.
+//! foca decides who is alive (SWIM with suspicion). This module adds what foca leaves open:
+//! metadata, members that left, signs of life over TCP, and limits. Callers pass the time and all
+//! input, and then take the [`Action`]s.
 //!
 //! Times here exclude pauses of this process. Otherwise a member that was stopped for a minute would
 //! take all others for silent.
@@ -17,7 +17,7 @@ use rand::SeedableRng;
 use rand::rngs::SmallRng;
 use rand::seq::IteratorRandom;
 
-use crate::batch::{MEMBERS_MAX, MemberMetadata, MetadataVersion};
+use crate::batch::{MEMBERS_MAX, Metadata, MetadataVersion};
 use crate::codec::SwimCodec;
 use crate::contacts::Contacts;
 use crate::effects::Effects;
@@ -64,7 +64,7 @@ pub(crate) struct Protocol {
     pub(crate) peers: Peers,
     pub(crate) contacts: Contacts,
     pub(crate) seeds: Vec<Seed>,
-    pub(crate) metadata: MemberMetadata,
+    pub(crate) metadata: Metadata,
     pub(crate) has_left: bool,
     pub(crate) timing: Timing,
     pub(crate) rejoins: Rejoins,
@@ -86,7 +86,7 @@ impl Protocol {
             peers: Peers::default(),
             contacts: Contacts::default(),
             seeds: Vec::new(),
-            metadata: MemberMetadata { version, content: metadata },
+            metadata: Metadata { version, content: metadata },
             has_left: false,
             timing,
             rejoins: Rejoins::default(),
@@ -217,8 +217,7 @@ impl Protocol {
     pub(crate) fn publish(&mut self, content: Bytes) {
         let generation = self.foca.identity().generation;
         let counter = self.metadata.version.counter + 1;
-        self.metadata =
-            MemberMetadata { version: MetadataVersion { generation, counter }, content };
+        self.metadata = Metadata { version: MetadataVersion { generation, counter }, content };
     }
 
     /// Replaces the addresses to join.

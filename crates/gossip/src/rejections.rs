@@ -72,7 +72,6 @@ impl fmt::Display for Rejection {
     }
 }
 
-/// The rejections of one member.
 #[derive(Default)]
 pub(crate) struct Rejections {
     counts: [u64; Rejection::ALL.len()],

@@ -1,4 +1,4 @@
-//! New identities of this member, after others took it for dead or know a later life of it.
+//! Rejoining with a new identity, after others declared this member dead or saw a later generation.
 //!
 //! Two members with one advertised address take it from each other, so this is done at a limited rate.
 

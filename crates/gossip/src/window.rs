@@ -1,4 +1,4 @@
-//! Finds messages that were received before, from their numbers.
+//! A replay window: detects duplicate messages by their sequence numbers.
 
 /// The numbers of one sender: the greatest, and which of those just below it were seen.
 #[derive(Clone, Copy, Debug, Default)]

@@ -7,7 +7,7 @@ use decube_gossip::{Gossip, GossipError, Options, PeerState, PeerView, Rejection
 use parking_lot::{Condvar, Mutex};
 
 const PATIENCE: Duration = Duration::from_secs(30);
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Counts changes, for waiting.
 #[derive(Default)]
@@ -67,13 +67,13 @@ impl Member {
         let mut tries = 0;
         while self.rejected(reason) == 0 {
             // Nothing announces a rejection.
-            self.changes.changed.wait_for(&mut count, LOOK_INTERVAL);
+            self.changes.changed.wait_for(&mut count, POLL_INTERVAL);
             tries += 1;
             assert!(tries < 3_000, "{reason:?}: {:?}", self.gossip.statistics());
         }
     }
 
-    /// Waits until the peers are as wanted.
+    /// Waits until the peers match.
     fn wait(&self, what: &str, matches_filter: impl Fn(&[PeerView]) -> bool) {
         let mut count = self.changes.count.lock();
         while !matches_filter(&self.peers()) {

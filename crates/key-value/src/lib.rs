@@ -30,13 +30,13 @@ pub type Pending<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send +
 /// An engine. Clients in any number of processes may use it at the same time.
 ///
 /// 1. *Order*: a new timestamp is larger than every earlier one, and than those of all batches
-///    whose commit was answered before.
+///    whose commit was acknowledged before.
 /// 2. *Snapshots*: reads at a timestamp see all batches that were committed up to it, whole, and
 ///    nothing else. Reading again returns the same, for at least ten minutes, or else fails.
 /// 3. *Conditions*: a batch is written only if none of its keys was written after the timestamp
 ///    that the batch was prepared at. Otherwise it fails with [`Error::Conflict`].
 /// 4. *Atomicity*: a batch is written as a whole or not at all, also if its writer dies.
-/// 5. *Durability*: a batch whose commit was answered is never lost.
+/// 5. *Durability*: a batch whose commit was acknowledged is never lost.
 pub trait KeyValue: Send + Sync + 'static {
     /// Returns a new timestamp.
     fn timestamp(&self) -> Pending<'_, Timestamp>;

@@ -72,7 +72,6 @@ pub(crate) fn stopped<E>(stopped: Stopped<E>, rejected: impl FnOnce(&E) -> PyErr
     }
 }
 
-/// An invalid argument.
 pub(crate) fn bad_argument(field: &str, message: impl Into<String>) -> PyErr {
     raise("bad_argument", message.into(), vec![("field", Attribute::Text(field.to_owned()))])
 }

@@ -26,7 +26,7 @@ struct Running {
     notice: Arc<Notice>,
 }
 
-/// Reports changes to an event loop, once until it looks.
+/// Notifies an event loop of changes, once until it clears the notification.
 struct Notice {
     notifier: Notifier,
     is_notified: AtomicBool,

@@ -1,13 +1,13 @@
 //! Passes responses and watch notifications from the engine's threads to an event loop. The loop
 //! wakes up once for everything that arrived since it last polled.
 //!
-//! The size is bounded: one response per queued command, which the engine limits, and one notice per
-//! watch.
+//! The size is bounded: one response per queued command, which the engine limits, and one notice
+//! per watch.
 
 use std::mem;
 use std::sync::Arc;
 
-use decube_engine::{CommandResponse, Mailbox, Notify};
+use decube_engine::{Completion, Mailbox, Notify};
 use parking_lot::Mutex;
 
 use crate::notifier::Notifier;
@@ -19,7 +19,7 @@ pub(crate) struct Inbox {
 
 #[derive(Default)]
 pub(crate) struct Waiting {
-    pub(crate) responses: Vec<CommandResponse>,
+    pub(crate) responses: Vec<Completion>,
     pub(crate) watches: Vec<u64>,
     is_notified: bool,
 }
@@ -51,7 +51,7 @@ impl Inbox {
 }
 
 impl Mailbox for Inbox {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         self.leave(|waiting| {
             if waiting.responses.is_empty() {
                 waiting.responses = responses;

@@ -19,8 +19,8 @@ impl Notifier {
         Ok(Self { writer, reader })
     }
 
-    /// Makes the descriptor readable. The owner calls this once until the next `clear`, so the buffer
-    /// never fills. An error means that the reader is closed.
+    /// Makes the descriptor readable. The owner calls this once until the next `clear`, so the
+    /// buffer never fills. An error means that the reader is closed.
     pub(crate) fn notify(&self) {
         let _ = (&self.writer).write(&[1]);
     }

@@ -77,7 +77,7 @@ struct PeerTlsOptions {
 /// The reload interval without TLS.
 const NEVER: Duration = Duration::MAX;
 
-/// Python polls the state and needs no notice.
+/// Python polls the state and needs no notification.
 struct NoopNotifier;
 
 impl Notify for NoopNotifier {

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use decube_engine::vfs::Disk;
 use decube_engine::{
-    Command, CommandResponse, Engine, LogLocation, Mailbox, Notify, Options, Outcome, PutRequest,
-    Role, Storage, SystemClock,
+    Command, Completion, Engine, LogLocation, Mailbox, Notify, Options, Outcome, PutRequest, Role,
+    Storage, SystemClock,
 };
 use decube_replication::{Addresses, Replication, ReplicationOptions};
 use parking_lot::Mutex;
@@ -30,7 +30,7 @@ impl Notify for NoopNotifier {
 struct Acknowledged(Mutex<Sender<(u64, i64, Instant)>>);
 
 impl Mailbox for Acknowledged {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         let (now, sender) = (now(), self.0.lock());
         for response in responses {
             let Ok(Outcome::Put(put)) = response.result else { panic!("a put is answered") };

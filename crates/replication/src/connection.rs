@@ -62,8 +62,8 @@ impl Connection {
         Ok(Self { client, driver: AbortOnDropHandle::new(driver) })
     }
 
-    /// Adds the reason of a broken connection to a status. A peer without TLS, or one that rejects this
-    /// member's certificate, reports that only after the connection is open.
+    /// Adds the reason of a broken connection to a status. A peer without TLS, or one that rejects
+    /// this member's certificate, reports that only after the connection is open.
     pub(crate) async fn explain(self, status: Status) -> Status {
         if status.source().is_none() {
             return status;

@@ -186,19 +186,19 @@ impl Session {
             loop {
                 let piece = bytes.split_to(bytes.len().min(PIECE_BYTES));
                 let dump = to_dialer::Message::Dump(Dump { bytes: piece, end });
-                self.send_while_it_lives(dump, session, epoch).await?;
+                self.send_while_alive(dump, session, epoch).await?;
                 if bytes.is_empty() {
                     break;
                 }
             }
             if end {
-                return self.until_it_leaves(epoch, session).await;
+                return self.until_closed(epoch, session).await;
             }
         }
     }
 
     /// Sends a message as long as heartbeats arrive. The dialer may be busy with the disk.
-    async fn send_while_it_lives(
+    async fn send_while_alive(
         &mut self,
         message: to_dialer::Message,
         session: DialerSession,
@@ -219,7 +219,7 @@ impl Session {
     }
 
     /// Waits until the dialer has installed the dump.
-    async fn until_it_leaves(
+    async fn until_closed(
         &mut self,
         epoch: &mut watch::Receiver<u64>,
         session: DialerSession,

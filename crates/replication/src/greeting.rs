@@ -1,4 +1,4 @@
-//! The beginning of a session: both sides authenticate, then introduce themselves.
+//! The handshake of a session: both sides authenticate, then introduce themselves.
 //!
 //! A member sends no data about itself and changes nothing before it has checked the other's proof.
 

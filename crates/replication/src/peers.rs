@@ -18,7 +18,6 @@ const STRANGERS_MAX: usize = 64;
 /// A member is disconnected after this time without a message. Heartbeats are more frequent.
 const SILENCE: Duration = Duration::from_secs(3);
 
-/// The other members.
 pub(crate) struct Peers {
     clock: Arc<dyn Clock>,
     notify: Arc<dyn Notify>,
@@ -46,8 +45,7 @@ struct Dialer {
     status: PeerStatus,
     /// The current session. An older one may take a while to end.
     session: u64,
-    /// The kind of data that it receives. Only with frames do its sequence numbers refer to this
-    /// member's log.
+    /// Its feed. Only with frames do its sequence numbers refer to this member's log.
     feed: Feed,
     heard_at: Instant,
 }
@@ -153,7 +151,7 @@ impl Peers {
         }
     }
 
-    /// Whether a member that copies this log has everything up to a sequence number. The numbers of
+    /// Whether a standby of this member has all frames up to a sequence number. The numbers of
     /// others refer to other logs.
     pub(crate) fn a_standby_has(&self, sequence: u64) -> bool {
         let inner = self.inner.lock();

@@ -11,7 +11,6 @@ use tokio::time::timeout;
 #[derive(Clone, Default)]
 pub(crate) struct Presence(watch::Sender<Sessions>);
 
-/// Authenticated sessions.
 #[derive(Clone, Copy, Debug, Default)]
 struct Sessions {
     running: usize,

@@ -23,7 +23,7 @@ const THREADS: usize = 2;
 const STOP_GRACE: Duration = Duration::from_secs(5);
 
 /// The interval between two checks of a condition.
-const LOOK_INTERVAL: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// Why replication cannot start.
 #[derive(Debug, thiserror::Error)]
@@ -280,7 +280,7 @@ impl Replication {
         let last = self.node.engine.status().log_sequence;
         let waiting = async {
             while !self.node.peers.a_standby_has(last) {
-                tokio::time::sleep(LOOK_INTERVAL).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
         let patience = self.node.options.peer_timeout;

@@ -117,9 +117,9 @@ async fn receive(
                     }
                     Some(to_dialer::Message::Dump(dump)) => {
                         let end = dump.end;
-                        let handed_on = beating(session, pieces.send(dump)).await;
+                        let sent = with_heartbeats(session, pieces.send(dump)).await;
                         // The thread has ended and returns the reason.
-                        if end || handed_on.is_err() {
+                        if end || sent.is_err() {
                             return Ok(());
                         }
                     }
@@ -136,7 +136,7 @@ async fn receive(
     }
 }
 
-/// The thread's body. `None` if the dump is incomplete.
+/// Runs on its own thread. `None` if the dump is incomplete.
 fn install(
     mut installer: Installer,
     mut coming: mpsc::Receiver<Dump>,
@@ -150,14 +150,13 @@ fn install(
     Ok(None)
 }
 
-/// Waits for a thread.
 async fn ended<T>(session: &Session<'_>, thread: JoinHandle<T>) -> Result<T, Status> {
-    let ended = beating(session, thread).await;
+    let ended = with_heartbeats(session, thread).await;
     ended.map_err(|error| Status::internal(error.to_string()))
 }
 
-/// Waits for a slow operation and sends heartbeats.
-async fn beating<T>(session: &Session<'_>, slow: impl Future<Output = T>) -> T {
+/// Sends heartbeats while it waits for a slow operation.
+async fn with_heartbeats<T>(session: &Session<'_>, slow: impl Future<Output = T>) -> T {
     let mut ticks = interval(session.node.options.heartbeat_interval());
     let mut slow = pin!(slow);
     loop {

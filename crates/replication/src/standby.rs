@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use decube_engine::{CommandResponse, Error, FrameReader, Mailbox, Outcome};
+use decube_engine::{Completion, Error, FrameReader, Mailbox, Outcome};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until};
 use tonic::{Status, Streaming};
@@ -139,9 +139,9 @@ impl CommitMailbox {
 }
 
 impl Mailbox for CommitMailbox {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         self.waiting.fetch_sub(responses.len(), Ordering::SeqCst);
-        for CommandResponse { result, .. } in responses {
+        for Completion { result, .. } in responses {
             // Keep the first error: it causes the following ones.
             self.durable.send_if_modified(|durable| {
                 if durable.is_err() {

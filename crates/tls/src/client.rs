@@ -1,4 +1,4 @@
-//! TLS for outgoing connections: shows the own certificate and checks the server's.
+//! TLS for outgoing connections: presents a client certificate and verifies the server's.
 
 use std::io;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Trusts a client or server whose own certificate is in the file of CAs.
+//! Trusts a client or server whose own certificate is in the CA file.
 //!
 //! A self-signed certificate, as `openssl req -x509` makes it, has the CA flag, and clients and
 //! servers also use it as their own. Go's TLS library, which etcd and its clients use, trusts every
@@ -48,7 +48,6 @@ impl<V: ?Sized> Listed<V> {
         Some(Self { certificates, other, cas })
     }
 
-    /// The verifier for a certificate.
     fn verifier_for(&self, shown: &CertificateDer<'_>, now: UnixTime) -> Result<Arc<V>, Error> {
         if self.certificates.contains(shown) {
             return Ok(Arc::clone(&self.other));
@@ -57,8 +56,8 @@ impl<V: ?Sized> Listed<V> {
         self.cas.at(now).ok_or(unknown)
     }
 
-    /// Whether a certificate in the list was rejected only because of its issuer or its CA flag. webpki
-    /// checks dates and purposes first.
+    /// Whether a certificate in the list was rejected only because of its issuer or its CA flag.
+    /// webpki checks dates and purposes first.
     fn holds(&self, shown: &CertificateDer<'_>, purpose: ObjectIdentifier, error: &Error) -> bool {
         is_about_issuer(error) && self.certificates.contains(shown) && serves(shown, purpose)
     }

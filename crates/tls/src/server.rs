@@ -104,8 +104,8 @@ impl ServerTls {
     }
 }
 
-/// Lets a rejected client read the reason. Closing the connection with unread data would reset it, and
-/// the client would lose the alert.
+/// Lets a rejected client read the reason. Closing the connection with unread data would reset it,
+/// and the client would lose the alert.
 async fn drain(mut stream: TcpStream) {
     let draining = async {
         stream.shutdown().await?;

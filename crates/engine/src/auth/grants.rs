@@ -11,7 +11,6 @@ use crate::types::KeyRange;
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct End(Bytes);
 
-/// An interval of keys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Interval {
     from: Bytes,

@@ -1,4 +1,4 @@
-//! etcd's users and roles: the data, the changes of it, and what a caller may do.
+//! etcd's users and roles: their data, changes and permission checks.
 //!
 //! [`Auth`] is one state of all users and roles. The writer replaces it as a whole, so a reader
 //! keeps a consistent one without a lock. A store that never had users has the default.

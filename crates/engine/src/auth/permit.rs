@@ -1,4 +1,4 @@
-//! Whether a caller may do something.
+//! Permission checks.
 
 use std::sync::Arc;
 

@@ -81,8 +81,8 @@ impl Engine {
         self.core().expiry.recheck();
     }
 
-    /// Queues a command. The mailbox receives the response under `ticket` when the result is durable.
-    /// Invalid requests ([`Error::KeyEmpty`], [`Error::DuplicateKey`], ..) are rejected
+    /// Queues a command. The mailbox receives the response under `ticket` when the result is
+    /// durable. Invalid requests ([`Error::KeyEmpty`], [`Error::DuplicateKey`], ..) are rejected
     /// immediately, and so is any command while the queue is full ([`Error::TooManyRequests`]).
     pub fn submit(
         &self,

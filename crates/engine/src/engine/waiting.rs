@@ -5,13 +5,13 @@ use std::sync::Arc;
 use parking_lot::{Condvar, Mutex};
 
 use crate::error::Error;
-use crate::mailbox::{CommandResponse, Mailbox};
+use crate::mailbox::{Completion, Mailbox};
 use crate::types::Outcome;
 
 /// The mailbox of a caller that waits.
 #[derive(Default)]
 pub(super) struct BlockingMailbox {
-    response: Mutex<Option<CommandResponse>>,
+    response: Mutex<Option<Completion>>,
     arrived: Condvar,
 }
 
@@ -36,7 +36,7 @@ impl BlockingMailbox {
 }
 
 impl Mailbox for BlockingMailbox {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         *self.response.lock() = responses.into_iter().next();
         self.arrived.notify_one();
     }

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! 0            4             8          16     24     32         40              44     45      48
-//! | length u32 | payload crc | sequence | term | wall | revision | place in commit | kind | magic | header crc
+//! | length u32 | payload crc | sequence | term | wall | revision | position in commit | kind | magic | header crc
 //! 52 payload .. | 1 byte end
 //! ```
 //!
@@ -44,7 +44,6 @@ pub struct Stamp {
     pub revision: Revision,
 }
 
-/// The kind of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub(crate) enum Kind {
@@ -90,7 +89,6 @@ impl Kind {
     }
 }
 
-/// The header of a frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FrameHeader {
     pub(crate) sequence: u64,

@@ -26,7 +26,6 @@ pub(crate) const VERSION_WITH_POINTERS: u32 = 3;
 /// Length of a header. The content follows it.
 pub(crate) const HEADER_BYTES: usize = 64;
 
-/// The kind of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileKind {
     StoreIds,
@@ -55,7 +54,6 @@ pub(crate) enum BadHeader {
     Newer { found: u32, supported: u32 },
 }
 
-/// The fields of a header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct FileHeader {
     pub(crate) kind: FileKind,

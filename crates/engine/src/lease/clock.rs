@@ -15,7 +15,7 @@ use crate::clock::Clock;
 
 /// How often the thread that ends leases looks at the clock while there are leases. A much longer
 /// gap between two looks means that the process was stopped.
-pub(crate) const LOOK_INTERVAL: Duration = Duration::from_millis(500);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The monotonic clock without the time in which no client could renew a lease.
 pub(crate) struct LeaseClock {
@@ -50,13 +50,13 @@ impl LeaseClock {
         self.read(|_| ())
     }
 
-    /// Reads the clock, for the thread that polls it every [`LOOK_INTERVAL`].
+    /// Reads the clock, for the thread that polls it every [`POLL_INTERVAL`].
     pub(crate) fn look(&self) -> Duration {
         self.read(|inner| inner.looked_at = Some(inner.latest))
     }
 
     /// Suspends pause detection while the polling thread sleeps without a timeout.
-    pub(crate) fn stop_looking(&self) {
+    pub(crate) fn stop_polling(&self) {
         self.inner.lock().looked_at = None;
     }
 
@@ -93,7 +93,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Takes a gap of more than a second for a pause of the process, as the machine's clock does.
+    /// Treats a gap of more than a second as a pause of the process, like the system clock.
     struct Pausing(ManualClock);
 
     impl Clock for Pausing {
@@ -133,13 +133,13 @@ mod tests {
         leases.start();
         for _ in 0..4 {
             leases.look();
-            clock.0.advance(LOOK_INTERVAL);
+            clock.0.advance(POLL_INTERVAL);
         }
         leases.look();
         clock.0.advance(60 * SECOND);
         assert_eq!(leases.now(), 3 * SECOND);
         assert_eq!(leases.look(), 3 * SECOND);
-        leases.stop_looking();
+        leases.stop_polling();
         clock.0.advance(60 * SECOND);
         assert_eq!(leases.look(), 63 * SECOND, "a gap without regular looks counts");
     }
@@ -158,7 +158,7 @@ mod tests {
         assert_eq!(leases.look(), since + SECOND, "the pause");
         let since = leases.now();
         for _ in 0..10 {
-            clock.0.advance(LOOK_INTERVAL);
+            clock.0.advance(POLL_INTERVAL);
             leases.look();
         }
         leases.exclude_wait(since);
@@ -173,7 +173,7 @@ mod tests {
         for _ in 0..10 {
             let since = leases.look();
             for _ in 0..3 {
-                clock.0.advance(LOOK_INTERVAL);
+                clock.0.advance(POLL_INTERVAL);
                 leases.look();
             }
             leases.exclude_wait(since);

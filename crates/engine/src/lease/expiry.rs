@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-use super::clock::LOOK_INTERVAL;
+use super::clock::POLL_INTERVAL;
 use crate::store::Core;
 use crate::types::LeaseId;
 use crate::writer::{Queued, Work};
@@ -99,7 +99,6 @@ impl Expiry {
         }
     }
 
-    /// Removes all deadlines.
     pub(crate) fn clear(&self) {
         self.inner.lock().deadlines = Deadlines::default();
     }
@@ -158,10 +157,10 @@ impl Expiry {
             }
             if let Some(deadline) = inner.deadlines.first() {
                 // Without room, the end of an expiry wakes the thread.
-                let left = if room(&inner) { deadline.saturating_sub(now) } else { LOOK_INTERVAL };
-                self.wake.wait_for(&mut inner, left.min(LOOK_INTERVAL));
+                let left = if room(&inner) { deadline.saturating_sub(now) } else { POLL_INTERVAL };
+                self.wake.wait_for(&mut inner, left.min(POLL_INTERVAL));
             } else {
-                core.lease_clock.stop_looking();
+                core.lease_clock.stop_polling();
                 self.wake.wait(&mut inner);
             }
         }
@@ -229,7 +228,7 @@ mod tests {
         fn wall(&self) -> Duration {
             if let Some(core) = self.core.get().and_then(Weak::upgrade) {
                 for _ in 0..20 {
-                    self.clock.advance(LOOK_INTERVAL);
+                    self.clock.advance(POLL_INTERVAL);
                     core.lease_clock.look();
                 }
             }

@@ -12,7 +12,6 @@ use std::time::Duration;
 use crate::state::Index;
 use crate::types::{LeaseId, Revision};
 
-/// A granted lease.
 #[derive(Clone, Debug)]
 pub(crate) struct Lease {
     /// The granted TTL, after raising it to the minimum.

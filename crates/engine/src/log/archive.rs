@@ -36,7 +36,6 @@ pub(crate) struct Written {
 type FrameVisitor<'a> = dyn FnMut(Frame, Written) -> Result<ControlFlow<()>, String> + 'a;
 
 impl Archive {
-    /// Opens the segments in a directory.
     pub(crate) fn open(vfs: &dyn Vfs, dir: &Path) -> Result<Self, OpenError> {
         let names = vfs.list(dir).named("list", dir)?;
         let in_use = names.iter().any(|name| name == LOCK);

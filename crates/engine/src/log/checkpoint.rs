@@ -93,12 +93,12 @@ impl CheckpointWriter {
 
     /// The rest of [`CheckpointWriter::finish`].
     pub(crate) fn put_in_place(mut self, bytes: u64) -> Result<(), IoFailure> {
-        self.give_name(bytes)?;
+        self.rename_to_final(bytes)?;
         self.shared.remove_expired(&self.throttle)
     }
 
-    /// Has no effect if the state was replaced in the meantime.
-    fn give_name(&mut self, bytes: u64) -> Result<(), IoFailure> {
+    /// Renames the file to its final name, unless the state was replaced in the meantime.
+    fn rename_to_final(&mut self, bytes: u64) -> Result<(), IoFailure> {
         let _housekeeping = self.shared.housekeeping();
         let Some(output) = self.output.as_ref().filter(|_| self.is_current()) else {
             return Ok(());

@@ -4,7 +4,7 @@ use super::shared::LogFiles;
 use crate::options::Options;
 
 /// A log of few, long entries may grow to this multiple of the normal threshold.
-const PUT_OFF_FACTOR: u64 = 4;
+const DEFER_FACTOR: u64 = 4;
 
 /// Closing a store writes a final checkpoint if the log since the last one is longer than a dump
 /// divided by this number, because replaying log is slower than loading a dump.
@@ -73,7 +73,7 @@ impl CheckpointPolicy {
         let grown = end.bytes.saturating_sub(files.checkpoint_at_bytes);
         let entries = end.sequence.saturating_sub(files.checkpoint_at_sequence);
         let due = self.bytes_min.max(bytes);
-        let put_off = entries < self.entries_min && grown / PUT_OFF_FACTOR <= due;
+        let put_off = entries < self.entries_min && grown / DEFER_FACTOR <= due;
         grown > due && !put_off
     }
 }

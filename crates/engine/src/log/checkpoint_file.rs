@@ -158,7 +158,6 @@ impl Output {
     }
 }
 
-/// The writing thread.
 #[derive(Debug)]
 struct Writer {
     path: PathBuf,

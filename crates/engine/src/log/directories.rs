@@ -18,7 +18,7 @@ const ROLE: &str = "role";
 pub(crate) const SEGMENT_SUFFIX: &str = ".log";
 const CHECKPOINT_SUFFIX: &str = ".checkpoint";
 const SWAP_SUFFIXES: [(&str, LogBefore); 2] =
-    [(".install", LogBefore::IndexRecord), (".reseed", LogBefore::Removed)];
+    [(".install", LogBefore::Kept), (".reseed", LogBefore::Removed)];
 /// A file that is being written. Opening the store removes such files.
 pub(crate) const UNFINISHED_SUFFIX: &str = ".unfinished";
 

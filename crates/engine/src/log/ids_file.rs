@@ -8,7 +8,6 @@ use crate::format::{FileHeader, FileKind, StoreIds, VERSION_WITHOUT_AUTH};
 use crate::types::Revision;
 
 impl StoreIds {
-    /// Reads the file.
     pub(crate) fn read(dirs: &Directories) -> Result<Self, OpenError> {
         let path = dirs.ids_path();
         Ok(read_header(&*dirs.open(&path)?, &path, FileKind::StoreIds)?.ids)

@@ -46,13 +46,13 @@ impl Shared {
             (self.retention.expired_checkpoints(&files), segments)
         };
         for sequence in checkpoints {
-            let marked = if_there(self.dirs.mark_removed(&self.dirs.checkpoint_path(sequence)))?;
+            let marked = if_exists(self.dirs.mark_removed(&self.dirs.checkpoint_path(sequence)))?;
             let mut files = self.files();
             files.checkpoints.retain(|kept| *kept != sequence);
             files.removed.extend(marked);
         }
         for sequence in segments {
-            let marked = if_there(self.dirs.mark_removed(&self.dirs.segment_path(sequence)))?;
+            let marked = if_exists(self.dirs.mark_removed(&self.dirs.segment_path(sequence)))?;
             let mut files = self.files();
             files.segments.retain(|kept| kept.first_sequence != sequence);
             files.removed.extend(marked);
@@ -66,10 +66,10 @@ impl Shared {
         self.dirs.sync_dirs()?;
         let end = self.clock.monotonic() + TURN;
         while let Some(path) = paths.last() {
-            if if_there(self.cut(path, throttle, end))? == Some(false) {
+            if if_exists(self.cut(path, throttle, end))? == Some(false) {
                 break;
             }
-            if_there(self.dirs.remove(path))?;
+            if_exists(self.dirs.remove(path))?;
             paths.pop();
         }
         self.dirs.sync_dirs()
@@ -95,7 +95,7 @@ impl Shared {
 }
 
 /// Returns `None` if the file does not exist: it was already removed.
-fn if_there<T>(done: Result<T, IoFailure>) -> Result<Option<T>, IoFailure> {
+fn if_exists<T>(done: Result<T, IoFailure>) -> Result<Option<T>, IoFailure> {
     match done {
         Err(failure) if failure.source.kind() == io::ErrorKind::NotFound => Ok(None),
         done => done.map(Some),

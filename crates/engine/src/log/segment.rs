@@ -139,7 +139,6 @@ pub(crate) struct SegmentFile {
 }
 
 impl SegmentFile {
-    /// Opens a segment and checks its header.
     pub(crate) fn open(vfs: &dyn Vfs, path: PathBuf) -> Result<Self, OpenError> {
         let file = vfs.open(&path).named("open", &path)?;
         let header = read_header(&*file, &path, FileKind::Segment)?;

@@ -1,4 +1,4 @@
-//! The state that the writer, checkpoints and housekeeping of an open log share.
+//! The state that the writer, checkpoints and maintenance of an open log share.
 
 use std::fmt;
 use std::path::PathBuf;

@@ -108,7 +108,7 @@ fn open_segments(shared: &Shared, from: u64) -> (Vec<Source>, HeldSegments<'_>) 
     (selected.map(open).collect(), held)
 }
 
-/// Frames on their way into a side file.
+/// Writes frames to a side file.
 struct SideFileWriter<'a> {
     shared: &'a Shared,
     from: u64,
@@ -146,7 +146,7 @@ impl SideFileWriter<'_> {
         is_last: bool,
     ) -> Result<(), FollowError> {
         let (offset, expected) = (reader.offset, reader.expected);
-        let tail = tail::judge(&mut reader.window, segment.header.salt, offset, expected);
+        let tail = tail::classify(&mut reader.window, segment.header.salt, offset, expected);
         let reason = match tail.named("read", &segment.path)? {
             // A dump was installed after the segment's last frame.
             Tail::Clean if !is_last => {

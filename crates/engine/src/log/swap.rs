@@ -26,7 +26,7 @@ use crate::options::Options;
 pub(crate) enum LogBefore {
     /// It is kept like any log that a checkpoint covers, so that a restore can be undone. The
     /// dump's sequence number is above all of it.
-    IndexRecord,
+    Kept,
     /// It is removed, because it may belong to another history.
     Removed,
 }
@@ -153,7 +153,7 @@ impl Log {
         (self.sequence, self.durable_sequence) = (head.sequence, head.sequence);
         (self.revision, self.durable_revision) = (head.revision, head.revision);
         let mut files = self.shared.files();
-        let stays = |sequence: u64| before == LogBefore::IndexRecord && sequence <= head.sequence;
+        let stays = |sequence: u64| before == LogBefore::Kept && sequence <= head.sequence;
         files.segments.retain(|segment| stays(segment.first_sequence));
         files.checkpoints.retain(|sequence| stays(*sequence));
         files.segments.push(SegmentEntry {
@@ -193,7 +193,7 @@ pub(crate) fn finish_pending(
     Ok(dirs.list()?)
 }
 
-/// The steps after a dump got the name that makes it valid.
+/// Completes an installation after the rename that makes the dump valid.
 fn settle(
     dirs: &Directories,
     existing: &Listing,

@@ -28,7 +28,7 @@ pub(crate) enum Tail {
 
 /// Examines the bytes from `offset` on, where no valid frame starts. `expected` is the sequence
 /// number of the missing frame.
-pub(crate) fn judge(
+pub(crate) fn classify(
     window: &mut Window<'_>,
     salt: u32,
     offset: u64,

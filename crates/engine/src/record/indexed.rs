@@ -1,11 +1,11 @@
-//! A version as the state keeps it: complete, or without its value.
+//! A key version as the index stores it: complete, or with a pointer instead of its value.
 //!
 //! The engine `disk` writes messages to value files ([`crate::values`]). In memory remain the key
 //! and the numbers, as at the beginning of the message, then the lease, and a pointer to the
 //! message in its file:
 //!
 //! ```text
-//! | count | mod i64 | sub u32 | tail u32 | length | 1 key, 2 create, 3 mod, 4 version | 6 lease | place
+//! | count | mod i64 | sub u32 | tail u32 | length | 1 key, 2 create, 3 mod, 4 version | 6 lease | pointer
 //! ```
 
 use bytes::{Buf, BufMut};
@@ -139,7 +139,7 @@ impl IndexRecord {
 }
 
 impl Record {
-    /// Where the message is, if the value is not in memory. Only records of a checkpoint can be
+    /// The message's location, if the value is not in memory. Only records of a checkpoint can be
     /// without their values.
     pub(crate) fn pointer(&self) -> Option<ValuePointer> {
         let tail = self.0.header.header.tail;

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use crate::types::{Alarm, AlarmKind};
 
-/// The raised alarms.
 #[derive(Debug, Default)]
 pub(crate) struct Alarms {
     /// The writer's view.

@@ -78,7 +78,6 @@ impl History {
         (batch.changes, through.max(last))
     }
 
-    /// The oldest change.
     pub(crate) fn front(&self) -> Option<&Change> {
         self.changes.front()
     }
@@ -97,7 +96,7 @@ impl History {
         self.changes.get_mut(at)
     }
 
-    /// Removes the changes that are not retained, up to and including revision `through`.
+    /// Removes the changes that `keep` rejects, up to and including revision `through`.
     pub(crate) fn retain_through(
         &mut self,
         through: Revision,

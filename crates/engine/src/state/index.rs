@@ -188,10 +188,10 @@ impl Index {
     fn merge_branch_if_small(&mut self, at: usize) {
         match self.branches.get(at..) {
             Some([branch, ..]) if branch.len() == 0 => drop(self.branches.remove(at)),
-            Some([branch, next, ..]) if branch.may_take_in(next) => {
+            Some([branch, next, ..]) if branch.may_absorb(next) => {
                 let next = self.branches.remove(at + 1);
                 if let Some(branch) = self.branches.get_mut(at) {
-                    branch.take_in(next);
+                    branch.absorb(next);
                 }
             }
             _ => {}
@@ -202,10 +202,10 @@ impl Index {
 /// Merges a small leaf with the next one in its branch.
 fn merge_leaf_if_small(branch: &mut Branch, at: usize) {
     let Some([leaf, next, ..]) = branch.as_slice().get(at..) else { return };
-    if leaf.entries().may_take_in(next.entries()) {
+    if leaf.entries().may_absorb(next.entries()) {
         let next = branch.remove(at + 1);
         if let Some(leaf) = branch.get_mut(at) {
-            leaf.take_in(next);
+            leaf.absorb(next);
         }
     }
 }

@@ -90,7 +90,6 @@ impl KeyHistory {
         older.get_mut(at)
     }
 
-    /// Adds the newest version.
     pub(crate) fn push(&mut self, record: IndexRecord) {
         let before = std::mem::replace(&mut self.latest, record);
         self.older.get_or_insert_default().push_back(before);

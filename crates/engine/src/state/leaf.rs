@@ -86,8 +86,8 @@ impl Leaf {
     }
 
     /// Appends the next leaf, whose keys are all above.
-    pub(super) fn take_in(&mut self, next: Self) {
-        self.entries.take_in(next.entries);
+    pub(super) fn absorb(&mut self, next: Self) {
+        self.entries.absorb(next.entries);
         self.live += next.live;
         self.newest = self.newest.max(next.newest);
     }

@@ -93,7 +93,7 @@ impl Loader {
         Ok(())
     }
 
-    /// Remembers a failure of a value file.
+    /// Records a failure of a value file.
     fn noted(&mut self, done: Result<(), IoFailure>) -> Result<(), String> {
         done.map_err(|failure| {
             let reason = failure.reason().to_string();

@@ -96,7 +96,6 @@ pub(crate) struct Put<'a> {
 }
 
 impl State {
-    /// An empty state with all values in memory.
     #[cfg(test)]
     pub(crate) fn new() -> Self {
         Self::with(Values::default())

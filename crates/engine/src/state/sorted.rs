@@ -120,12 +120,12 @@ impl<T: Keyed> Sorted<T> {
     }
 
     /// Whether this array is small and can be merged with the next one.
-    pub(crate) fn may_take_in(&self, next: &Self) -> bool {
+    pub(crate) fn may_absorb(&self, next: &Self) -> bool {
         self.len() < LENGTH_MAX / 4 && self.len() + next.len() <= LENGTH_MAX / 2
     }
 
     /// Appends the items of the next array.
-    pub(crate) fn take_in(&mut self, next: Self) {
+    pub(crate) fn absorb(&mut self, next: Self) {
         self.items.extend(next.items);
         self.compute();
     }

@@ -1,4 +1,4 @@
-//! The member's role, and whether it accepts writes.
+//! The write gate: the member's role, and whether it accepts writes.
 
 use std::sync::atomic::Ordering;
 

@@ -46,8 +46,8 @@ impl<'a> Transaction<'a> {
             current.filter(|_| request.ignore_lease).map_or(request.lease, IndexRecord::lease);
         let needed = request.prev_kv || request.ignore_value;
         let previous = current.filter(|_| needed).map(|indexed| self.state.must_load(indexed));
-        let indexed = previous.as_ref();
-        let value = indexed.filter(|_| request.ignore_value).map_or(&*request.value, Record::value);
+        let old = previous.as_ref();
+        let value = old.filter(|_| request.ignore_value).map_or(&*request.value, Record::value);
         let put = Put {
             key: &request.key,
             value,

@@ -85,7 +85,7 @@ pub enum Outcome {
     Txn(TxnResult),
     /// Response to a compaction: the store's current revision.
     Compact { revision: Revision },
-    /// Response to a grant: the lease, its TTL after raising it to the minimum, the current revision.
+    /// Response to a grant: the lease, its TTL (at least the minimum), the current revision.
     LeaseGrant { id: LeaseId, ttl_s: i64, revision: Revision },
     /// Response to a revocation: the revision of its deletes, or the current one if it had no keys.
     LeaseRevoke { revision: Revision },

@@ -162,7 +162,6 @@ impl ValueFile {
         &*self.file
     }
 
-    /// Fills the buffer.
     pub(super) fn read(&self, offset: u32, buffer: &mut [u8]) -> io::Result<()> {
         let mut done = 0;
         while let Some(rest) = buffer.get_mut(done..).filter(|rest| !rest.is_empty()) {

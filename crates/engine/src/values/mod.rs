@@ -56,7 +56,7 @@ impl Usage {
     }
 }
 
-/// The part of the state that knows where values are. By default all are in memory.
+/// The value store. By default all values are in memory.
 #[derive(Debug, Default)]
 pub(crate) struct Values {
     /// Where the files are, also for a store that no longer writes any.
@@ -170,7 +170,7 @@ impl Values {
         self.output.as_ref().map_or(0, Output::unfinished)
     }
 
-    /// Another output, for copies. `None` if new values stay in memory.
+    /// A second writer, for copied values. `None` if new values stay in memory.
     fn other_output(&self) -> Option<Output> {
         let directory = self.directory.as_ref().filter(|_| self.output.is_some())?;
         Some(Output::new(Arc::clone(directory)))

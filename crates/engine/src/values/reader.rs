@@ -75,7 +75,7 @@ impl OpenFiles {
             return Ok(all.into_iter().map(IndexRecord::into_record).collect());
         }
         let mut records = Vec::with_capacity(all.len());
-        for run in all.chunk_by(follow_each_other) {
+        for run in all.chunk_by(are_adjacent) {
             self.load_run(run, &mut records).map_err(|failure| unreadable(&failure))?;
         }
         Ok(records)
@@ -144,7 +144,7 @@ impl OpenFiles {
 }
 
 /// Whether the message of `second` directly follows that of `first` in the same file.
-fn follow_each_other(first: &IndexRecord, second: &IndexRecord) -> bool {
+fn are_adjacent(first: &IndexRecord, second: &IndexRecord) -> bool {
     let (Some(first), Some(second)) = (first.pointer(), second.pointer()) else { return false };
     let end = u64::from(first.offset) + u64::from(first.length) + HEAD_BYTES as u64;
     first.file == second.file && u64::from(second.offset) == end

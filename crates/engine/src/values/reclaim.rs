@@ -64,8 +64,7 @@ impl References {
     ) -> Result<(), IoFailure> {
         let directory = core.state.read().values.directory.clone();
         self.0.retain(|checkpoint, _| checkpoints.contains(checkpoint));
-        // The files that a checkpoint of an earlier process refers to are unknown until it is
-        // removed.
+        // The files that a checkpoint of an earlier process needs are unknown.
         let are_known = checkpoints.iter().all(|checkpoint| self.0.contains_key(checkpoint));
         let Some(directory) = directory.filter(|_| are_known) else { return Ok(()) };
         directory.remove_unused(|number| self.0.values().any(|usage| usage.0.contains_key(&number)))

@@ -38,7 +38,7 @@ pub(crate) struct Hub {
 
 /// How far a watcher has read the history.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct HistoryCursor {
+pub(crate) struct Cursor {
     pub(crate) through: Revision,
     /// Generation of the state that was read.
     pub(crate) generation: u64,
@@ -102,7 +102,6 @@ impl Hub {
         swapped
     }
 
-    /// Adds a stream.
     pub(crate) fn open_stream(&self, outbox: &Arc<Outbox>) -> Result<StreamKey, Error> {
         let mut inner = self.inner.lock();
         if let Some(reason) = &inner.ended {
@@ -155,12 +154,7 @@ impl Hub {
 
     /// Makes a watcher synced that has read everything through `seen`. Returns `None` if it must
     /// read more history, because the hub is ahead or the next history may be gone.
-    pub(crate) fn join(
-        &self,
-        core: &Core,
-        watcher: Watcher<'_>,
-        seen: HistoryCursor,
-    ) -> Option<SlotKey> {
+    pub(crate) fn join(&self, core: &Core, watcher: Watcher<'_>, seen: Cursor) -> Option<SlotKey> {
         let mut inner = self.inner.lock();
         let none_before = self.synced.load(Ordering::SeqCst) == 0;
         let behind = !none_before && inner.cursor > seen.through;

@@ -1,4 +1,4 @@
-//! The events that a watcher wants.
+//! The event filter of a watcher.
 
 use super::api::{Event, WatchRejection, WatchRequest};
 use crate::error::Error;

@@ -1,4 +1,4 @@
-//! Sorting new changes by their watchers.
+//! Distributing new changes to their watchers.
 //!
 //! With a thousand watchers of one key, the work for each watcher determines the cost of a change.
 //! So a change is looked up once for each range, its event is created once for each kind of

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::api::{Notify, WatchId, WatchItem, WatchRejection, WatchRequest};
 use super::catch_up::{self, Batched};
-use super::hub::HistoryCursor;
+use super::hub::Cursor;
 use super::interest::Interest;
 use super::outbox::{Ended, Outbox, Taken, events_bytes};
 use super::synced::{self, SlotKey, StreamKey};
@@ -119,10 +119,10 @@ impl WatchStream {
         true
     }
 
-    /// Requests progress of one watcher, or of the whole stream with `None`. The response follows all
-    /// events that it covers. As in etcd there is no response if the stream has no watcher, or while
-    /// a requested one is behind or starts in the future. A waiting response is dropped when such a
-    /// watcher is created.
+    /// Requests progress of one watcher, or of the whole stream with `None`. The response follows
+    /// all events that it covers. As in etcd there is no response if the stream has no watcher, or
+    /// while a requested one is behind or starts in the future. A waiting response is dropped when
+    /// such a watcher is created.
     pub fn request_progress(&self, id: Option<WatchId>) {
         let control = self.control.lock();
         let asked = control.watchers.iter().filter(|(other, _)| id.is_none_or(|id| id == **other));
@@ -228,7 +228,7 @@ impl WatchStream {
             watcher.phase = Phase::Behind(Revision(through.0 + 1));
             if through >= revision {
                 let joining = self.joining(id, &watcher.interest);
-                let seen = HistoryCursor { through, generation };
+                let seen = Cursor { through, generation };
                 let slot = self.core.hub.join(&self.core, joining, seen);
                 watcher.phase = slot.map_or(watcher.phase, Phase::Synced);
             }
@@ -243,7 +243,6 @@ impl WatchStream {
     }
 }
 
-/// The limits of one stream.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
     pub(crate) watchers_max: usize,

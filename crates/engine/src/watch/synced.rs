@@ -53,7 +53,6 @@ pub(crate) struct Watcher<'a> {
     pub(crate) interest: &'a Arc<Interest>,
 }
 
-/// The key of an open stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct StreamKey(usize);
 
@@ -125,7 +124,7 @@ impl Synced {
     /// longer synced.
     pub(super) fn dispatch(&mut self, changes: &[Change], files: &OpenFiles) -> usize {
         self.matcher.settle();
-        let touched = self.share_out(changes, files);
+        let touched = self.distribute(changes, files);
         let mut left = Vec::new();
         for key in touched {
             let Some(stream) = self.streams.get_mut(key.0) else { continue };
@@ -147,7 +146,7 @@ impl Synced {
 
     /// Determines the events of each watcher. Returns the streams that receive any. A stream ends
     /// if a value for it cannot be read.
-    fn share_out(&mut self, changes: &[Change], files: &OpenFiles) -> Vec<StreamKey> {
+    fn distribute(&mut self, changes: &[Change], files: &OpenFiles) -> Vec<StreamKey> {
         let mut touched = Vec::new();
         for mut matched in pass::by_range(&self.matcher, changes) {
             for &at in matched.watchers {

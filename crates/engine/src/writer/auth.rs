@@ -14,7 +14,6 @@ use crate::types::{
     Command, DeleteRangeRequest, KeyRange, LeaseId, Operation, Outcome, PutRequest, TxnRequest,
 };
 
-/// Changes users and roles.
 pub(super) fn change(state: &mut State, request: &AuthRequest) -> ApplyResult {
     let changes = state.auth.applied().plan(request)?;
     let mut bytes = Vec::new();

@@ -65,7 +65,6 @@ enum Logged {
     Copy(CopiedFrame),
 }
 
-/// The result of one step.
 enum Step {
     Done(Result<Outcome, Error>),
     /// The slice ends here. The work continues in the next one.
@@ -169,7 +168,7 @@ impl Writer {
         Ok(go_on && log.buffered_bytes() < GROUP_LOG_BYTES)
     }
 
-    /// The part that changes the state.
+    /// Evaluates commands against the state, before they are logged.
     fn evaluate_some(
         &mut self,
         state: &mut State,
@@ -236,8 +235,8 @@ impl Writer {
                     Evaluated::Done(result, entry) => {
                         self.effects.note(work, entry.as_ref(), state);
                         if let Ok(outcome) = &result {
-                            let keys_gone = keys.saturating_sub(state.size.keys);
-                            self.effects.tally.note(work, outcome, entry.as_ref(), keys_gone);
+                            let keys_removed = keys.saturating_sub(state.size.keys);
+                            self.effects.tally.note(work, outcome, entry.as_ref(), keys_removed);
                         }
                         logged.extend(entry.map(Logged::Entry));
                         Step::Done(result)

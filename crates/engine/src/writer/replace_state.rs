@@ -57,7 +57,7 @@ impl Writer {
         let head = plan_head(install.purpose, &install.head, &published, term);
         let head = head.ok_or(InstallError::Moved)?;
         let mut ids = core.ids();
-        let mut before = LogBefore::IndexRecord;
+        let mut before = LogBefore::Kept;
         if let Purpose::Reseed { .. } = install.purpose {
             ids = StoreIds { cluster_id: install.cluster_id, ..ids };
             before = LogBefore::Removed;

@@ -7,7 +7,7 @@ use std::thread;
 
 use super::queue::Reply;
 use crate::error::Error;
-use crate::mailbox::{CommandResponse, Mailbox};
+use crate::mailbox::{Completion, Mailbox};
 use crate::types::Outcome;
 
 /// Responses in submission order.
@@ -29,13 +29,13 @@ impl PendingResponses {
         self.pending.len() as u64
     }
 
-    /// Delivers all responses, with one call for each mailbox. A panic in one mailbox does not affect
-    /// the others. The first panic is returned.
+    /// Delivers all responses, with one call for each mailbox. A panic in one mailbox does not
+    /// affect the others. The first panic is returned.
     pub(crate) fn deliver(&mut self) -> thread::Result<()> {
-        let mut groups: Vec<(Arc<dyn Mailbox>, Vec<CommandResponse>)> = Vec::new();
+        let mut groups: Vec<(Arc<dyn Mailbox>, Vec<Completion>)> = Vec::new();
         let mut group_of: HashMap<*const (), usize> = HashMap::new();
         for ((mailbox, ticket), result) in self.pending.drain(..) {
-            let response = CommandResponse { ticket, result };
+            let response = Completion { ticket, result };
             let group = *group_of.entry(Arc::as_ptr(&mailbox).cast()).or_insert(groups.len());
             match groups.get_mut(group) {
                 Some((_, responses)) => responses.push(response),

@@ -29,20 +29,20 @@ struct Operations {
 }
 
 impl Tally {
-    /// Counts a command or internal work. `keys_gone` is how many keys it removed.
+    /// Counts a command or internal work. `keys_removed` is how many keys it removed.
     pub(crate) fn note(
         &mut self,
         work: &Work,
         outcome: &Outcome,
         entry: Option<&Entry>,
-        keys_gone: usize,
+        keys_removed: usize,
     ) {
         let mut done = Operations::default();
         match outcome {
             Outcome::Put(_) => done.puts = 1,
             Outcome::DeleteRange(_) => done.deletes = 1,
             Outcome::Txn(result) => done.add(result),
-            _ => done.deletes = keys_ended(entry, keys_gone),
+            _ => done.deletes = keys_ended(entry, keys_removed),
         }
         self.add(done);
         if let Some(entry) = entry {
@@ -52,8 +52,8 @@ impl Tally {
     }
 
     /// Counts a frame of the primary's log. Only its effect is known, not the command.
-    pub(crate) fn note_copied(&mut self, entry: &Entry, keys_gone: usize) {
-        let deletes = keys_ended(Some(entry), keys_gone);
+    pub(crate) fn note_copied(&mut self, entry: &Entry, keys_removed: usize) {
+        let deletes = keys_ended(Some(entry), keys_removed);
         let mut done = Operations { deletes, ..Operations::default() };
         if let Entry::Write { records, .. } = entry {
             let deletes = records.iter().filter(|record| record.is_tombstone()).count();
@@ -107,8 +107,8 @@ impl Tally {
 }
 
 /// The number of keys that ended with a lease.
-fn keys_ended(entry: Option<&Entry>, keys_gone: usize) -> u64 {
-    if matches!(entry, Some(Entry::LeaseEnd { .. })) { keys_gone as u64 } else { 0 }
+fn keys_ended(entry: Option<&Entry>, keys_removed: usize) -> u64 {
+    if matches!(entry, Some(Entry::LeaseEnd { .. })) { keys_removed as u64 } else { 0 }
 }
 
 fn add(counter: &AtomicU64, count: u64) {

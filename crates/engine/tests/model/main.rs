@@ -1,7 +1,7 @@
 //! Random commands, executed by the engine and by a simple model.
 //!
-//! Every response is compared. After each step all readable data is compared too: all keys, at random
-//! revisions, the leases, the history of a new watcher and the events of a permanent one.
+//! Every response is compared. After each step all readable data is compared too: all keys, at
+//! random revisions, the leases, the history of a new watcher and the events of a permanent one.
 
 #[path = "../support/effort.rs"]
 mod effort;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use decube_engine::{
-    Command, CommandResponse, Compare, DeleteRangeRequest, Engine, KeyRange, Mailbox, Operation,
+    Command, Compare, Completion, DeleteRangeRequest, Engine, KeyRange, Mailbox, Operation,
     Options, Outcome, PutRequest, RangeRequest, Record, Revision, Storage, TxnRequest,
 };
 use parking_lot::{Condvar, Mutex};
@@ -91,7 +91,7 @@ pub(crate) fn keys(engine: &Engine, key: &str, end: &str) -> Vec<String> {
 /// Collects responses. It can block the writer in a delivery.
 #[derive(Default)]
 pub(crate) struct Collector {
-    batches: Mutex<Vec<Vec<CommandResponse>>>,
+    batches: Mutex<Vec<Vec<Completion>>>,
     held: Mutex<bool>,
     released: Condvar,
 }
@@ -112,13 +112,13 @@ impl Collector {
         batches.iter().map(|batch| batch.iter().map(|response| response.ticket).collect()).collect()
     }
 
-    pub(crate) fn responses(self: Arc<Self>) -> Vec<CommandResponse> {
+    pub(crate) fn responses(self: Arc<Self>) -> Vec<Completion> {
         std::mem::take(&mut *self.batches.lock()).into_iter().flatten().collect()
     }
 }
 
 impl Mailbox for Collector {
-    fn deliver(&self, responses: Vec<CommandResponse>) {
+    fn deliver(&self, responses: Vec<Completion>) {
         let mut held = self.held.lock();
         while *held {
             self.released.wait(&mut held);

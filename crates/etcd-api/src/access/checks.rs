@@ -1,4 +1,4 @@
-//! Applies the rules to calls on an embedded store.
+//! Applies the key protection rules to calls on an embedded store.
 //!
 //! Protection may begin while a request is executed. So a write is executed only if the protection
 //! is unchanged since its check, and a read is checked again after it.

@@ -68,13 +68,13 @@ impl<'a> Keys<'a> {
         }
     }
 
-    /// Whether one of them can be guarded. Pods are, once they can have containers.
+    /// Whether one of the keys can be guarded. Pods are, once they can have containers.
     pub(super) fn are_guarded(self, has_real_pods: bool) -> bool {
         let is_open = OPEN.iter().any(|prefix| self.are_within(prefix));
         self.overlap(ROOT) && !is_open && (has_real_pods || !self.are_within(PODS))
     }
 
-    /// Whether all of them begin with `prefix`, which is below [`ROOT`].
+    /// Whether all keys begin with `prefix`, which is below [`ROOT`].
     fn are_within(self, prefix: &[u8]) -> bool {
         let end = if self.range_end == FROM_KEY { AFTER_ROOT } else { self.range_end };
         let ends_in_time = end < prefix || end.starts_with(prefix) || is_end_of(prefix, end);

@@ -1,5 +1,5 @@
-//! Keeps clients from the keys of stored objects: identifies the caller, and applies the rules of
-//! [`Protection`].
+//! Denies clients access to the keys of stored objects: identifies the caller, and applies the
+//! rules of [`Protection`].
 //!
 //! The state on which the rules depend is a part of the data. So protection begins with the
 //! transaction that writes it, and a standby or a restored store has it as soon as it has the data

@@ -105,7 +105,7 @@ impl Protection {
         self.denies_lease_with(principal, KUBERNETES)
     }
 
-    /// Whether a key keeps the principal from ending, renewing or describing its lease.
+    /// Whether a key prevents the principal from ending, renewing or describing its lease.
     pub(crate) fn denies_lease_with(self, principal: Principal, key: &[u8]) -> bool {
         self.denial(principal, KeyAccess::Delete(Keys::single(key))).is_some()
     }

@@ -154,9 +154,9 @@ impl AsyncRead for Coalesced {
             if received.is_empty() || !inner.pings.may_be_http2() {
                 return Poll::Ready(Ok(()));
             }
-            let handed_on = inner.headers.receive(received)?;
-            buffer.set_filled(before + handed_on);
-            if handed_on > 0 {
+            let forwarded = inner.headers.receive(received)?;
+            buffer.set_filled(before + forwarded);
+            if forwarded > 0 {
                 return Poll::Ready(Ok(()));
             }
         }

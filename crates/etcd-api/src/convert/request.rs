@@ -59,7 +59,6 @@ fn sort_option(request: &pb::RangeRequest) -> Option<(SortOrder, SortTarget)> {
     Some((order, target))
 }
 
-/// Converts a put.
 pub(crate) fn put(request: pb::PutRequest) -> PutRequest {
     PutRequest {
         key: request.key,
@@ -71,7 +70,6 @@ pub(crate) fn put(request: pb::PutRequest) -> PutRequest {
     }
 }
 
-/// Converts a delete.
 pub(crate) fn delete_range(request: pb::DeleteRangeRequest) -> DeleteRangeRequest {
     DeleteRangeRequest {
         range: KeyRange { key: request.key, end: request.range_end },
@@ -79,7 +77,6 @@ pub(crate) fn delete_range(request: pb::DeleteRangeRequest) -> DeleteRangeReques
     }
 }
 
-/// A converted transaction.
 pub(crate) struct Transaction {
     pub(crate) request: TxnRequest,
     /// The first invalid operation has a bad sort option. It was replaced by [`Operation::Empty`],
@@ -89,7 +86,7 @@ pub(crate) struct Transaction {
 
 /// The error of the first invalid operation, in etcd's order.
 #[derive(Clone, Copy, PartialEq)]
-enum FirstFault {
+enum FirstError {
     Empty,
     BadSort,
 }
@@ -98,10 +95,10 @@ enum FirstFault {
 pub(crate) fn transaction(request: pb::TxnRequest) -> Transaction {
     let mut fault = None;
     let request = txn(request, &mut fault);
-    Transaction { request, empty_means_bad_sort: fault == Some(FirstFault::BadSort) }
+    Transaction { request, empty_means_bad_sort: fault == Some(FirstError::BadSort) }
 }
 
-fn txn(request: pb::TxnRequest, fault: &mut Option<FirstFault>) -> TxnRequest {
+fn txn(request: pb::TxnRequest, fault: &mut Option<FirstError>) -> TxnRequest {
     TxnRequest {
         compares: request.compare.into_iter().map(compare).collect(),
         success: request.success.into_iter().map(|op| operation(op, fault)).collect(),
@@ -110,12 +107,12 @@ fn txn(request: pb::TxnRequest, fault: &mut Option<FirstFault>) -> TxnRequest {
     }
 }
 
-fn operation(operation: pb::RequestOp, fault: &mut Option<FirstFault>) -> Operation {
+fn operation(operation: pb::RequestOp, fault: &mut Option<FirstError>) -> Operation {
     use pb::request_op::Request;
     match operation.request {
         Some(Request::RequestRange(request)) => range(request).map_or_else(
             |_bad_sort| {
-                fault.get_or_insert(FirstFault::BadSort);
+                fault.get_or_insert(FirstError::BadSort);
                 Operation::Empty
             },
             Operation::Range,
@@ -124,7 +121,7 @@ fn operation(operation: pb::RequestOp, fault: &mut Option<FirstFault>) -> Operat
         Some(Request::RequestDeleteRange(request)) => Operation::DeleteRange(delete_range(request)),
         Some(Request::RequestTxn(request)) => Operation::Txn(txn(request, fault)),
         None => {
-            fault.get_or_insert(FirstFault::Empty);
+            fault.get_or_insert(FirstError::Empty);
             Operation::Empty
         }
     }

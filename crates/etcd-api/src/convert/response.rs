@@ -112,7 +112,6 @@ fn inner_header(revision: Revision) -> Option<pb::ResponseHeader> {
     Some(pb::ResponseHeader { revision: revision.0, ..Default::default() })
 }
 
-/// Converts the result of a read.
 pub(crate) fn range_reply(
     header: Option<pb::ResponseHeader>,
     result: RangeResult,
@@ -126,12 +125,10 @@ pub(crate) fn range_reply(
     }
 }
 
-/// Converts the result of a put.
 pub(crate) fn put_reply(header: Option<pb::ResponseHeader>, result: PutResult) -> pb::PutResponse {
     pb::PutResponse { header, prev_kv: result.previous.map(KeyValue::whole) }
 }
 
-/// Converts the result of a delete.
 pub(crate) fn delete_range_reply(
     header: Option<pb::ResponseHeader>,
     result: DeleteRangeResult,
@@ -143,7 +140,6 @@ pub(crate) fn delete_range_reply(
     }
 }
 
-/// Converts one event.
 pub(crate) fn event(event: Event) -> mvccpb::Event {
     let prev_kv = event.previous.map(KeyValue::whole);
     if event.record.is_tombstone() {

@@ -43,7 +43,6 @@ pub(crate) struct Link {
     connection: Mutex<Option<Connection>>,
 }
 
-/// An open connection.
 #[derive(Clone)]
 pub(crate) struct Connection {
     address: String,

@@ -11,7 +11,7 @@ use crate::access::Reach;
 use crate::convert;
 use crate::grpc::{self, Method, ReplyBody, RequestBody};
 use crate::metrics::{Call, OpenStream};
-use crate::router::name_product;
+use crate::router::add_version;
 use crate::service::{
     check_stream, health_check, health_list, in_chunks, is_key_not_found, mismatched,
 };
@@ -66,7 +66,7 @@ impl FrontRouter {
             Method::Status => {
                 let status = async |_: pb::StatusRequest| self.status().await;
                 let mut response = self.call(method, body, status).await;
-                name_product(&mut response, &self.options.product_version);
+                add_version(&mut response, &self.options.product_version);
                 response
             }
             Method::Alarm => self.call(method, body, async |r| self.alarm(r, guard).await).await,

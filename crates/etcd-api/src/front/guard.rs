@@ -1,4 +1,4 @@
-//! Keeps clients from the keys of stored objects, as `access` does for an embedded store.
+//! Denies clients access to the keys of stored objects, like `access` for an embedded store.
 //!
 //! The servers of a store share a secret, which the storage cluster holds outside of the keys that
 //! clients can name. Calls that show it, and those of administrators, may use all keys.

@@ -38,7 +38,6 @@ use crate::status;
 use crate::wire::etcdserverpb::ResponseHeader;
 use crate::worker::Worker;
 
-/// One worker's services.
 pub(crate) struct FrontRouter {
     front: Arc<FrontEnd>,
     options: Arc<ServeOptions>,
@@ -81,7 +80,7 @@ impl FrontRouter {
         Call { counters: &self.counters, method }
     }
 
-    async fn carry_out(
+    async fn dispatch(
         self: Arc<Self>,
         method: Method,
         request: Request<RequestBody>,
@@ -169,7 +168,7 @@ impl Handler for FrontRouter {
         let name = name.cloned();
         Box::pin(async move {
             let counters = Arc::clone(&router.counters);
-            let pending = router.carry_out(method, request, name);
+            let pending = router.dispatch(method, request, name);
             let response = match limit {
                 Ok(Some(limit)) if method.kind() == "unary" => {
                     let reply = timeout(limit, pending).await;

@@ -36,7 +36,7 @@ pub(super) async fn renew(
     open: OpenStream,
 ) -> Response<ReplyBody> {
     let mut requests = Messages::new(body, Arc::clone(&router.limits));
-    let has_request = requests.is_under_way();
+    let has_request = requests.has_started();
     let requests = requests.stream();
     let renewals = Renewals {
         router: Arc::clone(router),

@@ -88,7 +88,7 @@ impl FrontEndServer {
         let (stopping, stop) = watch::channel(false);
         let writing = {
             let _runtime = runtime.enter();
-            front.take_part(address, stop)
+            front.campaign(address, stop)
         };
         Ok(Self { port, front, stopping, running: Mutex::new(Some((runtime, writing))) })
     }

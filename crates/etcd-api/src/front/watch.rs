@@ -89,7 +89,6 @@ enum Next {
 }
 
 impl Stream {
-    /// The next piece of data.
     async fn next(&mut self) -> Result<Bytes, Status> {
         while self.outgoing.is_empty() {
             let requests = &mut self.requests;

@@ -1,8 +1,8 @@
 //! etcd's JSON gateway, below `/v3/`: the same calls as over gRPC, with JSON instead of protobuf.
 //!
 //! A request becomes a gRPC call of the same router, so that limits, metrics, access control and
-//! forwarding apply to it without code of their own. Its response is converted back. Streams have one
-//! JSON object per line.
+//! forwarding apply to it without code of their own. Its response is converted back. Streams have
+//! one JSON object per line.
 
 mod call;
 mod json;

@@ -21,7 +21,6 @@ pub(super) struct Object {
     list: Option<u32>,
 }
 
-/// The value of a field.
 enum Value<'a> {
     Number(u64),
     Bytes(&'a [u8]),

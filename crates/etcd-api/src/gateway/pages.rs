@@ -1,4 +1,4 @@
-//! Keeps web pages from the store.
+//! Rejects cross-origin requests from web pages.
 //!
 //! A browser sends a request to this port for any page that it shows. On loopback, it may even take
 //! the port for the page's own site, if the page's name resolves to 127.0.0.1 (DNS rebinding). It

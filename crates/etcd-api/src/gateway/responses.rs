@@ -1,7 +1,7 @@
 //! Converts the responses of a gRPC call to JSON.
 //!
-//! A long response is written while it is read, so that a list of any length takes the memory of one
-//! key and one piece, as over gRPC.
+//! A long response is written while it is read, so that a list of any length takes the memory of
+//! one key and one piece, as over gRPC.
 
 use bytes::{Buf, Bytes, BytesMut};
 use futures_util::stream::unfold;
@@ -97,8 +97,8 @@ impl JsonResponses {
         })))
     }
 
-    /// The next response of a stream as a line; `None`: the call has succeeded. The line of an error
-    /// is the last one.
+    /// The next response of a stream as a line; `None`: the call has succeeded. The line of an
+    /// error is the last one.
     async fn line(&mut self) -> Result<Option<Vec<u8>>, (Vec<u8>, Code)> {
         let mut line = br#"{"result":"#.to_vec();
         loop {

@@ -82,7 +82,6 @@ pub(super) fn find(path: &str) -> Option<MethodDescriptor> {
     method_of(service, method)
 }
 
-/// All methods of the gateway.
 #[cfg(test)]
 pub(super) fn all() -> impl Iterator<Item = MethodDescriptor> {
     ROUTES.iter().filter_map(|(_, service, method)| method_of(service, method))

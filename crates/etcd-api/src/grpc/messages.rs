@@ -39,7 +39,7 @@ where
     }
 
     /// Whether data or the end of the body has arrived, without waiting.
-    pub(crate) fn is_under_way(&mut self) -> bool {
+    pub(crate) fn has_started(&mut self) -> bool {
         self.wait_for_data().now_or_never().is_some()
     }
 
@@ -58,7 +58,6 @@ where
         Ok(Some(if compressed == 0 { message } else { self.limits.inflate(&message)? }))
     }
 
-    /// Converts to a stream.
     pub(crate) fn stream(self) -> MessageStream
     where
         B: Send + 'static,

@@ -23,12 +23,10 @@ macro_rules! methods {
                 match self { $(Self::$method => $kind,)* }
             }
 
-            /// The service's full name.
             pub(crate) fn service(self) -> &'static str {
                 match self { $(Self::$method => $service,)* }
             }
 
-            /// The method's own name.
             pub(crate) fn name(self) -> &'static str {
                 match self { $(Self::$method => $name,)* }
             }
@@ -38,7 +36,7 @@ macro_rules! methods {
 
 impl Method {
     /// Whether it belongs to the service of users and roles.
-    pub(crate) fn is_about_users(self) -> bool {
+    pub(crate) fn is_auth_method(self) -> bool {
         self.service() == "etcdserverpb.Auth"
     }
 

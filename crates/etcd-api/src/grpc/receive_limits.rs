@@ -15,7 +15,6 @@ use tonic::Status;
 use super::gzip;
 use crate::status;
 
-/// The limits of one worker.
 #[derive(Debug)]
 pub(crate) struct ReceiveLimits {
     /// Size limit of one message.

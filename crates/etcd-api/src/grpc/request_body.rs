@@ -8,7 +8,6 @@ use http_body::{Body, Frame, SizeHint};
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 
-/// A request body with gRPC messages.
 pub(crate) enum RequestBody {
     /// As the client sent it.
     Received(Incoming),

@@ -20,7 +20,6 @@ use crate::{ETCD_CLUSTER_VERSION, ETCD_VERSION};
 const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
 const JSON: &str = "application/json";
 
-/// The pages of one worker.
 pub(crate) struct Pages {
     store: Arc<Store>,
     shared: Shared,
@@ -107,7 +106,6 @@ fn text(
     response
 }
 
-/// A JSON string literal.
 fn json_string(text: &str) -> String {
     let mut literal = String::from('"');
     for character in text.chars() {

@@ -19,7 +19,6 @@ use crate::grpc::Method;
 /// Number of gRPC codes, 0 to 16.
 const CODES: usize = 17;
 
-/// One worker's counters.
 #[derive(Default)]
 pub(crate) struct Counters {
     methods: Methods,
@@ -75,13 +74,11 @@ pub(crate) struct Call<'a> {
 }
 
 impl Call<'_> {
-    /// Counts a received message.
     pub(crate) fn received(self, bytes: usize) {
         self.counters.received_bytes.add(bytes as u64);
         self.counters.count_message(self.method, Direction::Received);
     }
 
-    /// Counts a sent message.
     pub(crate) fn sent(self, bytes: usize) {
         self.counters.sent_bytes.add(bytes as u64);
         self.counters.count_message(self.method, Direction::Sent);

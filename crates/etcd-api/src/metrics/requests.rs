@@ -41,7 +41,6 @@ impl RequestKind {
     }
 }
 
-/// The latencies of one worker.
 pub(crate) struct RequestTimes {
     /// Latencies until the response, of failed and of successful requests.
     requests: [[Histogram<14>; 2]; 2 + CommandKind::ALL.len()],

@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Code, Status};
 
 use self::reflection::Reflection;
-pub(crate) use self::unary::name_product;
+pub(crate) use self::unary::add_version;
 use crate::access::Caller;
 use crate::auth::Users;
 use crate::forward::{self, Forwarder};
@@ -51,7 +51,6 @@ pub(crate) trait Handler: Send + Sync + 'static {
     ) -> ResponseFuture;
 }
 
-/// One worker's services.
 pub(crate) struct Router {
     store: Arc<Store>,
     counters: Arc<Counters>,
@@ -111,7 +110,7 @@ impl Router {
         grpc::error_response(rejected)
     }
 
-    fn carry_out(
+    fn dispatch(
         self: &Arc<Self>,
         method: Method,
         request: Request<RequestBody>,
@@ -244,9 +243,9 @@ impl Handler for Router {
             caller.read_credentials(request.headers());
         }
         match deadline::timeout(request.headers()) {
-            Ok(None) => self.carry_out(method, request, caller),
+            Ok(None) => self.dispatch(method, request, caller),
             Ok(Some(client_timeout)) => {
-                let pending = self.carry_out(method, request, caller);
+                let pending = self.dispatch(method, request, caller);
                 self.respond_within(client_timeout, method, pending)
             }
             Err(rejected) => Box::pin(ready(Ok(self.reject(method, rejected)))),

@@ -22,7 +22,7 @@ use crate::wire::health;
 const VERSION_HEADER: HeaderName = HeaderName::from_static("decube-version");
 
 /// Adds the product's version as a header; the message has the etcd API's version.
-pub(crate) fn name_product<B>(response: &mut Response<B>, version: &str) {
+pub(crate) fn add_version<B>(response: &mut Response<B>, version: &str) {
     if let Ok(version) = HeaderValue::from_str(version) {
         response.headers_mut().insert(VERSION_HEADER, version);
     }
@@ -142,7 +142,7 @@ impl Router {
             Method::Status => {
                 let handler = async |_: pb::StatusRequest| Ok(service::member_status(store));
                 let mut response = self.call(method, body, handler).await;
-                name_product(&mut response, &store.options.product_version);
+                add_version(&mut response, &store.options.product_version);
                 response
             }
             Method::Defragment => {
@@ -160,7 +160,7 @@ impl Router {
                 let handler = async |_: health::HealthListRequest| Ok(service::health_list());
                 self.call(method, body, handler).await
             }
-            _ if method.is_about_users() => self.auth(method, body, store).await,
+            _ if method.is_auth_method() => self.auth(method, body, store).await,
             _ => self.coordinate(store, method, body, caller).await,
         }
     }

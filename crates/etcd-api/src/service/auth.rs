@@ -105,7 +105,6 @@ pub(crate) fn user_get(
     Ok(pb::AuthUserGetResponse { header: current(store), roles: user.roles.clone() })
 }
 
-/// The names of all users.
 pub(crate) fn user_list(store: &Store) -> Result<pb::AuthUserListResponse, Status> {
     store.check_root()?;
     let users = store.engine.auth().users().map(|user| user.name.clone()).collect();
@@ -132,7 +131,6 @@ pub(crate) fn role_get(
     Ok(pb::AuthRoleGetResponse { header: current(store), perm })
 }
 
-/// The names of all roles.
 pub(crate) fn role_list(store: &Store) -> Result<pb::AuthRoleListResponse, Status> {
     store.check_root()?;
     let roles = store.engine.auth().roles().map(|role| role.name.clone()).collect();

@@ -29,7 +29,6 @@ pub(crate) fn health_check(
     }
 }
 
-/// The health of all services.
 pub(crate) fn health_list() -> pb::HealthListResponse {
     let server = (SERVER.to_owned(), response(health_of(SERVER)));
     pb::HealthListResponse { statuses: HashMap::from([server]) }

@@ -41,7 +41,7 @@ impl Renewals {
 
     /// The response, which ends when the client or the server ends it.
     pub(crate) async fn respond(mut self) -> Response<ReplyBody> {
-        if self.requests.is_under_way() {
+        if self.requests.has_started() {
             grpc::replies_response_with_first(self.responses()).await
         } else {
             grpc::replies_response(self.responses())

@@ -19,7 +19,6 @@ pub(crate) fn range(store: &Store, request: pb::RangeRequest) -> Result<pb::Rang
     Ok(convert::range_reply(store.header(result.revision), result, keys))
 }
 
-/// Writes one key.
 pub(crate) async fn put(store: &Store, request: pb::PutRequest) -> Result<pb::PutResponse, Status> {
     store.check_size(&request)?;
     match store.execute(Command::Put(convert::put(request))).await? {
@@ -28,7 +27,6 @@ pub(crate) async fn put(store: &Store, request: pb::PutRequest) -> Result<pb::Pu
     }
 }
 
-/// Deletes a range of keys.
 pub(crate) async fn delete_range(
     store: &Store,
     request: pb::DeleteRangeRequest,

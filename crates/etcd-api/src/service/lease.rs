@@ -8,7 +8,6 @@ use crate::status;
 use crate::store::Store;
 use crate::wire::etcdserverpb as pb;
 
-/// Creates a lease.
 pub(crate) async fn lease_grant(
     store: &Store,
     request: pb::LeaseGrantRequest,

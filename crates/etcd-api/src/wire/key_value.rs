@@ -1,7 +1,7 @@
 //! `mvccpb.KeyValue`, as a view of a stored record.
 //!
-//! A record contains its version already encoded as this message, so that a response only copies it.
-//! Only the shortened forms are encoded field by field.
+//! A record contains its version already encoded as this message, so that a response only copies
+//! it. Only the shortened forms are encoded field by field.
 
 use std::hash::{Hash, Hasher};
 

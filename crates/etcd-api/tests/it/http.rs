@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::sync::Arc;
 use std::time::Duration;
 
-use decube_engine::{Alarm, AlarmKind, Command, CommandResponse, Error, Mailbox};
+use decube_engine::{Alarm, AlarmKind, Command, Completion, Error, Mailbox};
 
 use crate::served::{Served, serve};
 
@@ -69,7 +69,7 @@ async fn an_alarm_is_unhealthy_unless_it_is_excluded() {
 struct Panics;
 
 impl Mailbox for Panics {
-    fn deliver(&self, _: Vec<CommandResponse>) {
+    fn deliver(&self, _: Vec<Completion>) {
         panic!("this test stops the writer");
     }
 }

@@ -1,4 +1,4 @@
-//! The port of a standby. Values show whether a response comes from the standby or from its primary.
+//! The port of a standby. Values show whether a response comes from it or from its primary.
 
 use std::convert::Infallible;
 use std::io::{self, Write as _};

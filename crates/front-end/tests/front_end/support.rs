@@ -99,7 +99,7 @@ impl Server {
         let shared = Arc::<Link>::clone(&link);
         let front = Arc::new(FrontEnd::open(shared, options).await.unwrap());
         let (stop, stopped) = watch::channel(false);
-        let part = front.take_part(address.to_owned(), stopped);
+        let part = front.campaign(address.to_owned(), stopped);
         Self { front, link, stop, part }
     }
 

@@ -74,7 +74,7 @@ fn index(address: &str) -> Option<usize> {
 impl Simulator {
     /// Starts members that join the first.
     pub(crate) fn new(seed: u64, count: usize) -> Self {
-        let mut simulator = Self {
+        let mut sim = Self {
             now: Duration::from_secs(1_000),
             loss: 0.0,
             apart: BTreeSet::new(),
@@ -87,10 +87,10 @@ impl Simulator {
             random: SmallRng::seed_from_u64(seed),
         };
         for member in 0..count {
-            simulator.start(member, &format!("card {member}"));
-            simulator.join(member, &[0]);
+            sim.start(member, &format!("card {member}"));
+            sim.join(member, &[0]);
         }
-        simulator
+        sim
     }
 
     /// Starts a process of a member. An earlier one ends without notice.

@@ -1,4 +1,4 @@
-//! Limits of repeated calls.
+//! Retry limits.
 
 use std::fmt::Display;
 use std::time::Duration;

@@ -3,7 +3,6 @@
 
 const GROUP_BYTES: usize = 8;
 
-/// Encodes a key.
 pub(super) fn encode(key: &[u8]) -> Vec<u8> {
     let mut encoded = Vec::with_capacity((key.len() / GROUP_BYTES + 1) * (GROUP_BYTES + 1));
     let mut rest = key;

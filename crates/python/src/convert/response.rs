@@ -1,8 +1,8 @@
 //! Converts the engine's responses to Python's tuples (see `_native.pyi`).
 
 use decube_engine::{
-    CommandResponse, DeleteRangeResult, Event, OperationResult, Outcome, PutResult, RangeResult,
-    Record, TxnResult,
+    Completion, DeleteRangeResult, Event, OperationResult, Outcome, PutResult, RangeResult, Record,
+    TxnResult,
 };
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyList, PyTuple};
@@ -13,7 +13,7 @@ use crate::errors;
 /// Responses by ticket. A rejected command has an exception object.
 pub(crate) fn responses(
     py: Python<'_>,
-    responses: Vec<CommandResponse>,
+    responses: Vec<Completion>,
     request_bytes_max: usize,
 ) -> PyResult<Bound<'_, PyList>> {
     let list = PyList::empty(py);
@@ -76,7 +76,6 @@ fn operation_result(py: Python<'_>, result: OperationResult) -> PyResult<Bound<'
     }
 }
 
-/// Converts records.
 pub(crate) fn key_values<'py>(py: Python<'py>, records: &[Record]) -> PyResult<Bound<'py, PyList>> {
     let list = PyList::empty(py);
     for record in records {
@@ -98,7 +97,6 @@ pub(crate) fn key_value<'py>(py: Python<'py>, record: &Record) -> PyResult<Bound
         .into_pyobject(py)
 }
 
-/// Converts an event.
 pub(crate) fn event<'py>(py: Python<'py>, event: &Event) -> PyResult<Bound<'py, PyTuple>> {
     let previous = event.previous.as_ref().map(|record| key_value(py, record)).transpose()?;
     (key_value(py, &event.record)?, event.record.is_tombstone(), previous).into_pyobject(py)

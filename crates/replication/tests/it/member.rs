@@ -21,7 +21,7 @@ use crate::link::Link;
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The interval between two checks of a condition.
-const LOOK_AGAIN: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 pub(crate) struct Member {
     pub(crate) name: &'static str,
@@ -199,12 +199,12 @@ pub(crate) fn running_pair(seed: u64) -> (Member, Member) {
 /// Waits until a condition holds.
 pub(crate) fn wait_until(what: &str, members: &[&Member], mut so: impl FnMut() -> bool) {
     let (_sender, notifications) = channel::<()>();
-    let looks = PATIENCE.as_millis() / LOOK_AGAIN.as_millis();
+    let looks = PATIENCE.as_millis() / POLL_INTERVAL.as_millis();
     for _ in 0..looks {
         if so() {
             return;
         }
-        let _ = notifications.recv_timeout(LOOK_AGAIN);
+        let _ = notifications.recv_timeout(POLL_INTERVAL);
     }
     let states: Vec<_> = members.iter().map(|member| (member.name, member.status())).collect();
     panic!("never: {what}; {states:#?}");

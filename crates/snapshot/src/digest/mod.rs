@@ -14,7 +14,6 @@ use stream::Stream;
 
 const BLOCK_BYTES: usize = 64;
 
-/// A block of SHA-256.
 type Block = [u8; BLOCK_BYTES];
 
 /// The state of SHA-256 between two blocks.

@@ -1267,7 +1267,7 @@ class ReplicateStateRequest(_message.Message):
     peer_address: _builtins.str
     """of the sender"""
     term: _builtins.int
-    """of the sender; refused if lower than the standby's, 0 is not checked"""
+    """of the sender; rejected if lower than the standby's, 0 is not checked"""
     token: _builtins.str
     @_builtins.property
     def entries(self) -> _containers.RepeatedCompositeFieldContainer[Global___StateEntry]: ...
@@ -1300,7 +1300,7 @@ class ReplicateStateResponse(_message.Message):
     success: _builtins.bool
     error: _builtins.str
     applied_revision: _builtins.int
-    """current revision of the standby, also after a refusal"""
+    """current revision of the standby, also after a rejection"""
     error_code: _builtins.str
     """conflict, invalid, not_found"""
     wanted_revision: _builtins.int
@@ -1420,7 +1420,7 @@ class GetReplicationStatusResponse(_message.Message):
     copied_at: _builtins.int
     """time of a standby's data, in seconds since the Unix epoch; 0: not known"""
     conflict: _builtins.str
-    """why this server and another primary refuse each other"""
+    """why this server and another primary reject each other"""
     @_builtins.property
     def peers(self) -> _containers.RepeatedCompositeFieldContainer[Global___PeerStatus]: ...
     @_builtins.property

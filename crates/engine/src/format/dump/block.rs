@@ -68,8 +68,7 @@ pub(crate) struct BlockReader {
     ended: bool,
 }
 
-/// The result of looking for a block.
-enum ScanResult {
+enum Scan {
     /// A complete block of this length, which was passed on.
     Block { bytes: usize },
     /// An incomplete block that needs at least this many more bytes.
@@ -89,8 +88,8 @@ impl BlockReader {
         while !self.buffer.is_empty() {
             let mut buffer = std::mem::take(&mut self.buffer);
             match self.next_block(&buffer, take)? {
-                ScanResult::Block { .. } => buffer.clear(),
-                ScanResult::Missing { bytes } => {
+                Scan::Block { .. } => buffer.clear(),
+                Scan::Missing { bytes } => {
                     let (more, after) = rest.split_at(bytes.min(rest.len()));
                     buffer.extend_from_slice(more);
                     rest = after;
@@ -102,7 +101,7 @@ impl BlockReader {
             }
             self.buffer = buffer;
         }
-        while let ScanResult::Block { bytes } = self.next_block(rest, take)? {
+        while let Scan::Block { bytes } = self.next_block(rest, take)? {
             rest = rest.get(bytes..).unwrap_or_default();
         }
         self.buffer.extend_from_slice(rest);
@@ -115,12 +114,8 @@ impl BlockReader {
     }
 
     /// Passes on the block that starts here if it is complete.
-    fn next_block(
-        &mut self,
-        bytes: &[u8],
-        take: &mut TakeBlock<'_>,
-    ) -> Result<ScanResult, DumpError> {
-        let missing = |length: usize| ScanResult::Missing { bytes: length - bytes.len() };
+    fn next_block(&mut self, bytes: &[u8], take: &mut TakeBlock<'_>) -> Result<Scan, DumpError> {
+        let missing = |length: usize| Scan::Missing { bytes: length - bytes.len() };
         if bytes.is_empty() {
             return Ok(missing(BLOCK_HEADER_BYTES));
         }
@@ -152,7 +147,7 @@ impl BlockReader {
         self.items += u64::from(header.items);
         self.blocks += 1;
         self.offset += length as u64;
-        Ok(ScanResult::Block { bytes: length })
+        Ok(Scan::Block { bytes: length })
     }
 
     fn damaged(&self, reason: &str) -> DumpError {

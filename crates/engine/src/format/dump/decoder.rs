@@ -66,8 +66,8 @@ impl DumpDecoder {
         Self::default()
     }
 
-    /// Creates a decoder that reuses known records. A dump usually contains mostly records that the
-    /// store already has.
+    /// Creates a decoder that reuses records in memory. A dump usually contains mostly records that
+    /// the store already has.
     pub(crate) fn sharing_with(shared: Arc<dyn SharedRecords>) -> Self {
         Self { shared: Some(shared), ..Self::default() }
     }
@@ -113,7 +113,7 @@ impl DumpDecoder {
                 decode_slice(&mut payload, count, shared.as_deref(), &mut slice)?;
                 for item in slice.drain(..) {
                     order.check(&item)?;
-                    if !*allows_pointers && is_elsewhere(&item) {
+                    if !*allows_pointers && has_pointer(&item) {
                         return Err("its values are in other files".into());
                     }
                     take(item)?;
@@ -166,7 +166,7 @@ impl fmt::Debug for DumpDecoder {
     }
 }
 
-/// Decodes `count` items. The lock of the known records is released before the items are passed on.
+/// Decodes `count` items. The shared records are unlocked before the items are passed on.
 fn decode_slice(
     payload: &mut &[u8],
     count: u32,
@@ -185,8 +185,8 @@ fn decode_slice(
     }
 }
 
-/// Whether the item is a record without its value.
-fn is_elsewhere(item: &DumpItem) -> bool {
+/// Whether the item is a record whose value is in a value file.
+fn has_pointer(item: &DumpItem) -> bool {
     matches!(item, DumpItem::Record(record) if record.pointer().is_some())
 }
 

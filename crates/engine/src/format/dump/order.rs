@@ -85,7 +85,7 @@ impl ItemOrder {
         if revision.0 < 1 || revision > head.revision || record.key().is_empty() {
             return Err(format!("{record:?} does not fit revision {}", head.revision.0));
         }
-        if !record.is_tombstone() && !has_a_past(record) {
+        if !record.is_tombstone() && !is_plausible(record) {
             return Err(format!("{record:?} has impossible revisions or versions"));
         }
         let in_order = |before: &Record| match before.key().cmp(record.key()) {
@@ -101,9 +101,9 @@ impl ItemOrder {
     }
 }
 
-/// Whether a put was created no later than it was written, and its version leaves room for many
-/// more.
-fn has_a_past(record: &Record) -> bool {
+/// Whether a put's key was created no later than it was written, and its version leaves room for
+/// many more.
+fn is_plausible(record: &Record) -> bool {
     (1..=record.mod_revision().0).contains(&record.create_revision().0)
         && (1..=NUMBER_MAX).contains(&record.version())
 }

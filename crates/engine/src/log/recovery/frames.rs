@@ -80,7 +80,7 @@ impl Recovery<'_> {
             return Err(OpenError::corrupt(&segment.path, end, &reason));
         }
         let salt = segment.header.salt;
-        let judged = tail::judge(&mut reader.window, salt, end, expected);
+        let judged = tail::classify(&mut reader.window, salt, end, expected);
         let tail = judged.named("read", &segment.path)?;
         match &tail {
             Tail::Damaged(reason) => return Err(OpenError::corrupt(&segment.path, end, reason)),

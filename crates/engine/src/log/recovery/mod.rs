@@ -146,7 +146,6 @@ fn find_ids(
     Err(OpenError::corrupt(&dirs.ids_path(), 0, "the file is missing"))
 }
 
-/// The recovery of an existing store.
 struct Recovery<'a> {
     options: &'a Options,
     dirs: &'a Directories,

@@ -1,5 +1,5 @@
-//! The model: for each key, the list of its changes. Responses are text, which is easy to compare and
-//! to read in a failure.
+//! The model: for each key, the list of its changes. Responses are text, which is easy to compare
+//! and to read in a failure.
 
 mod transactions;
 

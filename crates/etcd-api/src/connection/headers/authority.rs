@@ -12,7 +12,7 @@
 
 use http::uri::Authority;
 
-use super::block::{SearchResult, find_authority};
+use super::block::{Search, find_authority};
 use super::huffman;
 use crate::connection::frames::{FrameHead, PADDED, WITH_PRIORITY};
 
@@ -24,14 +24,14 @@ pub(super) fn fix_authority(head: FrameHead, payload: &mut [u8]) -> bool {
     let is_whole = payload.len() >= head.payload_bytes as usize;
     let Some(fragment) = fragment(head, payload) else { return is_whole };
     match find_authority(fragment) {
-        SearchResult::Authority(literal) => {
+        Search::Authority(literal) => {
             if let Some(value) = fragment.get_mut(literal.at) {
                 replace(value, literal.is_huffman);
             }
             true
         }
-        SearchResult::Nothing => true,
-        SearchResult::Cut => is_whole,
+        Search::Nothing => true,
+        Search::Cut => is_whole,
     }
 }
 

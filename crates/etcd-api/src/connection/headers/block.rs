@@ -18,9 +18,8 @@ const AUTHORITY_INDEX: usize = 1;
 /// Limit for the bytes of a number after the first; no length needs more.
 const NUMBER_BYTES_MAX: usize = 4;
 
-/// The result of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum SearchResult {
+pub(super) enum Search {
     /// The value of `:authority`, as a literal.
     Authority(Literal),
     /// There is none, or the block is invalid.
@@ -38,16 +37,16 @@ pub(super) struct Literal {
 }
 
 /// Searches the first fields of a block.
-pub(super) fn find_authority(block: &[u8]) -> SearchResult {
+pub(super) fn find_authority(block: &[u8]) -> Search {
     let mut walk = Walk { block, at: 0 };
     for _ in 0..LOOKED_AT_MAX {
         match walk.next() {
             Ok(None) => {}
-            Ok(Some(value)) => return SearchResult::Authority(value),
+            Ok(Some(value)) => return Search::Authority(value),
             Err(end) => return end,
         }
     }
-    SearchResult::Nothing
+    Search::Nothing
 }
 
 struct Walk<'a> {
@@ -57,9 +56,9 @@ struct Walk<'a> {
 
 impl Walk<'_> {
     /// Reads one field, and returns its value if it is `:authority`.
-    fn next(&mut self) -> Result<Option<Literal>, SearchResult> {
+    fn next(&mut self) -> Result<Option<Literal>, Search> {
         let prefix_bits = match self.block.get(self.at) {
-            None => return Err(SearchResult::Cut),
+            None => return Err(Search::Cut),
             // An indexed field: name and value are in a table.
             Some(0x80..) => {
                 self.number(7)?;
@@ -95,7 +94,7 @@ impl Walk<'_> {
     }
 
     /// Reads a number that begins in the last bits of a byte (section 5.1).
-    fn number(&mut self, prefix_bits: u32) -> Result<usize, SearchResult> {
+    fn number(&mut self, prefix_bits: u32) -> Result<usize, Search> {
         let prefix_max = (1 << prefix_bits) - 1;
         let mut number = usize::from(self.byte()?) & prefix_max;
         if number < prefix_max {
@@ -108,23 +107,23 @@ impl Walk<'_> {
                 return Ok(number);
             }
         }
-        Err(SearchResult::Nothing)
+        Err(Search::Nothing)
     }
 
     /// Reads a string (section 5.2).
-    fn string(&mut self) -> Result<Literal, SearchResult> {
+    fn string(&mut self) -> Result<Literal, Search> {
         let is_huffman = self.block.get(self.at).is_some_and(|byte| *byte >= 0x80);
         let length = self.number(7)?;
         let at = self.at..self.at + length;
         if at.end > self.block.len() {
-            return Err(SearchResult::Cut);
+            return Err(Search::Cut);
         }
         self.at = at.end;
         Ok(Literal { at, is_huffman })
     }
 
-    fn byte(&mut self) -> Result<u8, SearchResult> {
-        let byte = self.block.get(self.at).copied().ok_or(SearchResult::Cut)?;
+    fn byte(&mut self) -> Result<u8, Search> {
+        let byte = self.block.get(self.at).copied().ok_or(Search::Cut)?;
         self.at += 1;
         Ok(byte)
     }
@@ -138,13 +137,11 @@ mod tests {
     use super::*;
 
     fn check(block: &[u8], value: &[u8]) {
-        let SearchResult::Authority(found) = find_authority(block) else {
-            panic!("not in {block:x?}")
-        };
+        let Search::Authority(found) = find_authority(block) else { panic!("not in {block:x?}") };
         assert_eq!(&block[found.at], value);
         for cut in 0..block.len() - 1 {
             let found = find_authority(&block[..cut]);
-            assert!(matches!(found, SearchResult::Cut), "of {cut} bytes of {block:x?}: {found:?}");
+            assert!(matches!(found, Search::Cut), "of {cut} bytes of {block:x?}: {found:?}");
         }
     }
 
@@ -167,24 +164,20 @@ mod tests {
         for block in
             [&b"\x81"[..], b"\xbe", b"\x44\x02/a", b"\x40\x01a\x01b", b"\x40\x0a:authoritx\x01b"]
         {
-            assert_eq!(
-                find_authority(&block.repeat(LOOKED_AT_MAX)),
-                SearchResult::Nothing,
-                "{block:x?}"
-            );
+            assert_eq!(find_authority(&block.repeat(LOOKED_AT_MAX)), Search::Nothing, "{block:x?}");
         }
         // After the searched fields.
         assert_eq!(
             find_authority(&[&b"\x83".repeat(8), &b"\x41\x03a,b"[..]].concat()),
-            SearchResult::Nothing
+            Search::Nothing
         );
-        assert_eq!(find_authority(b"\x41\x7f\xff\xff\xff\xff\x0f"), SearchResult::Nothing);
+        assert_eq!(find_authority(b"\x41\x7f\xff\xff\xff\xff\x0f"), Search::Nothing);
     }
 
     proptest! {
         #[test]
         fn any_bytes_are_searched_without_panic(block in vec(any::<u8>(), 0..200)) {
-            if let SearchResult::Authority(value) = find_authority(&block) {
+            if let Search::Authority(value) = find_authority(&block) {
                 prop_assert!(block.get(value.at).is_some());
             }
         }

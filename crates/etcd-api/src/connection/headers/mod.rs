@@ -140,7 +140,7 @@ mod tests {
     }
 
     /// The bytes that h2 receives when the input arrives in parts.
-    fn handed_on(bytes: &[u8], mut cuts: impl Iterator<Item = usize>) -> Vec<u8> {
+    fn forwarded(bytes: &[u8], mut cuts: impl Iterator<Item = usize>) -> Vec<u8> {
         let mut headers = headers();
         let (mut rest, mut all) = (bytes, Vec::new());
         let mut released = [0; 7];
@@ -152,8 +152,8 @@ mod tests {
                 headers.resume(piece);
             } else {
                 let mut piece = piece.to_vec();
-                let handed_on = headers.receive(&mut piece).expect("room");
-                all.extend_from_slice(&piece[..handed_on]);
+                let forwarded = headers.receive(&mut piece).expect("room");
+                all.extend_from_slice(&piece[..forwarded]);
             }
             if rest.is_empty() && headers.missing().is_some() {
                 headers.resume(&[]);
@@ -172,17 +172,17 @@ mod tests {
     /// Checks that the value is replaced by one of the same length, wherever the bytes are split.
     fn check(before: &[u8], value: &[u8], after: &[u8]) {
         let bytes = [before, value, after].concat();
-        let whole = handed_on(&bytes, [bytes.len()].into_iter());
+        let whole = forwarded(&bytes, [bytes.len()].into_iter());
         assert_eq!(whole.len(), bytes.len());
         assert!(whole.starts_with(before) && whole.ends_with(after), "{whole:x?}");
         assert_ne!(whole, bytes);
         for cut in 1..bytes.len() {
             assert_eq!(
-                handed_on(&bytes, std::iter::once(cut).chain(std::iter::repeat(1_000))),
+                forwarded(&bytes, std::iter::once(cut).chain(std::iter::repeat(1_000))),
                 whole,
                 "cut at {cut}"
             );
-            assert_eq!(handed_on(&bytes, std::iter::repeat(cut)), whole, "in pieces of {cut}");
+            assert_eq!(forwarded(&bytes, std::iter::repeat(cut)), whole, "in pieces of {cut}");
         }
     }
 
@@ -214,10 +214,10 @@ mod tests {
             let block = [&b"\x41\x09a,b"[..], &padding[1..]].concat();
             let payload = [&padding[..1], &block].concat();
             let bytes = frame(0, HEADERS, PADDED | END_HEADERS, &payload);
-            assert_eq!(handed_on(&bytes, std::iter::repeat(3)), bytes);
+            assert_eq!(forwarded(&bytes, std::iter::repeat(3)), bytes);
         }
         let long = frame(0, HEADERS, END_HEADERS, &vec![b'a'; FRAME_BYTES_MAX as usize + 1]);
-        assert_eq!(handed_on(&long, std::iter::repeat(1_000)), long);
+        assert_eq!(forwarded(&long, std::iter::repeat(1_000)), long);
     }
 
     proptest! {
@@ -230,7 +230,7 @@ mod tests {
             let block = [&before[..], &literal(value.as_bytes(), false), AFTER].concat();
             let calls = (0..3).flat_map(|nth| frame(nth, HEADERS, END_HEADERS, &block));
             let bytes: Vec<u8> = calls.collect();
-            prop_assert_eq!(handed_on(&bytes, cuts.into_iter().cycle()), bytes);
+            prop_assert_eq!(forwarded(&bytes, cuts.into_iter().cycle()), bytes);
         }
 
         #[test]
@@ -244,8 +244,8 @@ mod tests {
                 frame(nth, HEADERS, flags | END_HEADERS, payload)
             });
             let bytes: Vec<u8> = frames.chain(rest).collect();
-            let whole = handed_on(&bytes, [bytes.len()].into_iter());
-            let cut = handed_on(&bytes, cuts.into_iter().cycle());
+            let whole = forwarded(&bytes, [bytes.len()].into_iter());
+            let cut = forwarded(&bytes, cuts.into_iter().cycle());
             prop_assert_eq!(cut.len(), bytes.len());
             prop_assert_eq!(cut, whole);
         }

@@ -20,7 +20,6 @@ const GROUP_START: u64 = 3;
 const GROUP_END: u64 = 4;
 const FOUR_BYTES: u64 = 5;
 
-/// The declaration of a field.
 struct Field {
     wire_type: u64,
     /// Its numbers may be packed: several after one key.

@@ -1,4 +1,4 @@
-//! A client's own key, while it waits for its turn.
+//! The key of a lock or election candidate, while it waits for its turn.
 
 use bytes::Bytes;
 use tonic::Status;

@@ -71,7 +71,6 @@ async fn set_value(
     }
 }
 
-/// The current leader.
 pub(crate) async fn leader(
     steps: Steps<'_>,
     request: LeaderRequest,

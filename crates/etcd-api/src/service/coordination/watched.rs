@@ -19,26 +19,26 @@ const TAKE_BYTES_MAX: usize = 64 << 10;
 /// A watched key or range.
 pub(super) struct Watched {
     watchers: WatchStream,
-    stream_waker: Arc<StreamWaker>,
+    waker: Arc<StreamWaker>,
     taken: VecDeque<WatchItem>,
 }
 
 impl Watched {
     /// Watches from this revision on; an empty `end` means one key.
     pub(super) fn new(steps: Steps<'_>, key: Bytes, end: Bytes, from: i64) -> Result<Self, Status> {
-        let (watchers, stream_waker) = steps.store.watch_stream()?;
+        let (watchers, waker) = steps.store.watch_stream()?;
         let range = KeyRange { key, end };
         let request = WatchRequest { range, start_revision: Revision(from), ..Default::default() };
         let rejected = |error: decube_engine::WatchRejection| Status::unknown(error.to_string());
         watchers.create(request).map_err(rejected)?;
-        Ok(Self { watchers, stream_waker, taken: VecDeque::new() })
+        Ok(Self { watchers, waker, taken: VecDeque::new() })
     }
 
     /// The next events, with the store's revision.
     pub(super) async fn next(&mut self, steps: Steps<'_>) -> Result<(Revision, Events), Status> {
         let item = poll_fn(|context| {
             if self.taken.is_empty() {
-                self.stream_waker.arm(context);
+                self.waker.arm(context);
                 self.taken.extend(self.watchers.take(TAKE_BYTES_MAX));
             }
             self.taken.pop_front().map_or(Poll::Pending, Poll::Ready)

@@ -118,7 +118,6 @@ impl Outgoing {
         begin
     }
 
-    /// Writes the prefix.
     fn end(&mut self, begin: usize, call: Call<'_>) -> Result<(), Status> {
         let prefix = grpc::prefix(self.piece.len() - begin - PREFIX_BYTES, call)?;
         if let Some(target) = self.piece.get_mut(begin..begin + PREFIX_BYTES) {

@@ -1,6 +1,6 @@
 """SWIM gossip between managers: tracks which machines are alive, and spreads their metadata.
 
-The protocol runs on a thread of the Rust core (`crates/gossip`, where metadata is called a card).
+The protocol runs on a thread of the Rust core (`crates/gossip`).
 `docs/internals/gossip.md` describes it.
 """
 

@@ -48,7 +48,7 @@ const RESPONSES_QUEUED_MAX: usize = 64;
 pub(super) struct WatchResponses {
     store: Arc<Store>,
     watchers: WatchStream,
-    stream_waker: Arc<StreamWaker>,
+    waker: Arc<StreamWaker>,
     /// `None` once the client sends no more requests; its watchers continue.
     requests: Option<MessageStream>,
     caller: Caller,
@@ -81,7 +81,7 @@ enum Queued {
 impl WatchResponses {
     pub(super) fn new(
         store: Arc<Store>,
-        (watchers, stream_waker): (WatchStream, Arc<StreamWaker>),
+        (watchers, waker): (WatchStream, Arc<StreamWaker>),
         requests: MessageStream,
         caller: Caller,
         draining: CancellationToken,
@@ -91,7 +91,7 @@ impl WatchResponses {
         Self {
             store,
             watchers,
-            stream_waker,
+            waker,
             requests: Some(requests),
             caller,
             protected: ProtectedWatchers::default(),
@@ -252,7 +252,7 @@ impl WatchResponses {
             }
             self.poll_requests(context)?;
             if self.throttle.poll_ready(context).is_ready() {
-                self.stream_waker.arm(context);
+                self.waker.arm(context);
                 self.take();
             }
             if !self.queued.is_empty() || self.closed.is_some() {
