@@ -28,3 +28,8 @@ def validated_full_name(name: str) -> str:
         message = f'"{name}" is not the name of an image: use lower case, such as localhost/web:1'
         raise Invalid(message, field="name")
     return reference
+
+
+def pull_failure_reason(message: str) -> str:
+    """Return containerd's error for a failed pull, without the prefixes that repeat the image."""
+    return re.sub(r'failed to (?:pull and unpack image|resolve reference) "[^"]*": ', "", message)

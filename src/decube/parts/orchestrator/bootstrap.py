@@ -22,6 +22,7 @@ from decube.parts.orchestrator.model.kinds import (
     SERVICES,
     built_in_kinds,
 )
+from decube.parts.orchestrator.model.namespaces import SYSTEM_NAMESPACES
 from decube.parts.orchestrator.model.networks import DNS_ADDRESS, SERVICE_NETWORK
 from decube.parts.orchestrator.registry.admission.plugins.priority import SYSTEM_PRIORITY_CLASSES
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -39,7 +40,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _SERVICE_CIDR_NAME: Final = "kubernetes"
-_SYSTEM_NAMESPACES: Final = ("default", "kube-system", "kube-public", "kube-node-lease")
 _DNS_SERVICE: Final = {
     "metadata": {
         "namespace": "kube-system",
@@ -86,7 +86,7 @@ async def create_system_objects(registry: Registry, store: Store) -> None:
     await store.txn(Txn(compares=(revision_equals(secret.key, 0),), success=(secret,)))
     for priority_class in SYSTEM_PRIORITY_CLASSES:
         await _ensure(registry, PRIORITY_CLASSES, priority_class)
-    for name in dict.fromkeys((*_SYSTEM_NAMESPACES, *await namespaces_of_pods(store))):
+    for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await namespaces_of_pods(store))):
         await _ensure(registry, NAMESPACES, {"metadata": {"name": name}})
     await _ensure_service_cidr(registry)
     await _ensure(registry, SERVICES, _DNS_SERVICE)

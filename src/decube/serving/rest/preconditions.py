@@ -22,7 +22,7 @@ from decube.model.resource_versions import parse_resource_version
 from decube.objects.objects import ATTEMPTS_MAX
 from decube.serving.rest.errors import HttpError, error_body
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.responses import Response
+from decube.serving.rest.responses import Header, Response
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -63,6 +63,11 @@ class ETags:
     def match(self, tag: str) -> bool:
         """Return whether an unquoted ETag matches."""
         return self.is_any or tag in self.values
+
+
+def etag_header(resource_version: str) -> Header:
+    """Return the `ETag` header of an object."""
+    return b"etag", f'"{resource_version}"'.encode()
 
 
 def read_tags(headers: Mapping[bytes, bytes], field: bytes) -> ETags | None:

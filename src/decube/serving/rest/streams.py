@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from decube.serving.rest.transport.connection import is_disconnected, on_disconnect
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Awaitable, Callable, Iterator, Mapping
 
     from litestar.types import Scope
 
@@ -85,3 +85,9 @@ def until_stream_ends(scope: Scope, drain: Drain, revocation: Revocation) -> Ite
             yield
         finally:
             on_disconnect(scope, None)
+
+
+async def wait_for_disconnect(receive: Callable[[], Awaitable[Mapping[str, object]]]) -> None:
+    """Return when the client has disconnected."""
+    while (await receive())["type"] != "http.disconnect":
+        pass

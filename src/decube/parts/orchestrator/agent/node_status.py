@@ -25,7 +25,7 @@ from decube.parts.orchestrator.agent.eviction import (
 from decube.parts.orchestrator.agent.host_stats import read_memory
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
+from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
 from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.model.volumes import SUPPORTS_LOCAL_VOLUMES
 from decube.parts.orchestrator.node_state.lease import (
@@ -244,9 +244,9 @@ class NodeHost(NamedTuple):
         """Return the well-known labels that the kubelet sets."""
         architecture = _architecture()
         return {
-            "kubernetes.io/arch": architecture,
+            LABEL_ARCH: architecture,
             LABEL_HOSTNAME: self.name,
-            "kubernetes.io/os": "linux",
+            LABEL_OS: "linux",
             "beta.kubernetes.io/arch": architecture,
             "beta.kubernetes.io/os": "linux",
         }

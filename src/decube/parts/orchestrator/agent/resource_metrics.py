@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.orchestrator.agent.host_stats import read_memory
 from decube.parts.orchestrator.agent.runtime.cri_config import (
@@ -16,6 +15,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
     POD_NAME_LABEL,
     POD_NAMESPACE_LABEL,
 )
+from decube.parts.orchestrator.usage.kinds import NODE_REPORTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from decube.containers.types import ContainerStats
     from decube.kit.clock import Clock
 
-_REPORTS: Final = Resource("metrics.decube.io/v1", "nodereports")
 _INTERVAL_S: Final = 10.0
 _NANO: Final = 10**9
 _log = structlog.get_logger("decube.agent")
@@ -50,7 +49,7 @@ async def report_usage(
         try:
             all_stats = await runtime.list_stats()
             pods = _pod_usage(all_stats, previous)
-            await api.call("POST", _REPORTS.path(), {"nodes": [{**node, "pods": pods}]})
+            await api.call("POST", NODE_REPORTS.path(), {"nodes": [{**node, "pods": pods}]})
         except NotFound:
             return
         except DecubeError as error:

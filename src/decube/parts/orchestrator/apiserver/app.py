@@ -21,7 +21,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.serving.open_streams import OpenStreams
-from decube.serving.rest.streams import interruptible, until_stream_ends
+from decube.serving.rest.streams import interruptible, until_stream_ends, wait_for_disconnect
 from decube.serving.rest.transport.connection import (
     abort_connection,
     is_disconnected,
@@ -91,7 +91,7 @@ class KubernetesApi:
             if revocation.done():
                 audit.reason = revocation.result().message
             if is_disconnected(cast("LitestarScope", scope)):
-                await _wait_for_disconnect(receive)
+                await wait_for_disconnect(receive)
         finally:
             request.end()
             audit.end()
@@ -195,8 +195,3 @@ def _revocation_error(reason: DecubeError) -> StatusError:
     if isinstance(reason, Denied):
         return StatusError("Forbidden", reason.message)
     return _status_error_of(reason)
-
-
-async def _wait_for_disconnect(receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass

@@ -18,6 +18,7 @@ from decube.parts.orchestrator.model.api import Namespace, NamespaceCondition, N
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
 from decube.parts.orchestrator.model.metadata import is_terminating, name_of
+from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -26,7 +27,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry
 
-_FINALIZER: Final = "kubernetes"
 _DELETIONS_PER_PLAN_MAX: Final = 1000
 _DELETION_POLL_S: Final = 0.2
 _OK_CONDITIONS: Final = {
@@ -64,7 +64,7 @@ class NamespaceController(Controller[Namespace]):
     @override
     def plan(self, namespace: Namespace, snapshot: Snapshot) -> Plan:
         finalizers = namespace.get("spec", {}).get("finalizers", [])
-        if not is_terminating(namespace) or _FINALIZER not in finalizers:
+        if not is_terminating(namespace) or NAMESPACE_FINALIZER not in finalizers:
             return Plan()
         graph, name = self._graph, name_of(namespace)
 
@@ -130,5 +130,7 @@ def _conditions(
 
 
 def _finalize(namespace: Namespace) -> Namespace:
-    finalizers = [name for name in namespace["spec"].get("finalizers", ()) if name != _FINALIZER]
+    finalizers = [
+        name for name in namespace["spec"].get("finalizers", ()) if name != NAMESPACE_FINALIZER
+    ]
     return {**namespace, "spec": {**namespace["spec"], "finalizers": finalizers}}

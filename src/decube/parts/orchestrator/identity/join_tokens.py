@@ -19,6 +19,7 @@ from decube.access.users import User
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import NODES, SECRETS
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
@@ -99,8 +100,8 @@ class JoinTokens:
         for secret in await self._listers.all(SECRETS, _NAMESPACE):
             stored = _decode_token(secret)
             if stored is not None and stored.expires <= self._clock.now():
-                options = DeleteOptions(preconditions={"uid": secret["metadata"]["uid"]})
-                name = secret["metadata"]["name"]
+                options = DeleteOptions(preconditions={"uid": uid_of(secret)})
+                name = name_of(secret)
                 await self._registry.delete(SECRETS, _NAMESPACE, name, options)
 
 

@@ -22,6 +22,7 @@ from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue
 from decube.model.recovery import below, decode_object, name_in
 from decube.objects.kind import ROOT
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS, revocation_key
+from decube.parts.orchestrator.model.namespaces import SYSTEM_NAMESPACES
 from decube.parts.orchestrator.model.service_accounts import TOKEN_SECRET_TYPE
 
 if TYPE_CHECKING:
@@ -43,7 +44,6 @@ SYSTEM_NAMESPACE: Final = _NAMESPACES + b"kube-system"
 SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
 """The prefixes of the rows that the plan reads only as a `summary`."""
 PREFIXES: Final = (REVOCATIONS, _POD_RANGES, *SUMMARIZED)
-_PERMANENT: Final = frozenset({"default", "kube-system", "kube-public", "kube-node-lease"})
 
 
 class _Metadata(msgspec.Struct):
@@ -194,7 +194,7 @@ def _plan_bindings(
         for key, value in below(_NAMESPACES, later).items()
         # An unreadable row is not another namespace: the restore repairs it.
         if key not in restored or (restored[key] != value and _SUMMARIES.decode(value).is_readable)
-    } - _PERMANENT
+    }.difference(SYSTEM_NAMESPACES)
     for key, value in below(RBAC, later if removed else None).items():
         kind, name = describe(key)
         namespace = name.partition("/")[0] if kind in ("role", "rolebinding") else ""

@@ -178,7 +178,6 @@ EVENTS: Final[ResourceKind[api.Event]] = kind_of("v1", "Event")
 HORIZONTAL_POD_AUTOSCALERS: Final[ResourceKind[api.HorizontalPodAutoscaler]] = kind_of(
     "autoscaling/v2", "HorizontalPodAutoscaler"
 )
-INGRESSES: Final[ResourceKind[api.Ingress]] = kind_of("networking.k8s.io/v1", "Ingress")
 INGRESS_CLASSES: Final[ResourceKind[api.IngressClass]] = kind_of(
     "networking.k8s.io/v1", "IngressClass"
 )
@@ -240,7 +239,4 @@ VALIDATING_WEBHOOK_CONFIGURATIONS: Final[ResourceKind[api.ValidatingWebhookConfi
 )
 VOLUME_ATTACHMENTS: Final[ResourceKind[api.VolumeAttachment]] = kind_of(
     "storage.k8s.io/v1", "VolumeAttachment"
-)
-VOLUME_ATTRIBUTES_CLASSES: Final[ResourceKind[api.VolumeAttributesClass]] = kind_of(
-    "storage.k8s.io/v1", "VolumeAttributesClass"
 )

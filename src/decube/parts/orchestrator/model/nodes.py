@@ -5,11 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.metadata import name_of, uid_of
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.api import Node
+    from decube.parts.orchestrator.model.api import Node, OwnerReference
 
+LABEL_ARCH: Final = "kubernetes.io/arch"
 LABEL_HOSTNAME: Final = "kubernetes.io/hostname"
+LABEL_OS: Final = "kubernetes.io/os"
 LABEL_ZONE: Final = "topology.kubernetes.io/zone"
 SIMULATED_PROVIDER: Final = "simulated://"
 """The prefix of `spec.providerID` on simulated nodes."""
@@ -23,3 +26,8 @@ def ready_status(node: Node) -> str:
 def is_simulated(node: Node) -> bool:
     """Return whether a node is simulated: it reports pod statuses but runs no containers."""
     return node["spec"].get("providerID", "").startswith(SIMULATED_PROVIDER)
+
+
+def node_reference(node: Node) -> OwnerReference:
+    """Return the owner reference to a Node, for its Lease, CSINode and mirror pods."""
+    return {"apiVersion": "v1", "kind": "Node", "name": name_of(node), "uid": uid_of(node)}

@@ -11,6 +11,7 @@ from litestar.types import ASGIApp, Scope
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import LEASES, NODES
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.node_registry.nodes import (
     Heartbeat,
     MubeNodeStatus,
@@ -21,9 +22,6 @@ from decube.parts.orchestrator.node_registry.nodes import (
     with_heartbeat,
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.storage.node_leases import (
-    NODE_LEASE_NAMESPACE as NODE_LEASES,
-)
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Response
@@ -92,7 +90,7 @@ class MubeRoutes:
         self, user: User, registered: RegisteredNode, sent: Heartbeat
     ) -> Node:
         """Write the Node through admission, as this user. Raises `StatusError`."""
-        if await self._get_or_empty(LEASES, NODE_LEASES, sent.name):
+        if await self._get_or_empty(LEASES, NODE_LEASE_NAMESPACE, sent.name):
             # A heartbeat would keep a dead node ready, and replace its address and capacity.
             message = f'node "{sent.name}" has an agent, which reports its status'
             raise StatusError("Conflict", message)

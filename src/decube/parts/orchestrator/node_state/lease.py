@@ -8,6 +8,7 @@ from decube.kit.errors import AlreadyExists
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -17,17 +18,16 @@ if TYPE_CHECKING:
 
 RENEW_INTERVAL_S: Final = 10.0
 LEASE_DURATION_S: Final = 40
-_NAMESPACE: Final = "kube-node-lease"
 
 
 def lease_path(node: str = "") -> str:
     """Return the URL path of a node's Lease, or of the collection."""
-    return LEASES.path(_NAMESPACE, node)
+    return LEASES.path(NODE_LEASE_NAMESPACE, node)
 
 
 def new_lease(node: str, now: datetime, *owners: OwnerReference) -> Lease:
     """Return a Lease that the node holds."""
-    metadata: ObjectMeta = {"name": node, "namespace": _NAMESPACE}
+    metadata: ObjectMeta = {"name": node, "namespace": NODE_LEASE_NAMESPACE}
     if owners:
         metadata["ownerReferences"] = list(owners)
     return {
@@ -43,12 +43,12 @@ def new_lease(node: str, now: datetime, *owners: OwnerReference) -> Lease:
 async def ensure_lease(api: KubernetesClient, lease: Lease) -> Lease:
     """Create a Lease, or return the existing one. Raises `DecubeError`."""
     try:
-        return await api.create(LEASES, _NAMESPACE, lease)
+        return await api.create(LEASES, NODE_LEASE_NAMESPACE, lease)
     except AlreadyExists:
-        return await api.get(LEASES, _NAMESPACE, name_of(lease))
+        return await api.get(LEASES, NODE_LEASE_NAMESPACE, name_of(lease))
 
 
 async def renew_lease(api: KubernetesClient, lease: Lease, now: datetime) -> Lease:
     """Set `renewTime`, and return the updated Lease. Raises `DecubeError`."""
     renewed: Lease = {**lease, "spec": {**lease["spec"], "renewTime": rfc3339_micro(now)}}
-    return await api.update(LEASES, _NAMESPACE, name_of(lease), renewed)
+    return await api.update(LEASES, NODE_LEASE_NAMESPACE, name_of(lease), renewed)

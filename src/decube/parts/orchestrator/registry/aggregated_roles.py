@@ -18,7 +18,7 @@ AGGREGATION_RULE: Final = "aggregationRule"
 
 def aggregated_rules(role: ClusterRole, roles: Sequence[ClusterRole]) -> list[PolicyRule]:
     """Return the distinct rules of the ClusterRoles that `aggregationRule` selects, recursively."""
-    selected, pending = {role["metadata"]["name"]: role}, [role]
+    selected, pending = {name_of(role): role}, [role]
     while pending:
         sources = pending.pop().get(AGGREGATION_RULE, {}).get("clusterRoleSelectors") or ()
         selectors = [read_selector(source) for source in sources]

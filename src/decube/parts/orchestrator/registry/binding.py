@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS, kind_of
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row
@@ -70,7 +70,7 @@ async def bind(
             raise StatusError("Conflict", message, name=name, kind="pods/binding")
         changed = bound_pod(pod, node, now)
         if metadata.get("annotations"):
-            annotations = {**pod["metadata"].get("annotations", {}), **metadata["annotations"]}
+            annotations = {**annotations_of(pod), **metadata["annotations"]}
             changed["metadata"] = {**pod["metadata"], "annotations": annotations}
         return changed
 

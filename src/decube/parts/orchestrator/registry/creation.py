@@ -20,6 +20,7 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.decoding import decode_request_object
@@ -210,7 +211,7 @@ class ObjectCreator:
 
         If a condition fails, the result holds the existing object of that name, if any.
         """
-        key = kind.key(item["metadata"].get("namespace", ""), item["metadata"]["name"])
+        key = kind.key(item["metadata"].get("namespace", ""), name_of(item))
         put = Put(key, limit_size(encode(kind, item)), await self._event_leases.lease_for(kind))
         read = RangeRequest(range=KeyRange(key))
         async with self.quotas.charge(kind, item) as charge:

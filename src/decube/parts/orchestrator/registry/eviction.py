@@ -18,7 +18,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import POD_DISRUPTION_BUDGETS, PODS
-from decube.parts.orchestrator.model.metadata import is_terminating, key_of
+from decube.parts.orchestrator.model.metadata import is_terminating, key_of, name_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_ready, is_record
 from decube.parts.orchestrator.registry.deletion import check_preconditions
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
@@ -117,7 +117,7 @@ def _selects(budget: PodDisruptionBudget, labels: dict[str, str]) -> bool:
 def _with_disruption(budget: PodDisruptionBudget, pod: str, now: str) -> PodDisruptionBudget:
     """Return a budget with one disruption used, like `checkAndDecrement`. Raises `StatusError`."""
     status = budget.get("status") or {}
-    name = budget["metadata"]["name"]
+    name = name_of(budget)
     is_observed = status.get("observedGeneration", 0) >= budget["metadata"].get("generation", 0)
     allowed = status.get("disruptionsAllowed", 0)
     if not is_observed or allowed < 1:

@@ -18,6 +18,7 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local,
     state_of,
 )
+from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 from decube.store.limits import QUOTA
 from decube.store.types import KeyRange, RangeRequest
@@ -66,7 +67,7 @@ def _advances_local_volume(attributes: AdmissionAttributes) -> bool:
     if attributes.kind is not PERSISTENT_VOLUMES or not is_local(old):
         return False
     if attributes.options.user is None:
-        return DELETED_CLAIM in new["metadata"].get("annotations", {})
+        return DELETED_CLAIM in annotations_of(new)
     return is_deletion_requested(old) and state_of(new) != state_of(old)
 
 

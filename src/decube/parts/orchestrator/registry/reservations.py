@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES
-from decube.parts.orchestrator.model.metadata import ObjectKey, name_of
+from decube.parts.orchestrator.model.metadata import ObjectKey, name_of, uid_of
 from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.transactions import (
@@ -119,9 +119,7 @@ def _reserve_pod_cidr(node: Node, old: Node | None) -> ExtraOperations:
     key = _pod_cidr_key(node)
     if not key or (old is not None and _pod_cidr_key(old)):
         return NO_EXTRA_OPERATIONS
-    return ExtraOperations(
-        (revision_equals(key, 0),), (Put(key, node["metadata"]["name"].encode()),)
-    )
+    return ExtraOperations((revision_equals(key, 0),), (Put(key, name_of(node).encode()),))
 
 
 def _pod_cidr_key(node: Node) -> bytes:
@@ -180,7 +178,7 @@ class _ServiceAllocator:
         self.reserved: set[str] = set()
         self._held = held
         self._taken = taken
-        self._start_offset = uuid.UUID(service["metadata"]["uid"]).int
+        self._start_offset = uuid.UUID(uid_of(service)).int
 
     def allocate(self, *, is_new: bool) -> None:
         """Reserve the cluster IP and all node ports. Raises `StatusError`."""

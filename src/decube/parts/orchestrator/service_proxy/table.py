@@ -119,7 +119,6 @@ def empty_table(missing: Collection[Feature] = ()) -> str:
 
 INITIAL_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM_CHAINS, *_AFFINITY_CHAINS})
 """The verdict targets that exist in an empty table."""
-INITIAL_TABLE: Final = empty_table()
 
 
 def features_of(frontend: Frontend) -> set[Feature]:

@@ -12,7 +12,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unavailable
 from decube.kit.process.signals import run_until_signal
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.metadata import uid_of
+from decube.parts.orchestrator.model.nodes import node_reference
 from decube.parts.orchestrator.node_state.lease import (
     LEASE_DURATION_S,
     RENEW_INTERVAL_S,
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.api import Lease, Node, OwnerReference
+    from decube.parts.orchestrator.model.api import Lease, Node
     from decube.parts.orchestrator.simulation.nodes import NodeShape
 
 _CONCURRENCY: Final = 32
@@ -96,12 +96,7 @@ class SimulatedNodes:
             node = await self._api.create(NODES, "", new_node(self._shape, index, now))
         except AlreadyExists:
             node = await self._update_status(name)
-        owner: OwnerReference = {
-            "apiVersion": "v1",
-            "kind": "Node",
-            "name": name,
-            "uid": uid_of(node),
-        }
+        owner = node_reference(node)
         self._leases[name] = await ensure_lease(self._api, new_lease(name, now, owner))
         self._renewed_s[name] = self._clock.monotonic_s()
 

@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.client.kubernetes.resource import Resource
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.orchestrator.model.metadata import annotations_of, name_of, namespace_of
 from decube.parts.orchestrator.model.pods import phase_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY
+from decube.parts.orchestrator.usage.kinds import NODE_REPORTS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Container, Pod
     from decube.parts.orchestrator.model.metadata import Object
 
-_NODE_REPORTS: Final = Resource("metrics.decube.io/v1", "nodereports")
 _INTERVAL_S: Final = 10.0
 _NODES_PER_REQUEST: Final = 50
 _WINDOW_S: Final = 1
@@ -51,7 +50,7 @@ async def report_usage(
         for start in range(0, len(reports), _NODES_PER_REQUEST):
             batch = reports[start : start + _NODES_PER_REQUEST]
             try:
-                await api.call("POST", _NODE_REPORTS.path(), {"nodes": batch})
+                await api.call("POST", NODE_REPORTS.path(), {"nodes": batch})
             except NotFound:
                 return
             except DecubeError as error:

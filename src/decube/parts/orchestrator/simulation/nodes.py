@@ -7,7 +7,13 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME, LABEL_ZONE, SIMULATED_PROVIDER
+from decube.parts.orchestrator.model.nodes import (
+    LABEL_ARCH,
+    LABEL_HOSTNAME,
+    LABEL_OS,
+    LABEL_ZONE,
+    SIMULATED_PROVIDER,
+)
 from decube.parts.orchestrator.model.version import KUBERNETES_VERSION
 
 if TYPE_CHECKING:
@@ -58,9 +64,9 @@ def new_node(shape: NodeShape, index: int, now: datetime) -> Node:
         "metadata": {
             "name": name,
             "labels": {
-                "kubernetes.io/arch": "amd64",
+                LABEL_ARCH: "amd64",
                 LABEL_HOSTNAME: name,
-                "kubernetes.io/os": "linux",
+                LABEL_OS: "linux",
                 "node.kubernetes.io/instance-type": f"simulated-{shape.cpus}-{shape.memory_gib}",
                 "topology.kubernetes.io/region": "simulated",
                 LABEL_ZONE: zone,

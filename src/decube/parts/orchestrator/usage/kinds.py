@@ -22,15 +22,16 @@ def _metrics_kind(resource: str, kind: str, *, is_namespaced: bool) -> ResourceK
     )
 
 
+NODE_REPORTS: Final[ResourceKind] = ResourceKind(
+    group=_REPORTS_GROUP,
+    version="v1",
+    resource="nodereports",
+    kind="NodeReport",
+    is_namespaced=False,
+    verbs=("create",),
+)
 USAGE_KINDS: Final = (
     _metrics_kind("nodes", "NodeMetrics", is_namespaced=False),
     _metrics_kind("pods", "PodMetrics", is_namespaced=True),
-    ResourceKind(
-        group=_REPORTS_GROUP,
-        version="v1",
-        resource="nodereports",
-        kind="NodeReport",
-        is_namespaced=False,
-        verbs=("create",),
-    ),
+    NODE_REPORTS,
 )

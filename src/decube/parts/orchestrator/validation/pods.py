@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.api import (
 )
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS
-from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.model.metadata import Object, labels_of
 from decube.parts.orchestrator.model.resource_lists import (
     format_resources,
     pod_level_requests,
@@ -175,7 +175,7 @@ def _scheduling_gated_condition(now: str) -> PodCondition:
 
 def _apply_label_keys(pod: Pod) -> None:
     """Merge `matchLabelKeys` and `mismatchLabelKeys` into the selectors, with the pod's values."""
-    labels, spec = pod["metadata"].get("labels", {}), pod["spec"]
+    labels, spec = labels_of(pod), pod["spec"]
     terms: list[Mapping[str, Any]] = list(spec.get("topologySpreadConstraints", ()))
     for affinity_field in POD_AFFINITIES:
         pod_affinity = spec.get("affinity", {}).get(affinity_field, {})

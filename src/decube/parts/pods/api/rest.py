@@ -23,7 +23,7 @@ from decube.parts.pods.api.bodies import (
 )
 from decube.parts.pods.api.watch_stream import ErrorLine, WatchStream
 from decube.parts.pods.service import PodChange, PodDraft
-from decube.parts.pods.types import PHASE_LENGTH_MAX, PodView, view_of
+from decube.parts.pods.types import PHASE_LENGTH_MAX, view_of
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.openapi.schemas import ANNOTATIONS, PRINTABLE, label_map
 from decube.serving.rest.parameters import (
@@ -37,8 +37,8 @@ from decube.serving.rest.parameters import (
     Schema,
 )
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.preconditions import read_condition
-from decube.serving.rest.responses import Deleted, Header, json_response
+from decube.serving.rest.preconditions import etag_header, read_condition
+from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
 
 if TYPE_CHECKING:
@@ -196,7 +196,7 @@ class PodRoutes:
             annotations=body.annotations,
         )
         view = view_of(await self._pods.create(draft))
-        return json_response(201, PodStored(view), _etag(view))
+        return json_response(201, PodStored(view), etag_header(view.resource_version))
 
     @get(
         "/api/v1/pods/{name}",
@@ -214,7 +214,7 @@ class PodRoutes:
     ) -> ASGIApp:
         """Read a pod."""
         view = view_of(await self._pods.get(namespace, name, local=local))
-        return json_response(200, PodFound(view), _etag(view))
+        return json_response(200, PodFound(view), etag_header(view.resource_version))
 
     @put(
         "/api/v1/pods/{name}",
@@ -259,7 +259,7 @@ class PodRoutes:
 
         read = partial(self._pods.get, namespace, name)
         view = view_of(await condition.write("pod", read, write))
-        return json_response(200, PodStored(view), _etag(view))
+        return json_response(200, PodStored(view), etag_header(view.resource_version))
 
     @delete(
         "/api/v1/pods/{name}", _needs_pod("delete"), conditional=True, errors=(409, *STORE_ERRORS)
@@ -284,10 +284,6 @@ class PodRoutes:
 
         read = partial(self._pods.get, namespace, name)
         return Deleted(await read_condition(scope, version).write("pod", read, write))
-
-
-def _etag(view: PodView) -> Header:
-    return (b"etag", f'"{view.resource_version}"'.encode())
 
 
 def _validate_matches_url(field: str, in_body: str | UnsetType, in_url: str) -> None:

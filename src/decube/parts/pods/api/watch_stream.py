@@ -22,6 +22,7 @@ from decube.parts.pods.api.bodies import BookmarkLine, PodChangeLine
 from decube.parts.pods.types import Pod, view_of
 from decube.serving.rest.errors import ErrorDetail, error_detail
 from decube.serving.rest.responses import NDJSON, STREAMED
+from decube.serving.rest.streams import wait_for_disconnect
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -70,7 +71,7 @@ class WatchStream:
             await send({"type": "http.response.start", "status": _OK, "headers": _HEADERS})
             drain = self._streams.drain
             interrupts: set[asyncio.Future[Any]] = {
-                asyncio.create_task(_wait_for_disconnect(receive), name="watch-client-gone"),
+                asyncio.create_task(wait_for_disconnect(receive), name="watch-client-gone"),
                 asyncio.create_task(drain.wait_until_begun(), name="watch-drain"),
                 self._streams.revocation_of(scope),
             }
@@ -142,11 +143,6 @@ class WatchStream:
 def _line(change: Change[Pod]) -> PodChangeLine:
     view = view_of(change.item)
     return PodChangeLine(change.type.value, view.resource_version, view)
-
-
-async def _wait_for_disconnect(receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass
 
 
 async def _cancel(tasks: set[asyncio.Future[Any]]) -> None:

@@ -32,6 +32,7 @@ from decube.serving.rest.parameters import (
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
+from decube.serving.rest.streams import wait_for_disconnect
 from decube.serving.rest.transport.connection import abort_connection
 
 if TYPE_CHECKING:
@@ -218,7 +219,7 @@ class _ArchiveResponse:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         disconnect = asyncio.create_task(
-            _wait_for_disconnect(receive), name="archive-client-disconnect"
+            wait_for_disconnect(receive), name="archive-client-disconnect"
         )
         try:
             await self._stream(send, disconnect)
@@ -250,11 +251,6 @@ class _ArchiveResponse:
                     break
                 await send({"type": "http.response.body", "body": chunk, "more_body": True})
         await send({"type": "http.response.body", "body": b"", "more_body": False})
-
-
-async def _wait_for_disconnect(receive: Receive) -> None:
-    while (await receive())["type"] != "http.disconnect":
-        pass
 
 
 async def _body_chunks(receive: Receive) -> AsyncIterator[bytes]:

@@ -8,9 +8,9 @@ from decube.parts.orchestrator.policies.rules import allow_rules
 from decube.parts.orchestrator.service_proxy.frontends import Frontend
 from decube.parts.orchestrator.service_proxy.table import (
     INITIAL_CHAINS,
-    INITIAL_TABLE,
     TABLE,
     TableDelta,
+    empty_table,
 )
 
 WEB = "10.96.0.10 . 6 . 80"
@@ -83,5 +83,5 @@ def test_rules_avoid_what_some_versions_of_nft_reject() -> None:
     """1.0.2: a number generator in a key, and a range of one port. 1.0.6: `meta l4proto` keys."""
     ports = [{"port": 80}, {"port": 81, "endPort": 81}, {"port": "http"}]
     policy = {"metadata": {"namespace": "a"}, "spec": {"ingress": [{"ports": ports}]}}
-    text = " ".join([INITIAL_TABLE, *(rule.expression for rule in allow_rules(policy, "Ingress"))])
+    text = " ".join([empty_table(), *(rule.expression for rule in allow_rules(policy, "Ingress"))])
     assert not re.search(r"typeof|l4proto|\. (numgen|jhash)|\b(\d+)-\2\b", text)

@@ -38,8 +38,8 @@ from decube.serving.rest.parameters import (
     Schema,
 )
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.preconditions import read_condition
-from decube.serving.rest.responses import Deleted, Header, json_response
+from decube.serving.rest.preconditions import etag_header, read_condition
+from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
 
 if TYPE_CHECKING:
@@ -215,7 +215,7 @@ class JobRoutes:
                 "resource_version must be empty: a new job has none", field="resource_version"
             )
         view = job_view_of(await self._jobs.create(body.name, body.spec(), body.labels))
-        return json_response(201, JobStored(view), _etag(view))
+        return json_response(201, JobStored(view), etag_header(view.resource_version))
 
     @get(
         "/api/v1/jobs/{name}",
@@ -227,7 +227,7 @@ class JobRoutes:
     async def get_job(self, name: JobName) -> ASGIApp:
         """Read a job."""
         view = job_view_of(await self._jobs.get(name))
-        return json_response(200, JobFound(view), _etag(view))
+        return json_response(200, JobFound(view), etag_header(view.resource_version))
 
     @put(
         "/api/v1/jobs/{name}",
@@ -259,7 +259,7 @@ class JobRoutes:
             return await self._jobs.update(name, spec, body.labels, resource_version=expected)
 
         view = job_view_of(await condition.write("job", partial(self._jobs.get, name), write))
-        return json_response(200, JobStored(view), _etag(view))
+        return json_response(200, JobStored(view), etag_header(view.resource_version))
 
     @delete(
         "/api/v1/jobs/{name}",
@@ -293,7 +293,3 @@ def refine_job_schemas(schemas: dict[str, Schema]) -> None:
     variable = {"pattern": "^[A-Za-z_][A-Za-z0-9_]*$", "maxLength": VARIABLE_LENGTH_MAX}
     for schema_name in ("JobParameter", "JobSecretName"):
         schemas[schema_name]["properties"]["name"] |= variable
-
-
-def _etag(view: JobView) -> Header:
-    return (b"etag", f'"{view.resource_version}"'.encode())

@@ -27,6 +27,7 @@ from decube.kit.errors import DecubeError, Denied, Internal, Unauthenticated
 from decube.serving.rest import websocket
 from decube.serving.rest.errors import error_detail
 from decube.serving.rest.responses import STREAMED
+from decube.serving.rest.streams import wait_for_disconnect
 from decube.serving.rest.transport.connection import abort_connection
 
 if TYPE_CHECKING:
@@ -202,7 +203,7 @@ async def send_log(
     await sink.open()
     scope, receive, send = exchange
     revocation = streams.revocation_of(scope)
-    disconnected = asyncio.create_task(wait_until_disconnected(receive), name="log-client-gone")
+    disconnected = asyncio.create_task(wait_for_disconnect(receive), name="log-client-gone")
     stopping = asyncio.create_task(streams.drain.wait_until_begun(), name="log-drain")
     reason: DecubeError | None = None
     is_complete = False
@@ -225,7 +226,7 @@ async def send_log(
         await send({"type": "http.response.body", "body": b"", "more_body": False})
     else:
         await sink.end(reason, is_complete=is_complete)
-        await wait_until_disconnected(
+        await wait_for_disconnect(
             receive
         )  # without it, an aborted response is logged as an internal error
 
@@ -262,12 +263,6 @@ async def _copy(
     finally:
         next_chunk.cancel()
         await asyncio.gather(next_chunk, return_exceptions=True)
-
-
-async def wait_until_disconnected(receive: Receive) -> None:
-    """Return when the client has disconnected."""
-    while (await receive())["type"] != "http.disconnect":
-        pass
 
 
 class ByteRange(NamedTuple):
@@ -319,7 +314,7 @@ class LogRangeResponse:
         ]
         # An error before the first chunk still gets an ordinary error response.
         chunk = await anext(self._pieces, b"")
-        disconnected = asyncio.create_task(wait_until_disconnected(receive), name="log-client-gone")
+        disconnected = asyncio.create_task(wait_for_disconnect(receive), name="log-client-gone")
         try:
             await send({"type": "http.response.start", "status": self._status, "headers": headers})
             while chunk and not disconnected.done():

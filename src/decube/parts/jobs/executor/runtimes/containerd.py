@@ -7,6 +7,7 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.client import ContainerRuntime
+from decube.containers.image_names import pull_failure_reason
 from decube.containers.logs import LogFile, LogWatcher
 from decube.containers.types import ContainerConfig, SandboxConfig
 from decube.kit.backoff import Backoff, BackoffPolicy
@@ -29,9 +30,6 @@ _STATUS_POLL_S: Final = 5.0
 _POLLS: Final = BackoffPolicy(initial_s=0.005, max_s=_STATUS_POLL_S)
 _POLLS_MAX: Final = 10
 _TAGGED: Final = re.compile(r":[^/]+$|@")
-_PULL_ERROR_PREFIX: Final = re.compile(
-    r'failed to (?:pull and unpack image|resolve reference) "[^"]*": '
-)
 
 
 class ContainerdBackend:
@@ -104,7 +102,7 @@ class ContainerdPod:
         try:
             await self._runtime.images.pull(image)
         except DecubeError as error:
-            reason = _PULL_ERROR_PREFIX.sub("", error.message)
+            reason = pull_failure_reason(error.message)
             if not is_present:
                 raise Internal(f"cannot pull {image}: {reason}") from error
             note(f"the image that is already here is used, because the pull failed: {reason}")

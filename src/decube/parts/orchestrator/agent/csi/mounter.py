@@ -36,7 +36,7 @@ from decube.parts.orchestrator.agent.csi.volume_spec import (
 )
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group
 from decube.parts.orchestrator.agent.mounts import make_shared
-from decube.parts.orchestrator.model.metadata import uid_of
+from decube.parts.orchestrator.model.metadata import is_terminating, uid_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import unique_volume_name
 from decube.pb.csi import csi_pb2 as pb
@@ -190,7 +190,7 @@ class CsiMounter:
         await self._write_in_use()
         attachment = await self._references.attachment(record.attachment_id)
         status = attachment.get("status", {})
-        if not status.get("attached") or "deletionTimestamp" in attachment["metadata"]:
+        if not status.get("attached") or is_terminating(attachment):
             reason = status.get("attachError", {}).get("message", "")
             message = f"the volume {record.spec_vol_id} is not attached to this node yet"
             raise Unavailable(f"{message}: {reason}" if reason else message)

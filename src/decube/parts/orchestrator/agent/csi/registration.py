@@ -17,8 +17,8 @@ from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
 from decube.parts.orchestrator.model.kinds import CSI_NODES, NODES
 from decube.parts.orchestrator.model.metadata import (
     labels_of,
-    uid_of,
 )
+from decube.parts.orchestrator.model.nodes import node_reference
 from decube.pb.csi import registration_pb2 as pb
 from decube.pb.csi.registration_pb2_grpc import RegistrationStub
 
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
         CSINodeDriver,
         CSINodeSpec,
         Node,
-        OwnerReference,
     )
     from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
@@ -196,12 +195,7 @@ class CsiNodeWriter:
             csi_node = await self._api.get(CSI_NODES, "", name)
         except NotFound:
             csi_node = None
-        owner: OwnerReference = {
-            "apiVersion": "v1",
-            "kind": "Node",
-            "name": name,
-            "uid": uid_of(node),
-        }
+        owner = node_reference(node)
         if csi_node is not None and csi_node["metadata"].get("ownerReferences") != [owner]:
             await self._api.delete(CSI_NODES, "", name)  # It belongs to a previous Node.
             csi_node = None

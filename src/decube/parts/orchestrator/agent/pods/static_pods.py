@@ -29,6 +29,7 @@ from decube.parts.orchestrator.model.metadata import (
     namespace_of,
     uid_of,
 )
+from decube.parts.orchestrator.model.nodes import node_reference
 from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, is_terminal, referenced_objects
 from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod
 
@@ -113,13 +114,7 @@ class StaticPods:
 
     async def _create_mirror(self, pod: Pod) -> None:
         node = await self._api.get(NODES, "", self._node)
-        owner: OwnerReference = {
-            "apiVersion": "v1",
-            "kind": "Node",
-            "name": self._node,
-            "uid": uid_of(node),
-            "controller": True,
-        }
+        owner: OwnerReference = {**node_reference(node), "controller": True}
         metadata: ObjectMeta = {
             "name": name_of(pod),
             "namespace": namespace_of(pod),

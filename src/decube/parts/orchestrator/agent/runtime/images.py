@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import base64
 import binascii
-import re
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
+from decube.containers.image_names import pull_failure_reason
 from decube.containers.types import RegistryAuth
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.runtime.state import ContainerStartError
@@ -26,10 +26,6 @@ if TYPE_CHECKING:
 
 _BACKOFF_INITIAL_S, _BACKOFF_MAX_S = 10.0, 300.0
 _DOUBLINGS_MAX: Final = 5
-_REDUNDANT_PREFIX: Final = re.compile(
-    r'failed to (?:pull and unpack image|resolve reference) "[^"]*": '
-)
-"""The prefixes of containerd's errors that only repeat the image name."""
 _DOCKER_HUB: Final = "docker.io"
 
 
@@ -91,7 +87,7 @@ class ImageManager:
             await self._pull_with_credentials(pod, image)
         except DecubeError as error:
             backoff_s = min(_BACKOFF_INITIAL_S * 2 ** min(failures, _DOUBLINGS_MAX), _BACKOFF_MAX_S)
-            reason = _REDUNDANT_PREFIX.sub("", error.message)
+            reason = pull_failure_reason(error.message)
             by_image[image] = _PullBackoff(
                 failures + 1, self._clock.monotonic_s() + backoff_s, reason
             )

@@ -18,6 +18,7 @@ from decube.parts.orchestrator.apiserver.auth.impersonation import (
 from decube.parts.orchestrator.identity.join_tokens import is_join_token
 from decube.parts.orchestrator.model.errors import StatusError, forbidden
 from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.serving.open_streams import Permit
 from decube.serving.rest.access import check_session, session_of
@@ -143,7 +144,7 @@ class AccessControl:
                 return
         message = f'user not permitted to approve requests with signerName "{signer}"'
         kind = kind_of(csr["apiVersion"], csr["kind"])
-        raise forbidden(kind, csr["metadata"]["name"], message)
+        raise forbidden(kind, name_of(csr), message)
 
     def authorize_node_credentials(self, user: User) -> None:
         """Require cluster-admin, because a join token grants an identity. Raises `StatusError`."""

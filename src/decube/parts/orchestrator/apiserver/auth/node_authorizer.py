@@ -18,9 +18,11 @@ from decube.parts.orchestrator.model.kinds import (
     VOLUME_ATTACHMENTS,
 )
 from decube.parts.orchestrator.model.local_volumes import NODE_LABEL
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.pods import referenced_objects
 from decube.parts.orchestrator.model.volumes import is_bound_to
+from decube.parts.orchestrator.usage.kinds import NODE_REPORTS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -31,7 +33,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
 
 _READ_VERBS: Final = ("get", "list", "watch")
-_NODE_LEASE_NAMESPACE: Final = "kube-node-lease"
 _READABLE: Final = frozenset(
     {
         "csidrivers.storage.k8s.io",
@@ -78,7 +79,7 @@ _CREATABLE: Final = frozenset(
         "csinodes.storage.k8s.io",
         "events",
         "events.events.k8s.io",
-        "nodereports.metrics.decube.io",
+        NODE_REPORTS.group_resource,
         "nodes",
         "pods",
     }
@@ -214,7 +215,7 @@ def _is_own_object(node: str, target: Target) -> bool:
     """Return whether a request is for the agent's own Node, CSINode or Lease."""
     if (
         target.kind.group_resource == "leases.coordination.k8s.io"
-        and target.namespace == _NODE_LEASE_NAMESPACE
+        and target.namespace == NODE_LEASE_NAMESPACE
     ):
         is_own = target.name == node and target.verb in ("get", "update", "patch", "delete")
         return is_own or target.verb == "create"

@@ -15,6 +15,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     success_status,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import parse_delete_options
 from decube.parts.orchestrator.registry.storage.listing import ListIterator
@@ -73,7 +74,7 @@ class DeleteHandler:
             "name": target.name,
             "group": target.kind.group,
             "kind": target.kind.resource,
-            "uid": deleted["metadata"]["uid"],
+            "uid": uid_of(deleted),
         }
         details = {name: value for name, value in details.items() if value}
         return json_response({**success_status(), "details": details})

@@ -18,7 +18,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     success_status,
 )
 from decube.parts.orchestrator.apiserver.tables.columns import NAME, Column, field_cell
-from decube.parts.orchestrator.apiserver.tables.convertor import partial_object_metadata
+from decube.parts.orchestrator.apiserver.tables.convertor import partial_object_metadata, table_of
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
@@ -175,13 +175,7 @@ def _table(items: list[Object], now: datetime, query: Query) -> dict[str, Any]:
         }
         for metrics in items
     ]
-    return {
-        "kind": "Table",
-        "apiVersion": "meta.k8s.io/v1",
-        "metadata": {},
-        "columnDefinitions": [column.definition() for column in _COLUMNS],
-        "rows": rows,
-    }
+    return table_of(_COLUMNS, rows)
 
 
 def _reject_foreign_reports(reports: UsageReports, user: str) -> None:

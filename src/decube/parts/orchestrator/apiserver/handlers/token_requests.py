@@ -18,6 +18,7 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
+from decube.parts.orchestrator.model.metadata import uid_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.weights import weight_of
@@ -127,7 +128,7 @@ class TokenRequestHandler:
         obj = await self._listers.get(kind, target.namespace if kind.is_namespaced else "", name)
         if obj is None:
             raise not_found(kind, name)
-        uid = obj["metadata"]["uid"]
+        uid = uid_of(obj)
         if reference.get("uid", uid) != uid:
             message = (
                 f"the UID in the bound object reference ({reference['uid']}) does not match the "

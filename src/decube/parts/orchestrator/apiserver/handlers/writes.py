@@ -16,14 +16,13 @@ from decube.parts.orchestrator.model.api import Binding
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import LEASES
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.apply import apply
 from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
 from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
 from decube.parts.orchestrator.registry.patches.strategic_merge import apply_strategic_merge_patch
-from decube.parts.orchestrator.registry.storage.node_leases import (
-    NODE_LEASE_NAMESPACE as NODE_LEASES,
-)
 from decube.parts.orchestrator.registry.storage.node_leases import parse_renewal
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace
@@ -66,7 +65,11 @@ class WriteHandler:
 
     async def handle(self, target: Target, request: ApiRequest, options: WriteOptions) -> Response:
         """Serve a `create`, `update` or `patch` whose body has been read. Raises `StatusError`."""
-        if target.kind is LEASES and target.verb == "update" and target.namespace == NODE_LEASES:
+        if (
+            target.kind is LEASES
+            and target.verb == "update"
+            and target.namespace == NODE_LEASE_NAMESPACE
+        ):
             return await self._update_node_lease(target, request, options)
         return await self._write(target, request, options)
 
@@ -118,7 +121,7 @@ class WriteHandler:
             obj = with_not_ready_taint(obj)
         options.created_name = str(obj["metadata"].get("name") or "")
         created = await self._registry.create(kind, obj, options)
-        options.created_name = created["metadata"]["name"]
+        options.created_name = name_of(created)
         return json_response(created, _CREATED)
 
     async def _update(self, target: Target, obj: Object, options: WriteOptions) -> Response:
@@ -138,7 +141,7 @@ class WriteHandler:
         except StatusError as error:
             is_missing = error.reason == "NotFound" and error.details.get("name") == target.name
             # A uid refers to a deleted object. The Lease of a deleted node must not come back.
-            is_new = not (metadata.get("uid") or target.namespace == NODE_LEASES)
+            is_new = not (metadata.get("uid") or target.namespace == NODE_LEASE_NAMESPACE)
             if (
                 not (is_missing and is_new and kind.group_resource in _CREATED_BY_UPDATE)
                 or target.subresource

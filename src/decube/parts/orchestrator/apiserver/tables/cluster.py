@@ -14,6 +14,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     field_cell,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
+from decube.parts.orchestrator.model.metadata import labels_of
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -32,7 +33,7 @@ def _node_status(node: Node, _: datetime) -> str:
 
 
 def _node_roles(node: Node, _: datetime) -> str:
-    labels = node["metadata"].get("labels", {})
+    labels = labels_of(node)
     roles = {
         key.removeprefix(_ROLE_LABEL_PREFIX) for key in labels if key.startswith(_ROLE_LABEL_PREFIX)
     } - {""}

@@ -23,8 +23,8 @@ from decube.parts.orchestrator.controllers.runtime.plan import Step, update
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import LEASES, NODES
 from decube.parts.orchestrator.model.metadata import labels_of, name_of, uid_of
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.taints import taints_of
-from decube.parts.orchestrator.registry.storage.node_leases import NODE_LEASE_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, KeysView, Sequence

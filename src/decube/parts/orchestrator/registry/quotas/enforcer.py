@@ -20,7 +20,7 @@ from decube.parts.orchestrator.model.kinds import (
     RESOURCE_QUOTAS,
     SERVICES,
 )
-from decube.parts.orchestrator.model.metadata import key_of
+from decube.parts.orchestrator.model.metadata import key_of, name_of
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     add_resources,
@@ -151,7 +151,7 @@ def _new_usage(
     status = quota.get("status", {})
     hard, used = status.get("hard", {}), parse_resources(status.get("used"))
     names = matching_resources(kind, hard, usage)
-    object_name, quota_name = item["metadata"]["name"], quota["metadata"]["name"]
+    object_name, quota_name = name_of(item), name_of(quota)
     if kind is PODS and (missing := _missing_constraints(item["spec"], names)):
         raise forbidden(kind, object_name, f"failed quota: {quota_name}: must specify {missing}")
     if not used.keys() >= set(names):

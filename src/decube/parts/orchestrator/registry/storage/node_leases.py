@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.parts.orchestrator.model.kinds import LEASES
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.schema.values import SCALAR_READERS, WrongType
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.store.delegating import DelegatingStore
@@ -32,7 +33,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, RangeResult
 
-NODE_LEASE_NAMESPACE: Final = "kube-node-lease"
 _KEY_PREFIX: Final = LEASES.key(NODE_LEASE_NAMESPACE, "")
 _RENEW_TIME: Final = b'"renewTime":"'
 _IN_MEMORY_S: Final = 8.0

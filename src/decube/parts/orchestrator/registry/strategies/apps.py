@@ -12,6 +12,7 @@ from decube.parts.orchestrator.model.api import (
     StatefulSet,
 )
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, copy_field
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
@@ -153,7 +154,7 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
     def prepare_for_update(self, daemon_set: DaemonSet, old: DaemonSet) -> None:
         """Restore the status, and increment the template generation if the template changed."""
         super().prepare_for_update(daemon_set, old)
-        generation = int(old["metadata"].get("annotations", {}).get(DAEMON_SET_GENERATION, "1"))
+        generation = int(annotations_of(old).get(DAEMON_SET_GENERATION, "1"))
         is_new = daemon_set["spec"]["template"] != old["spec"]["template"]
         _set_template_generation(daemon_set, generation + is_new)
 

@@ -6,6 +6,7 @@ import re
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
 from decube.parts.orchestrator.registry.custom.schema.schema_validation import validate_schema
 from decube.parts.orchestrator.registry.strategies.admissionregistration.webhooks import (
@@ -119,7 +120,7 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
 
 def _validate_approval(crd: CustomResourceDefinition, errors: FieldErrors) -> None:
     """Validate the `api-approved.kubernetes.io` annotation of a CRD in a protected group."""
-    approval = crd["metadata"].get("annotations", {}).get(_APPROVAL_ANNOTATION, "")
+    approval = annotations_of(crd).get(_APPROVAL_ANNOTATION, "")
     if approval.startswith(("unapproved", "https://", "http://")):
         return
     field, see = (

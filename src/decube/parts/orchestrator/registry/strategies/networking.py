@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.api import (
     ServiceCIDR,
 )
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
-from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.model.metadata import Object, annotations_of
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, Strategy
 from decube.parts.orchestrator.validation import formats
@@ -85,7 +85,7 @@ class IngressStrategy(Strategy[Ingress]):
     def validate_create(self, ingress: Ingress, errors: FieldErrors) -> None:
         """Also validate that the class annotation agrees with `spec.ingressClassName`."""
         self.validate(ingress, errors)
-        annotation = ingress["metadata"].get("annotations", {}).get(INGRESS_CLASS_ANNOTATION)
+        annotation = annotations_of(ingress).get(INGRESS_CLASS_ANNOTATION)
         if (
             annotation is not None
             and ingress["spec"].get("ingressClassName", annotation) != annotation

@@ -9,8 +9,8 @@ from tests.support.api_servers import OwnApi
 from tests.support.stores import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.registry.options import WriteOptions
-from decube.parts.orchestrator.registry.storage.node_leases import NODE_LEASE_NAMESPACE
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

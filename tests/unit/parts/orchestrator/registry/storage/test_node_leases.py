@@ -10,13 +10,11 @@ from tests.support.stores import embedded
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
 from decube.parts.orchestrator.model.kinds import LEASES, NAMESPACES
+from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.registry.options import WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
 from decube.parts.orchestrator.registry.storage.listing import ListParameters, read_page
-from decube.parts.orchestrator.registry.storage.node_leases import (
-    NODE_LEASE_NAMESPACE,
-    NodeLeaseStore,
-)
+from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
 from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
 
 if TYPE_CHECKING:

@@ -11,9 +11,9 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local,
     node_of_volume,
 )
-from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.metadata import annotations_of, labels_of
 from decube.parts.orchestrator.model.node_users import node_of
-from decube.parts.orchestrator.model.nodes import LABEL_HOSTNAME
+from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
 from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, referenced_objects
 
 if TYPE_CHECKING:
@@ -33,8 +33,8 @@ _RESIZE_STATUS_FIELDS: Final = (
 _SERVER_METADATA: Final = ("resourceVersion", "managedFields")
 _ALLOWED_LABELS: Final = (
     LABEL_HOSTNAME,
-    "kubernetes.io/arch",
-    "kubernetes.io/os",
+    LABEL_ARCH,
+    LABEL_OS,
     "node.kubernetes.io/",
     "kubelet.kubernetes.io/",
     "topology.kubernetes.io/",
@@ -78,7 +78,7 @@ def _node_violation(node: str, new: Node, old: Node | None) -> str:
         return f'node "{node}" is not allowed to modify taints'
     if _metadata_differs("ownerReferences", new, old):
         return f'node "{node}" is not allowed to modify ownerReferences'
-    old_labels = {} if old is None else old["metadata"].get("labels", {})
+    old_labels = {} if old is None else labels_of(old)
     labels = new.get("metadata", {}).get("labels", {})
     changed = {
         name
@@ -129,7 +129,7 @@ def _pod_violation(node: str, attributes: AdmissionAttributes) -> str:
 
 def _mirror_pod_violation(node: str, pod: Pod) -> str:
     """Return why an agent may not create a pod, or "". It may create only mirror pods."""
-    if MIRROR_ANNOTATION not in pod["metadata"].get("annotations", {}):
+    if MIRROR_ANNOTATION not in annotations_of(pod):
         return (
             f'pod does not have "{MIRROR_ANNOTATION}" annotation, node "{node}" can only create '
             "mirror pods"

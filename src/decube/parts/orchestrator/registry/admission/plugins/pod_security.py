@@ -20,7 +20,7 @@ from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
-from decube.parts.orchestrator.model.metadata import labels_of
+from decube.parts.orchestrator.model.metadata import labels_of, name_of
 from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.weights import weight_of
@@ -160,7 +160,7 @@ def _existing_pod_warnings(standard: _LevelVersion, pods: list[Pod]) -> Iterator
     for pod in pods:
         if pod["spec"].get("containers") and (violations := standard.violations(pod)):
             reasons = ", ".join(violation.reason for violation in violations)
-            names.setdefault(reasons, []).append(pod["metadata"]["name"])
+            names.setdefault(reasons, []).append(name_of(pod))
     for reasons, (first, *others) in names.items():
         more = f" (and {len(others)} other pod{'s' * (len(others) > 1)})" if others else ""
         yield f"{first}{more}: {reasons}"

@@ -44,7 +44,7 @@ async def admit_priority(pod: Pod, listers: Listers | None) -> None:
     if priority_class is None:
         raise forbidden(PODS, name, f"no PriorityClass with name {class_name} was found")
     if "metadata" in priority_class:
-        spec["priorityClassName"] = priority_class["metadata"]["name"]
+        spec["priorityClassName"] = name_of(priority_class)
     priority = priority_class["value"]
     _require_computed(name, "integer value of priority", spec.get("priority"), priority)
     spec["priority"] = priority
@@ -88,4 +88,4 @@ async def validate_single_default(priority_class: PriorityClass, listers: Lister
                 f"PriorityClass {name_of(existing)} is already marked as default. Only one "
                 "default can exist"
             )
-            raise forbidden(PRIORITY_CLASSES, priority_class["metadata"]["name"], message)
+            raise forbidden(PRIORITY_CLASSES, name_of(priority_class), message)

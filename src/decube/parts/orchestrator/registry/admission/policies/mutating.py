@@ -15,6 +15,7 @@ from decube.parts.orchestrator.model.kinds import (
     MUTATING_ADMISSION_POLICIES,
     MUTATING_ADMISSION_POLICY_BINDINGS,
 )
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.admission.attributes import (
     Defaulter,
@@ -151,7 +152,7 @@ class MutatingPolicyDispatcher:
             for binding, matcher in policy.bindings if kind else ():
                 if kind is None or await matcher.matched_kind(attributes, self._listers) is None:
                     continue
-                name = binding["metadata"]["name"]
+                name = name_of(binding)
                 try:
                     params = await collect_params(policy.source, binding, attributes, self._listers)
                 except BindingMisconfigured as error:

@@ -15,6 +15,7 @@ from decube.parts.orchestrator.model.kinds import (
     VALIDATING_ADMISSION_POLICIES,
     VALIDATING_ADMISSION_POLICY_BINDINGS,
 )
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.admission.attributes import convert_attributes
 from decube.parts.orchestrator.registry.admission.expressions import (
     cel_variables,
@@ -152,7 +153,7 @@ def _apply_actions(
     violations: list[_Violation],
 ) -> Iterator[StatusError]:
     """Warn, log or yield a denial for each violation, as `validationActions` says."""
-    actions, name = binding["spec"]["validationActions"], binding["metadata"]["name"]
+    actions, name = binding["spec"]["validationActions"], name_of(binding)
     for violation in violations:
         source = f"ValidatingAdmissionPolicy '{policy.name}' with binding '{name}'"
         if "Deny" in actions:

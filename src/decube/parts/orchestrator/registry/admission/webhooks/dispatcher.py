@@ -22,6 +22,7 @@ from decube.parts.orchestrator.model.kinds import (
     MUTATING_WEBHOOK_CONFIGURATIONS,
     VALIDATING_WEBHOOK_CONFIGURATIONS,
 )
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.admission.attributes import (
     Defaulter,
     convert_attributes,
@@ -231,7 +232,7 @@ class _WebhookSource:
         if configurations is not self._configurations:
             self._webhooks = tuple(
                 _Webhook(
-                    (configuration["metadata"]["name"], index),
+                    (name_of(configuration), index),
                     source,
                     RequestMatcher(source.get("rules") or (), source),
                 )

@@ -33,7 +33,6 @@ _DURATION: Final = re.compile(
     rf"[+-]?(?:0|(?:(?:\d++\.?\d*+|\.\d++)(?:{_UNITS}))+)"
     rf"|(?:\d++\s*+(?:{_UNITS}|(?:{_LONG_UNITS})(?:second)?s?)\s*)+"
 )
-NUMBERS: Final = frozenset({"int32", "int64", "float", "double"})
 UNSUPPORTED_FORMATS: Final = frozenset(
     {"bsonobjectid", "creditcard", "isbn", "isbn10", "isbn13", "rgbcolor", "ssn"}
 )

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kit.documents.json_reader import decode_json
-from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
+from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION, annotations_of
 from decube.parts.orchestrator.registry.patches.managed.entries import (
     APPLY,
     UPDATE,
@@ -186,7 +186,7 @@ def apply_with_migration(
         if remaining:
             raise ApplyConflict(remaining) from None
         result = apply_configuration(live, config, object_type, writer, is_forced=True)
-    annotations = result.item["metadata"].get("annotations") or {}
+    annotations = annotations_of(result.item)
     if not annotations.get(LAST_APPLIED_ANNOTATION):
         return result
     annotations = {**annotations, LAST_APPLIED_ANNOTATION: _encode_last_applied(config)}
@@ -215,7 +215,7 @@ def _adopt_client_side_fields(live: Object, writer: FieldWriter) -> Object:
 
 def _unchanged_since_last_apply(live: Object, shape: MergeShape) -> FieldSet:
     """Return the fields that still have their value from the last-applied annotation."""
-    annotations = live["metadata"].get("annotations") or {}
+    annotations = annotations_of(live)
     try:
         last, _ = decode_json((annotations.get(LAST_APPLIED_ANNOTATION) or "{}").encode())
         if not isinstance(last, dict) or last.get("apiVersion") != live["apiVersion"]:

@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import MatchCondition
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
+FAILURE_POLICIES: Final = frozenset({"Fail", "Ignore"})
+REINVOCATION_POLICIES: Final = frozenset({"IfNeeded", "Never"})
 _SELECTORS: Final = ("namespaceSelector", "objectSelector")
 _OPERATIONS: Final = frozenset({"*", "CREATE", "UPDATE", "DELETE", "CONNECT"})
 _SCOPES: Final = frozenset({"*", "Cluster", "Namespaced"})

@@ -16,6 +16,8 @@ from decube.parts.orchestrator.model.api import (
     ValidatingAdmissionPolicySpec,
 )
 from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
+    FAILURE_POLICIES,
+    REINVOCATION_POLICIES,
     default_match_criteria,
     validate_match_conditions,
     validate_match_criteria,
@@ -39,7 +41,6 @@ if TYPE_CHECKING:
 _VALIDATION_ACTIONS: Final = frozenset({"Audit", "Deny", "Warn"})
 _REASONS: Final = frozenset({"Forbidden", "Invalid", "RequestEntityTooLarge"})
 _MUTATING_OPERATIONS: Final = frozenset({"*", "CONNECT", "CREATE", "UPDATE"})
-_REINVOCATION_POLICIES: Final = frozenset({"IfNeeded", "Never"})
 _PATCH_FIELDS: Final = {"ApplyConfiguration": "applyConfiguration", "JSONPatch": "jsonPatch"}
 _PolicySpec: TypeAlias = ValidatingAdmissionPolicySpec | MutatingAdmissionPolicySpec
 _BindingSpec: TypeAlias = ValidatingAdmissionPolicyBindingSpec | MutatingAdmissionPolicyBindingSpec
@@ -47,7 +48,6 @@ _RULE_FIELDS: Final[tuple[Literal["resourceRules", "excludeResourceRules"], ...]
     "resourceRules",
     "excludeResourceRules",
 )
-_FAILURE_POLICIES: Final = frozenset({"Fail", "Ignore"})
 _CEL_IDENTIFIER: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 
 
@@ -140,8 +140,8 @@ class MutatingAdmissionPolicyStrategy(Strategy[MutatingAdmissionPolicy]):
         reinvocation = spec.get("reinvocationPolicy")
         if not reinvocation:
             errors.required("spec.reinvocationPolicy")
-        elif reinvocation not in _REINVOCATION_POLICIES:
-            errors.unsupported("spec.reinvocationPolicy", reinvocation, _REINVOCATION_POLICIES)
+        elif reinvocation not in REINVOCATION_POLICIES:
+            errors.unsupported("spec.reinvocationPolicy", reinvocation, REINVOCATION_POLICIES)
 
 
 class MutatingAdmissionPolicyBindingStrategy(Strategy[MutatingAdmissionPolicyBinding]):
@@ -206,7 +206,7 @@ def _default_binding(spec: _BindingSpec) -> None:
 
 def _validate_policy(spec: _PolicySpec, errors: FieldErrors) -> None:
     """Validate the fields that validating and mutating policies share."""
-    validate_enum(spec["failurePolicy"], _FAILURE_POLICIES, "spec.failurePolicy", errors)
+    validate_enum(spec["failurePolicy"], FAILURE_POLICIES, "spec.failurePolicy", errors)
     for name in ("apiVersion", "kind") if spec.get("paramKind") is not None else ():
         if not spec["paramKind"].get(name):
             errors.required(f"spec.paramKind.{name}")

@@ -7,6 +7,8 @@ from urllib.parse import urlsplit
 
 from decube.parts.orchestrator.model.api import MutatingWebhookConfiguration
 from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
+    FAILURE_POLICIES,
+    REINVOCATION_POLICIES,
     default_match_criteria,
     validate_match_conditions,
     validate_match_criteria,
@@ -23,9 +25,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _REVIEW_VERSIONS: Final = ("v1", "v1beta1")
-_FAILURE_POLICIES: Final = frozenset({"Fail", "Ignore"})
 _SIDE_EFFECTS: Final = frozenset({"None", "NoneOnDryRun"})
-_REINVOCATION_POLICIES: Final = frozenset({"IfNeeded", "Never"})
 _URL_FORMAT_HINT: Final = "; desired format: https://host[/path]"
 _TIMEOUT_S_MAX: Final = 30
 _NAME_SEGMENTS_MIN: Final = 3
@@ -64,9 +64,9 @@ def _validate_webhook(webhook: MutatingWebhook, path: str, errors: FieldErrors) 
     for index, rule in enumerate(webhook.get("rules") or ()):
         validate_rule_with_operations(rule, f"{path}.rules[{index}]", errors)
     for name, allowed in (
-        ("failurePolicy", _FAILURE_POLICIES),
+        ("failurePolicy", FAILURE_POLICIES),
         ("sideEffects", _SIDE_EFFECTS),
-        ("reinvocationPolicy", _REINVOCATION_POLICIES),
+        ("reinvocationPolicy", REINVOCATION_POLICIES),
     ):
         if (value := webhook.get(name)) is not None and value not in allowed:
             errors.unsupported(f"{path}.{name}", value, allowed)

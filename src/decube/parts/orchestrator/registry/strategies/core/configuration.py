@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.documents.json_reader import decode_json
 from decube.parts.orchestrator.model.api import ConfigMap, Secret, ServiceAccount
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.service_accounts import (
     ACCOUNT_NAME_ANNOTATION,
     TOKEN_SECRET_TYPE,
@@ -78,7 +79,7 @@ class SecretStrategy(StatuslessStrategy[Secret]):
             errors.required("data[username]")
             errors.required("data[password]")
         if type_name == TOKEN_SECRET_TYPE and not (
-            secret["metadata"].get("annotations", {}).get(ACCOUNT_NAME_ANNOTATION)
+            annotations_of(secret).get(ACCOUNT_NAME_ANNOTATION)
         ):
             errors.required(f"metadata.annotations[{ACCOUNT_NAME_ANNOTATION}]")
 

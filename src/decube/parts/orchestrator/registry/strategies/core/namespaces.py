@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.orchestrator.model.api import Namespace
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, copy_field
 from decube.parts.orchestrator.validation import formats
 
@@ -14,8 +15,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 NAME_LABEL: Final = "kubernetes.io/metadata.name"
-_FINALIZER: Final = "kubernetes"
-_STANDARD_FINALIZERS: Final = (_FINALIZER, ORPHAN, FOREGROUND)
+_STANDARD_FINALIZERS: Final = (NAMESPACE_FINALIZER, ORPHAN, FOREGROUND)
 
 
 class NamespaceStrategy(CoreStrategy[Namespace]):
@@ -34,8 +34,8 @@ class NamespaceStrategy(CoreStrategy[Namespace]):
         """Reset the phase to `Active`, and add the finalizer of the namespace controller."""
         namespace["status"] = {"phase": "Active"}
         finalizers = namespace["spec"].setdefault("finalizers", [])
-        if _FINALIZER not in finalizers:
-            finalizers.append(_FINALIZER)
+        if NAMESPACE_FINALIZER not in finalizers:
+            finalizers.append(NAMESPACE_FINALIZER)
 
     def prepare_for_update(self, namespace: Namespace, old: Namespace) -> None:
         """Restore the spec and the status: only metadata may change."""

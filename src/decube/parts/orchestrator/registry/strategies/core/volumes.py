@@ -10,6 +10,7 @@ from decube.parts.orchestrator.model.api import (
     TypedObjectReference,
 )
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, Strategy, copy_field
@@ -191,7 +192,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
         if not old_spec.get("volumeName"):
             spec.pop("volumeName", None)
         if "storageClassName" not in old_spec:
-            annotation = old["metadata"].get("annotations", {}).get(BETA_STORAGE_CLASS)
+            annotation = annotations_of(old).get(BETA_STORAGE_CLASS)
             if annotation in (None, spec.get("storageClassName")):
                 spec.pop("storageClassName", None)
         size, old_size = (
