@@ -17,7 +17,7 @@ from urllib.parse import unquote, urlsplit
 
 import httptools
 
-from decube.client.destination import ServerAddress
+from decube.client.destination import Destination, ServerAddress
 from decube.client.responses import failure_reason, unexpected_response
 from decube.client.tls import handshake_error
 from decube.kit.errors import Unavailable
@@ -28,7 +28,6 @@ from decube.kit.net.unix_sockets import short_address
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 
-    from decube.client.destination import Destination
 
 _IDLE_CONNECTIONS_MAX: Final = 256
 _HTTP_PORT, _HTTPS_PORT = 80, 443

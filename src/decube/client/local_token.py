@@ -24,14 +24,13 @@ from typing import TYPE_CHECKING, Final
 from decube.client.routes import USER
 from decube.kit.errors import Unimplemented
 from decube.kit.files import replace_file
-from decube.kit.ids import RandomIds
+from decube.kit.ids import Ids, RandomIds
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.text import decode
 from decube.model.server_secrets import OWNER_TOKEN_FILE
 
 if TYPE_CHECKING:
     from decube.client.rest import RestClient
-    from decube.kit.ids import Ids
 
 LOCAL_ACCESS: Final = "/api/v1/local-access"
 FILE_NAME: Final = "local-token"

@@ -21,7 +21,7 @@ from decube.client.responses import (
     failure_reason,
     unexpected_response,
 )
-from decube.client.tls import handshake_error
+from decube.client.tls import ClientTls, handshake_error
 from decube.kit.errors import DecubeError, Invalid, Unavailable
 from decube.kit.http.connections import new_connection
 
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     import socket
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
-    from decube.client.tls import ClientTls
 
 DEFAULT_ADDRESS: Final = "127.0.0.1:8080"
 _UNIX: Final = "unix:"

@@ -33,14 +33,13 @@ import structlog
 from decube.client.local_token import local_token
 from decube.client.routes import SIGNED_TOKENS
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, DecubeError, Exhausted, Unauthenticated
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.client.rest import RestClient
-    from decube.kit.clock import Clock
 
 T = TypeVar("T")
 

@@ -16,7 +16,7 @@ import struct
 import subprocess
 from contextlib import suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import structlog
 
@@ -31,12 +31,9 @@ from decube.containers.containerd_config import (
 )
 from decube.containers.pause_image import import_pause_image
 from decube.containers.types import CONTAINERD_SOCKET
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Unavailable
 from decube.kit.process.subprocesses import run_program
-
-if TYPE_CHECKING:
-    from decube.kit.clock import Clock
 
 _INIT_SYSTEM_PATHS: Final = tuple(map(Path, ("/run/systemd/system", "/etc/init.d/containerd")))
 """If one of these exists, an init system is responsible for containerd."""

@@ -8,14 +8,13 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from decube.config.listener_tls import tls_of
+from decube.config.listener_tls import ListenerName, tls_of
 from decube.config.warnings import warnings_about
 from decube.daemon.node_state import with_scheme
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.config.listener_tls import ListenerName
     from decube.config.load import Loaded
     from decube.config.settings import Settings
     from decube.serving.node_info import NodeInfo

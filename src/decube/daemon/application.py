@@ -25,7 +25,7 @@ from decube.daemon.health.server import HealthSocket
 from decube.daemon.keyring import open_keyring
 from decube.daemon.metrics import node_metrics
 from decube.daemon.process import ping_watchdog, watchdog_interval_s
-from decube.daemon.recovery.server import open_recovery
+from decube.daemon.recovery.server import ServerRecovery, open_recovery
 from decube.election.election import Candidate
 from decube.election.leadership import Leadership
 from decube.keyring.snapshots import SnapshotKeys
@@ -68,7 +68,6 @@ if TYPE_CHECKING:
     from decube.daemon.listeners import Listeners
     from decube.daemon.node_state import NodeState
     from decube.daemon.orchestrator import Orchestrator
-    from decube.daemon.recovery.server import ServerRecovery
     from decube.election.leadership import LeaderWork
     from decube.keyring.service import Keyring
     from decube.parts.web.sign_ins import SignIns

@@ -16,7 +16,7 @@ import os
 from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
-from decube.daemon.backends.backend import open_backend
+from decube.daemon.backends.backend import Backend, open_backend
 from decube.daemon.certificates import read_certificates
 from decube.daemon.listeners import Listeners
 from decube.daemon.node_state import NodeState
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
 
     from decube.config.load import Loaded
     from decube.config.sections.snapshot import SnapshotSettings
-    from decube.daemon.backends.backend import Backend
     from decube.daemon.data_directory import DataDirectory
 
 _IMPORT_DELAY_S_MAX = 0.25

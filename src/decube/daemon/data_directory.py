@@ -18,7 +18,7 @@ import fcntl
 import json
 import os
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Self
 
 from decube.kit.errors import system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
@@ -26,7 +26,6 @@ from decube.kit.exit_codes import ExitCode, StartFailure
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from types import TracebackType
-    from typing import Self
 
 SYSTEM_DIRECTORY: Final = Path("/var/lib/decube")
 LOCK_FILE: Final = "decube.lock"

@@ -21,7 +21,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Exhausted, Invalid, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.model.server_secrets import SIGNING_KEYS_PREFIX
-from decube.store.types import Delete, KeyRange, Revision, Txn, WatchRequest
+from decube.store.types import Delete, KeyRange, Revision, Txn, TxnResult, WatchRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from decube.daemon.backends.backend import Backend
     from decube.daemon.node_state import NodeState
     from decube.parts.replication.membership import Membership
-    from decube.store.types import TxnResult
 
 _INTERVAL_S: Final = 1.0
 _ROTATION_WAIT_S_MAX: Final = 5.0

@@ -15,14 +15,14 @@ import errno
 import os
 import secrets
 import socket
-from contextlib import suppress
-from typing import TYPE_CHECKING, Final, TypeVar
+from contextlib import AbstractContextManager, suppress
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from decube.config.auth_token import parse_auth_token
 from decube.config.keys import keys
-from decube.config.listening import configured_addresses
-from decube.daemon.certificates import certificate_failure, core_tls
-from decube.daemon.node_state import with_scheme
+from decube.config.listening import ConfiguredAddress, configured_addresses
+from decube.daemon.certificates import Certificates, certificate_failure, core_tls
+from decube.daemon.node_state import NodeState, with_scheme
 from decube.kit.errors import Invalid, Unavailable, require
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import replace_file
@@ -35,14 +35,11 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.config.listener_tls import ListenerName
-    from decube.config.listening import ConfiguredAddress
     from decube.config.settings import Settings
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Sequence
-    from contextlib import AbstractContextManager
     from pathlib import Path
-    from typing import Any
 
     from prometheus_client import CollectorRegistry
 
@@ -51,8 +48,6 @@ if TYPE_CHECKING:
     from decube.access.web_sessions import WebSessions
     from decube.config.listener_tls import ListenerName
     from decube.config.settings import Settings
-    from decube.daemon.certificates import Certificates
-    from decube.daemon.node_state import NodeState
     from decube.daemon.orchestrator import Orchestrator
     from decube.parts.replication.membership import Membership
     from decube.serving.part import Part

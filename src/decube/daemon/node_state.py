@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 from decube.kit.net.addresses import Address
 from decube.kit.net.local_addresses import default_route_host
 from decube.kit.version import product_version
-from decube.model.replication import NOT_REPLICATED
+from decube.model.replication import NOT_REPLICATED, ReplicationState
 from decube.serving.node_info import NodeInfo
 
 if TYPE_CHECKING:
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
     from decube.config.listener_tls import ListenerName
     from decube.config.settings import Settings
-    from decube.model.replication import ReplicationState
     from decube.parts.etcd_clusters.service import ClusterService
 
 

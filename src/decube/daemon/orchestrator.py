@@ -8,7 +8,7 @@ import os
 import signal
 import sys
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
@@ -17,7 +17,7 @@ from decube.client.destination import ServerAddress
 from decube.election.election import NO_TERM
 from decube.election.fenced import FencedStore
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.ids import RandomIds
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
     from decube.access.control import AccessControl
     from decube.daemon.node_state import NodeState
     from decube.keyring.service import Keyring
-    from decube.kit.clock import Clock
     from decube.kit.net.addresses import Address
     from decube.store.protocol import Store
 
@@ -167,7 +166,6 @@ class Orchestrator:
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
-    from typing import Any
 
     from decube.store.protocol import Store
 

@@ -14,16 +14,11 @@ import os
 import signal
 import socket
 import sys
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Internal
 from decube.kit.log_file import reopen_logs
-
-if TYPE_CHECKING:
-    from typing import NoReturn
-
-    from decube.kit.clock import Clock
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Iterator, Mapping

@@ -11,8 +11,8 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Generic
 
-from decube.kit.clock import SystemClock
-from decube.objects.cache_entries import V
+from decube.kit.clock import Clock, SystemClock
+from decube.objects.cache_entries import Entry, V
 from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.reconcile.loop import RETRIES, ReconcileLoop
 
@@ -20,9 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
     from decube.kit.backoff import BackoffPolicy
-    from decube.kit.clock import Clock
     from decube.objects.cache import Cache
-    from decube.objects.cache_entries import Entry
 
 LEADER_POLL_S: Final = 5.0
 """How often a follower checks whether it has become the leader."""

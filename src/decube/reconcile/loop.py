@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Generic, TypeVar
 import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable
 from decube.kit.tasks import is_being_cancelled
 from decube.reconcile.queue import WorkQueue
@@ -29,7 +29,6 @@ from decube.reconcile.supervisor import ControllerStatus
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.kit.clock import Clock
 
 K = TypeVar("K")
 

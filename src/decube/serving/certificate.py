@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import ssl
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.crypto.certificates import (
@@ -24,8 +24,6 @@ from decube.kit.files import memory_file
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
-    from datetime import datetime
-
     from decube.config.listener_tls import ClientAuth, ListenerTls, NamedFile
     from decube.kit.crypto.certificates import CertificateFacts
 

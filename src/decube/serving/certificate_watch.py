@@ -16,7 +16,7 @@ from prometheus_client import Counter
 from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Invalid
 from decube.model.timestamps import rfc3339
 
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
     from decube.config.listener_tls import ListenerName
-    from decube.kit.clock import Clock
     from decube.serving.certificate import ServerCertificate
 
 # Clients of these listeners often use gRPC's C core, for example Python's grpcio.

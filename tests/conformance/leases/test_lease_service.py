@@ -8,7 +8,8 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import WAIT_S_MAX, take_events
+from tests.support.stores import take_events
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound

@@ -6,7 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import WAIT_S_MAX, take_events
+from tests.support.stores import take_events
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Closed
 from decube.store.types import (

@@ -6,7 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import WAIT_S_MAX, take_events, take_progress
+from tests.support.stores import take_events, take_progress
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Compacted, Invalid
 from decube.store.types import Delete, KeyRange, Put

@@ -12,7 +12,8 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from tests.support.leading_writer import KEY
-from tests.support.stores import WAIT_S_MAX, remote
+from tests.support.stores import remote
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.election.election import Candidate
 from decube.election.leadership import Leadership

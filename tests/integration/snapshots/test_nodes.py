@@ -15,7 +15,8 @@ import pytest
 from tests.support.cli import Cli
 from tests.support.node import READY_SECONDS_MAX, NodeProcess
 from tests.support.s3 import BUCKET
-from tests.support.stores import WAIT_S_MAX, remote
+from tests.support.stores import remote
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Compacted
 from decube.store.types import KeyRange, Put, RangeRequest, Revision, Txn, WatchRequest
@@ -25,7 +26,8 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.support.s3 import S3Server
-    from tests.support.stores import Store
+
+    from decube.store.protocol import Store
 
 SNAPSHOTS = "/api/v1/snapshots"
 KEYS = KeyRange.prefix(b"test/")

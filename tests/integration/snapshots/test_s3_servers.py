@@ -15,9 +15,8 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 from tests.support.s3 import BUCKET
 from tests.support.s3_faults import S3Faults, answer, error
 from tests.support.snapshots import noise, stored, stream
-from tests.support.stores import WAIT_S_MAX
 from tests.support.tcp_proxy import TcpProxy
-from tests.support.waiting import wait_until
+from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.archives.chunks import ChunkForm
 from decube.archives.location import bucket

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.node import EtcdProcess, NodeProcess
-from tests.support.stores import WAIT_S_MAX, Scene, embedded, remote, serving, take_events
+from tests.support.stores import Scene, embedded, remote, serving, take_events
 from tests.support.tcp_proxy import TcpProxy
+from tests.support.waiting import WAIT_S_MAX
 from tools.ports import free_port
 
 from decube.kit.errors import Closed, Compacted, Unavailable

@@ -14,8 +14,7 @@ import pytest
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess, NodeProcess, ServerProcess
 from tests.support.peers import peer
-from tests.support.stores import WAIT_S_MAX
-from tests.support.waiting import pause
+from tests.support.waiting import WAIT_S_MAX, pause
 
 from decube.kit.errors import Denied, Unauthenticated, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.snapshots import gathered, stream
-from tests.support.stores import WAIT_S_MAX
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.read_ahead import PIECES_AHEAD, read_ahead
 from decube.kit.errors import Corrupt

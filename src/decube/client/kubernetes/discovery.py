@@ -5,14 +5,13 @@ from __future__ import annotations
 import difflib
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-from decube.client.kubernetes.resource import Resource
+from decube.client.kubernetes.resource import Object, Resource
 from decube.kit.errors import NotFound
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.resource import Object
 
 _ACCEPT: Final = (
     "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,"

@@ -10,10 +10,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
-from decube.containers.simulated.images import SimulatedImage
+from decube.containers.simulated.images import ImageCatalogue, SimulatedImage
 from decube.containers.simulated.launch_spec import container_launch_spec
 from decube.containers.simulated.namespaces import CLONE_FLAGS, create_namespaces, socket_in
-from decube.containers.simulated.processes import Spawner, SpawnError, StandardStreams
+from decube.containers.simulated.processes import Process, Spawner, SpawnError, StandardStreams
 from decube.containers.simulated.statuses import ContainerEvents
 from decube.kit.errors import AlreadyExists, Internal, Invalid, NotFound, Unavailable
 from decube.pb.cri import runtime_pb2 as pb
@@ -21,9 +21,7 @@ from decube.pb.cri import runtime_pb2 as pb
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.containers.simulated.images import ImageCatalogue
     from decube.containers.simulated.network import CniNetwork
-    from decube.containers.simulated.processes import Process
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
 

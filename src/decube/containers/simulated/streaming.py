@@ -13,7 +13,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.containers.simulated.processes import SpawnError, StandardStreams
-from decube.containers.simulated.spdy import SpdyConnection
+from decube.containers.simulated.spdy import SpdyConnection, SpdyStream
 from decube.kit.http.messages import (
     Headers,
     MalformedMessage,
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from decube.containers.simulated.containers import SimulatedContainer, SimulatedSandbox
     from decube.containers.simulated.processes import Sink
     from decube.containers.simulated.runtime import SimulatedRuntime
-    from decube.containers.simulated.spdy import SpdyStream
     from decube.kit.ids import Ids
 
     _Request = pb.ExecRequest | pb.AttachRequest | pb.PortForwardRequest

@@ -11,9 +11,9 @@ from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
 
 from decube.daemon.api.page import index_page
 from decube.daemon.health.checks import unhealthy_reason
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.model.timestamps import rfc3339
-from decube.serving.node_info import ALARMS, NodeInfo
+from decube.serving.node_info import ALARMS, NodeInfo, NodeInfoSource
 from decube.serving.rest.headers import headers_of, prefers_html
 from decube.serving.rest.openapi.schemas import STRING
 from decube.serving.rest.parameters import Query, read_query
@@ -24,8 +24,6 @@ from decube.serving.rest.routing import get
 if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
 
-    from decube.kit.clock import Clock
-    from decube.serving.node_info import NodeInfoSource
 
 ExcludedAlarm = Annotated[
     str,

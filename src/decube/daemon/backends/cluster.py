@@ -20,7 +20,7 @@ from decube.daemon.backends.cluster_options import (
 from decube.daemon.backends.local_member import find_local_member
 from decube.daemon.backends.stores import log_directories
 from decube.kit import logging
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.supervision import run_supervised
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
 
     from decube.config.settings import Settings
     from decube.daemon.node_state import NodeState
-    from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.etcd_api.gateway import ClientTls
     from decube.store.protocol import Store
 

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.config.clusters import GOSSIP_PORT_DISTANCE, secures_members
-from decube.config.listener_tls import tls_of
+from decube.config.listener_tls import ListenerName, tls_of
 from decube.keyring.sources import configured_secrets
 from decube.kit.durations import Duration
 from decube.kit.net.addresses import ALL_INTERFACES, Address
@@ -24,7 +24,6 @@ from decube.parts.etcd_clusters.pki.certificates import MemberTls, derive_author
 from decube.parts.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
 
 if TYPE_CHECKING:
-    from decube.config.listener_tls import ListenerName
     from decube.config.settings import Settings
     from decube.daemon.backends.local_member import LocalMember
 

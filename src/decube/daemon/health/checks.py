@@ -17,10 +17,9 @@ from typing import TYPE_CHECKING
 
 from decube.kit.errors import DecubeError, Invalid
 from decube.model.names import shown
-from decube.serving.node_info import ALARMS
+from decube.serving.node_info import ALARMS, NodeInfoSource
 
 if TYPE_CHECKING:
-    from decube.serving.node_info import NodeInfoSource
     from decube.store.embedded import EmbeddedStore
 
 

@@ -17,7 +17,7 @@ import structlog
 from msgspec.structs import replace
 
 from decube.kit.errors import Conflict, DecubeError
-from decube.model.recovery import TIMELINE_KEY, Rollback, Timeline, read_timeline
+from decube.model.recovery import TIMELINE_KEY, Rollback, Rows, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
 from decube.store.types import (
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from decube.config.sections.snapshot import SnapshotSettings
     from decube.kit.clock import Clock
     from decube.kit.crypto.encryption import Encryption
-    from decube.model.recovery import Rows
     from decube.store.protocol import Store
 
 _INTERVAL_S: Final = 5.0

@@ -7,16 +7,14 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
-from decube.store.delegating import DelegatingStore
-from decube.store.types import has_put
+from decube.store.delegating import DelegatingStore, Pending, Result
+from decube.store.types import RangeRequest, RangeResult, Txn, TxnResult, has_put
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.daemon.recovery.etcd_timeline import EtcdTimeline
-    from decube.store.delegating import Pending, Result
     from decube.store.protocol import Store
-    from decube.store.types import RangeRequest, RangeResult, Txn, TxnResult
 
 _WAIT_S_MAX: Final = 30.0
 

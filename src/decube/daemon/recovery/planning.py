@@ -9,7 +9,7 @@ import structlog
 
 from decube.access import recovery as access
 from decube.kit.errors import Conflict
-from decube.model.recovery import TIMELINE_KEY, RecoveryPlan, Timeline
+from decube.model.recovery import TIMELINE_KEY, RecoveryPlan, Rollback, Rows, Timeline
 from decube.model.server_secrets import SIGNING_KEYS_PREFIX
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Awaitable, Callable, Collection, Iterator, Mapping
 
     from decube.kit.crypto.encryption import Encryption
-    from decube.model.recovery import Rollback, Rows
     from decube.store.protocol import Store
     from decube.store.types import Compare, Operation, TxnResult
 

@@ -19,13 +19,13 @@ import structlog
 
 from decube.daemon.recovery.gate import GatedStore
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, DecubeError, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
-from decube.model.recovery import Rollback
+from decube.model.recovery import Consequence, Rollback, Rows
 from decube.parts.snapshots.dependencies import PreparedRestore
 from decube.serving.part import Task
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import KeyRange, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Collection
@@ -33,13 +33,10 @@ if TYPE_CHECKING:
 
     from decube.config.settings import Settings
     from decube.daemon.backends.backend import Backend
-    from decube.kit.clock import Clock
     from decube.kit.crypto.encryption import Encryption
-    from decube.model.recovery import Consequence, Rows
     from decube.parts.snapshots.dependencies import Restore
     from decube.store.dump_files import DumpPiece
     from decube.store.protocol import Store
-    from decube.store.types import Revision
 
 PENDING_FILE: Final = "recovery.pending"
 _RESULTS: Final = RangeRequest(range=KeyRange.prefix(b"/decube/finished-runs/"), limit=1)

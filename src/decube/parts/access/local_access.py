@@ -9,9 +9,7 @@ from litestar.types import Scope
 
 from decube.client.local_token import LOCAL_ACCESS, proof_of
 from decube.serving.part import Part
-from decube.serving.rest.parameters import (
-    Query,
-)
+from decube.serving.rest.parameters import Query
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.routing import RestRoutes, RestStreams, get
 from decube.serving.rest.transport.connection import is_owner

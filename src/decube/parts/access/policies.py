@@ -18,7 +18,7 @@ from decube.access.authorization.types import ClusterRoleBinding, RoleBinding
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists
 from decube.kit.ids import RandomIds
-from decube.objects.listing import ListQuery
+from decube.objects.listing import ListQuery, Page
 from decube.objects.objects import Objects
 from decube.store.types import RangeRequest
 
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.model.names import Namespace
     from decube.objects.kind import Kind
-    from decube.objects.listing import Page
     from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
 

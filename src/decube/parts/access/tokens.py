@@ -9,10 +9,10 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
-from decube.access.authentication.bearer_tokens.types import TokenSpec
+from decube.access.authentication.bearer_tokens.types import Token, TokenSpec
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
 from decube.access.permissions import Attributes, Permission
-from decube.access.users import ADMINISTRATORS, EXECUTORS
+from decube.access.users import ADMINISTRATORS, EXECUTORS, User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Denied, Invalid, Unauthenticated, Unavailable
 from decube.kit.ids import RandomIds
@@ -26,10 +26,8 @@ if TYPE_CHECKING:
 
     from decube.access.authentication.authenticator import Authenticator
     from decube.access.authentication.bearer_tokens.service import BearerTokens, NewToken
-    from decube.access.authentication.bearer_tokens.types import Token
     from decube.access.authorization.authorizer import Authorizer
     from decube.access.control import AccessControl
-    from decube.access.users import User
     from decube.objects.listing import Page
     from decube.objects.unreadable import UnreadableRows
     from decube.parts.access.types import SignedTokenDraft, TokenDraft

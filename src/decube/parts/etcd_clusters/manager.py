@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple, Self
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.admin.member_changes import MemberChanges
@@ -30,8 +30,8 @@ from decube.parts.etcd_clusters.machine.history import EventHistory
 from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
 from decube.parts.etcd_clusters.maintenance.healer import Healer
 from decube.parts.etcd_clusters.maintenance.maintainer import Maintainer
-from decube.parts.etcd_clusters.peers.gossip import Gossip
-from decube.parts.etcd_clusters.peers.gossip_keys import GossipKeyReloader
+from decube.parts.etcd_clusters.peers.gossip import Gossip, GossipOptions
+from decube.parts.etcd_clusters.peers.gossip_keys import GossipKeyReloader, GossipKeySource
 from decube.parts.etcd_clusters.peers.machines import GossipView
 from decube.parts.etcd_clusters.peers.metadata import MemberMetadata, encode_metadata
 from decube.parts.etcd_clusters.pki.expiry import expiry_of
@@ -42,15 +42,12 @@ from decube.serving.part import Task
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.backups.manifest import Backup
     from decube.parts.etcd_clusters.backups.service import BackupService
     from decube.parts.etcd_clusters.backups.settings import BackupSettings
     from decube.parts.etcd_clusters.discovery.discovery import Discovery
     from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
     from decube.parts.etcd_clusters.options import ManagerOptions
-    from decube.parts.etcd_clusters.peers.gossip import GossipOptions
-    from decube.parts.etcd_clusters.peers.gossip_keys import GossipKeySource
 
 _PUBLISH_INTERVAL_S: Final = 2.0
 _SYSTEM_CLOCK: Final = SystemClock()

@@ -15,7 +15,7 @@ from decube.kit.errors import DecubeError
 from decube.parts.etcd_clusters.etcd_api.client import first_response, quorum
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, Member, StatusResponse
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings
-from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus
+from decube.parts.etcd_clusters.types import ClusterStatus, MachineStatus, Role
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.machine.context import ManagerContext
     from decube.parts.etcd_clusters.peers.machines import Machine
     from decube.parts.etcd_clusters.peers.metadata import MemberMetadata
-    from decube.parts.etcd_clusters.types import Role
 
 _ALARM: Final = re.compile(r"alarm:\s*(\w+)")
 

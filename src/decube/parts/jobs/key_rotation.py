@@ -17,17 +17,14 @@ from decube.kit.ids import RandomIds
 from decube.model.names import Namespace
 from decube.objects.listing import ListQuery
 from decube.objects.objects import Objects
-from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS
-from decube.parts.jobs.definitions.secrets import JOB_SECRETS
+from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS, OctaviusExecutor
+from decube.parts.jobs.definitions.secrets import JOB_SECRETS, JobSecrets, SecretService
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
-from decube.parts.jobs.schedules.types import SCHEDULES
+from decube.parts.jobs.schedules.types import SCHEDULES, Schedule
 
 if TYPE_CHECKING:
     from decube.objects.unreadable import UnreadableRows
-    from decube.parts.jobs.compat.octavius.registrations import OctaviusExecutor
-    from decube.parts.jobs.definitions.secrets import JobSecrets, SecretService
     from decube.parts.jobs.runs.types import Run
-    from decube.parts.jobs.schedules.types import Schedule
     from decube.store.protocol import Store
 
 

@@ -36,7 +36,7 @@ from decube.parts.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
 from decube.parts.jobs.schedules.runs import QueueSubmitter
 from decube.parts.jobs.schedules.service import ScheduleService
 from decube.parts.jobs.schedules.types import SCHEDULES
-from decube.serving.part import Part, Task
+from decube.serving.part import GrpcCall, Part, Task
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.routing import RestRoutes, RestStreams
 
@@ -50,7 +50,6 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
     from decube.keyring.service import Keyring
     from decube.objects.unreadable import UnreadableRows
-    from decube.serving.part import GrpcCall
     from decube.store.protocol import Store
 _LOST_EXECUTORS_INTERVAL_S: Final = 1.0
 _GARBAGE_COLLECTION_INTERVAL_S: Final = 60.0

@@ -20,7 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.kit.errors import DecubeError
-from decube.model.recovery import below, name_in
+from decube.model.recovery import Outcome, RecoveryPlan, Rollback, below, name_in
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.objects.unknown_fields import keep_unknown
@@ -35,7 +35,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
     from datetime import datetime
 
-    from decube.model.recovery import Outcome, RecoveryPlan, Rollback
 
 T = TypeVar("T")
 _RUNS: Final = RUNS.root.encode()

@@ -8,15 +8,12 @@ from __future__ import annotations
 
 import base64
 import re
-from typing import TYPE_CHECKING, Final, Literal
+from typing import Final, Literal
 
 import msgspec
 
 from decube.kit.text import escaped
-from decube.store.types import NO_LEASE, lease_text
-
-if TYPE_CHECKING:
-    from decube.store.types import KeyValue
+from decube.store.types import NO_LEASE, KeyValue, lease_text
 
 Encoding = Literal["text", "base64"]
 _UNPRINTABLE: Final = re.compile(r"[^\t\n\r\x20-\x7e\x80-\U0010ffff]|[\x80-\x9f]")

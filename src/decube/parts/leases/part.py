@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.access.permissions import Permission
+from decube.access.permissions import Permission, Verb
 from decube.parts.leases.api.rest import LeaseRoutes, refine_schemas
 from decube.parts.leases.service import Leases
 from decube.serving.part import GrpcCall, Part
@@ -13,7 +13,6 @@ from decube.serving.rest.routing import RestRoutes, RestStreams
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.access.permissions import Verb
     from decube.objects.unreadable import UnreadableRows
     from decube.serving.part import Call
     from decube.store.protocol import Store

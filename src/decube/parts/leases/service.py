@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 
 import msgspec
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
-from decube.kit.ids import RandomIds
+from decube.kit.ids import Ids, RandomIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, shown
 from decube.objects.kind import Kind
@@ -38,8 +38,6 @@ from decube.parts.leases.types import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.kit.clock import Clock
-    from decube.kit.ids import Ids
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 

@@ -18,7 +18,7 @@ import structlog
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.metadata import key_of, uid_of
+from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey, key_of, uid_of
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Event, ObjectReference
-    from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey
 
 EventType = Literal["Normal", "Warning"]
 

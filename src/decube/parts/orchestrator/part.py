@@ -25,7 +25,7 @@ from decube.parts.orchestrator.controllers.manager import (
 )
 from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
 from decube.parts.orchestrator.health import OrchestratorHealth, Readiness
-from decube.parts.orchestrator.identity.files import derive_ca
+from decube.parts.orchestrator.identity.files import ClusterIdentity, derive_ca
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
 from decube.parts.orchestrator.identity.token_key import TokenKey
 from decube.parts.orchestrator.registry.cache.listers import Listers
@@ -47,7 +47,6 @@ if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
     from decube.kit.crypto.encryption import Encryption
     from decube.parts.orchestrator.controllers.runtime.controller import AnyController
-    from decube.parts.orchestrator.identity.files import ClusterIdentity
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.rest.streams import Drain

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.access.permissions import Permission
+from decube.access.permissions import Permission, Verb
 from decube.parts.pods.api.rest import PodRoutes, refine_schemas
 from decube.parts.pods.service import Pods
 from decube.serving.part import GrpcCall, Part
@@ -13,7 +13,6 @@ from decube.serving.rest.routing import RestRoutes, RestStreams
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.access.permissions import Verb
     from decube.objects.unreadable import UnreadableRows
     from decube.parts.pods.real_pods import RealPods
     from decube.serving.part import Call, CallWithCaller

@@ -11,14 +11,12 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import msgspec
 
-from decube.access.users import ANONYMOUS
+from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Denied
-from decube.model.pod_writes import PodReference
+from decube.model.pod_writes import PodPatch, PodReference
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
-    from decube.access.users import User
-    from decube.model.pod_writes import PodPatch
     from decube.parts.pods.types import Pod
 
 _LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"

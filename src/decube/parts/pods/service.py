@@ -5,7 +5,7 @@ Namespaces and resource versions are parsed here, so that both APIs have the sam
 
 from __future__ import annotations
 
-from contextlib import asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -13,17 +13,11 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from decube.access.guard import Open
-from decube.access.users import ANONYMOUS
-from decube.kit.clock import SystemClock
-from decube.kit.ids import RandomIds
+from decube.access.users import ANONYMOUS, User
+from decube.kit.clock import Clock, SystemClock
+from decube.kit.ids import Ids, RandomIds
 from decube.model.metadata import ObjectMeta
-from decube.model.names import (
-    ALL_NAMESPACES,
-    NAMESPACE_DEFAULT,
-    Name,
-    Namespace,
-    check_namespace,
-)
+from decube.model.names import ALL_NAMESPACES, NAMESPACE_DEFAULT, Name, Namespace, check_namespace
 from decube.model.pod_writes import PodPatch
 from decube.model.resource_versions import parse_resource_version
 from decube.model.selector import EVERYTHING, Selector
@@ -38,11 +32,7 @@ from decube.store.local import LocalReads
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
-    from contextlib import AbstractAsyncContextManager
 
-    from decube.access.users import User
-    from decube.kit.clock import Clock
-    from decube.kit.ids import Ids
     from decube.store.protocol import Store
 
 PODS = Kind("pods", "pod", Pod, validate_pod)

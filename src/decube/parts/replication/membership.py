@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import hmac
-from contextlib import nullcontext
+from contextlib import AbstractAsyncContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
 
@@ -18,23 +18,20 @@ import structlog
 from decube.access.server_secrets import ServerSecrets
 from decube.access.state import server_metadata
 from decube.config.listener_tls import tls_of
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, NotLeader
-from decube.store.embedded.replication import PeerTls, ReplicationOptions
+from decube.store.embedded.replication import PeerTls, Replication, ReplicationOptions
 from decube.store.forwarding import EMPTY_STORE_REVISION, NO_PRIMARY_HINT, ForwardingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Callable, Sequence
-    from contextlib import AbstractAsyncContextManager
 
     from decube.config.settings import Settings
-    from decube.kit.clock import Clock
     from decube.kit.net.addresses import Address
     from decube.model.replication import ReplicationState
     from decube.parts.replication.service import SentRevision
     from decube.store.dump_files import DumpPiece
     from decube.store.embedded import EmbeddedStore
-    from decube.store.embedded.replication import Replication
     from decube.store.remote import RemoteStore
     from decube.store.types import Revision
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.access.permissions import PUBLIC, Permission
+from decube.access.permissions import PUBLIC, Permission, Verb
 from decube.parts.replication.api.rest import ReplicationRoutes
 from decube.parts.replication.metrics import ReplicationMetrics
 from decube.parts.replication.service import Roles
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     from prometheus_client import CollectorRegistry
 
-    from decube.access.permissions import Verb
     from decube.parts.replication.membership import Membership
     from decube.serving.node_info import NodeInfoSource
     from decube.serving.part import Call

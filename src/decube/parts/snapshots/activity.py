@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Final, Literal, Self
 
 from msgspec import UNSET
 
@@ -20,7 +20,6 @@ from decube.store.types import CancelledTooLate
 
 if TYPE_CHECKING:
     from types import TracebackType
-    from typing import Self
 
     from decube.kit.clock import Clock
     from decube.parts.snapshots.manifest import Kind, Manifest

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from decube.archives.encryption import DecryptionKeys
 from decube.archives.location.credentials import allows_metadata
 from decube.archives.location.directory import DirectoryLocation
-from decube.kit.errors import Closed, Invalid, NotFound
+from decube.kit.errors import Closed, DecubeError, Invalid, NotFound
 from decube.parts.snapshots.locations import SnapshotIndex, open_location, parse_snapshot_url
 from decube.parts.snapshots.reader import SnapshotReader
 
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator
 
     from decube.archives.location.protocol import Location
-    from decube.kit.errors import DecubeError
     from decube.parts.snapshots.manifest import Manifest
 
 

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from decube.access.permissions import Permission
+from decube.access.permissions import Permission, Verb
 from decube.archives.chunks import ChunkForm
 from decube.archives.settings import decrypts_new
 from decube.kit.version import product_version
 from decube.parts.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes, refine_schemas
-from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
+from decube.parts.snapshots.dependencies import ServerRole, SnapshotDependencies, SnapshotOptions
 from decube.parts.snapshots.locations import SnapshotIndex, open_configured_location
 from decube.parts.snapshots.metrics import SnapshotMetrics
 from decube.parts.snapshots.service import Snapshots
@@ -25,9 +25,7 @@ if TYPE_CHECKING:
 
     from prometheus_client import CollectorRegistry
 
-    from decube.access.permissions import Verb
     from decube.config.sections.snapshot import SnapshotSettings
-    from decube.parts.snapshots.dependencies import ServerRole
     from decube.serving.part import Call
     from decube.store.protocol import Store
 

@@ -20,12 +20,12 @@ import structlog
 from decube.archives.encryption import DecryptionKeys
 from decube.keyring.keys import SecretMissing
 from decube.kit.errors import Corrupt, Damaged, DecubeError, Denied, Exhausted, Invalid, NotFound
-from decube.parts.snapshots.activity import Activity
+from decube.parts.snapshots.activity import Activities, Activity, Phase
 from decube.parts.snapshots.dependencies import PreparedRestore
 from decube.parts.snapshots.reader import SnapshotReader
 from decube.parts.snapshots.tar_archive import pack
 from decube.parts.snapshots.types import SnapshotVerification
-from decube.store.types import CancelledTooLate
+from decube.store.types import CancelledTooLate, Revision
 
 if TYPE_CHECKING:
     from collections.abc import (
@@ -38,10 +38,8 @@ if TYPE_CHECKING:
     )
 
     from decube.model.recovery import Consequence
-    from decube.parts.snapshots.activity import Activities, Phase
     from decube.parts.snapshots.dependencies import Restore, SnapshotDependencies
     from decube.parts.snapshots.manifest import Manifest
-    from decube.store.types import Revision
 
 T = TypeVar("T")
 READERS_MAX: Final = 4

@@ -16,14 +16,13 @@ from typing import TYPE_CHECKING, Final
 
 from decube.archives.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME
 from decube.kit.errors import AlreadyExists, Conflict, Damaged, Invalid, Unavailable
-from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
+from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT, Manifest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator
 
     from decube.archives.chunk_entry import ChunkEntry
     from decube.parts.snapshots.locations import SnapshotIndex
-    from decube.parts.snapshots.manifest import Manifest
     from decube.parts.snapshots.reader import SnapshotReader
 
 _BLOCK: Final = tarfile.BLOCKSIZE

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping
 from contextlib import aclosing
 from typing import TYPE_CHECKING, Final, Literal
 
@@ -12,16 +12,13 @@ import msgspec
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
-from decube.serving.node_info import NodeInfo
+from decube.serving.node_info import NodeInfo, NodeInfoSource
 from decube.store.types import KeyRange, WatchRequest
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncGenerator, Callable
-
     from prometheus_client import CollectorRegistry
 
     from decube.kit.clock import Clock
-    from decube.serving.node_info import NodeInfoSource
     from decube.store.protocol import Store
 
 RESOURCES: Final = ("executors", "jobs", "leases", "runs", "schedules")

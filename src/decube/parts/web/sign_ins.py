@@ -17,20 +17,18 @@ from urllib.parse import urlencode, urlsplit
 from decube.access.authentication.jwt import read_jwt
 from decube.access.guard import Presented
 from decube.access.users import User
-from decube.access.web_sessions import Credential
+from decube.access.web_sessions import Credential, WebSession, WebSessions
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unauthenticated, Unavailable
 from decube.parts.web.oidc_client import OidcClient
-from decube.parts.web.types import SignInStarted
+from decube.parts.web.types import SignInReturn, SignInStarted
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from decube.access.authentication.authenticator import Authenticator
     from decube.access.authentication.issuers.configuration import AuthenticationConfiguration
-    from decube.access.web_sessions import WebSession, WebSessions
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.parts.web.types import SignInReturn
 
 REFRESH_MARGIN_S: Final = 30.0
 RETRY_INTERVAL_S: Final = 10.0

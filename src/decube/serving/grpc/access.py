@@ -9,15 +9,15 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
-from decube.access.guard import ABSENT, Presented
-from decube.access.guarded_mode import is_open
+from decube.access.guard import ABSENT, Guard, Presented
+from decube.access.guarded_mode import GuardedMode, is_open
 from decube.access.permissions import PUBLIC, Attributes, namespace_wanted
 from decube.access.users import User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Unauthenticated, mapping_of
 from decube.kit.ids import RandomIds
 from decube.serving.open_streams import Permit
-from decube.serving.part import Caller
+from decube.serving.part import Caller, GrpcCall
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -26,9 +26,6 @@ if TYPE_CHECKING:
     from grpc.aio import ServicerContext
 
     from decube.access.audit.policy import Stage
-    from decube.access.guard import Guard
-    from decube.access.guarded_mode import GuardedMode
-    from decube.serving.part import GrpcCall
 
 _OK, _INTERNAL = 200, 500
 _CLOCK: Final = SystemClock()

@@ -7,12 +7,11 @@ from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry
 
-from decube.access.guard import Open
+from decube.access.guard import Guard, Open
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.access.guard import Guard
     from decube.access.guarded_mode import GuardedMode
     from decube.kit.net.addresses import Address
     from decube.serving.certificate import ServerCertificate

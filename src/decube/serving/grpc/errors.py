@@ -10,7 +10,7 @@ response has no `error` field fail in this way for every error.
 from __future__ import annotations
 
 import math
-from typing import TYPE_CHECKING, TypedDict
+from typing import TYPE_CHECKING, NoReturn, TypedDict
 
 import grpc
 import structlog
@@ -32,8 +32,6 @@ from decube.kit.errors import (
 )
 
 if TYPE_CHECKING:
-    from typing import NoReturn
-
     from google.protobuf.message import Message
     from grpc.aio import ServicerContext
 

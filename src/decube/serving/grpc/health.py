@@ -12,14 +12,13 @@ from typing import TYPE_CHECKING, Final
 
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     import grpc
 
-    from decube.kit.clock import Clock
     from decube.serving.node_info import NodeInfoSource
 
 CHECK_INTERVAL_S: Final = 1.0

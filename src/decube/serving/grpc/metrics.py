@@ -8,14 +8,13 @@ from typing import TYPE_CHECKING
 import grpc
 from prometheus_client import CollectorRegistry, Counter, Histogram
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from grpc.aio import ServicerContext
 
-    from decube.kit.clock import Clock
 
 _BUCKETS_S = (0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 10.0)
 _SYSTEM_CLOCK = SystemClock()

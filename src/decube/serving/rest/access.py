@@ -10,8 +10,8 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.access.guard import ABSENT, Presented
-from decube.access.guarded_mode import is_guarded, is_open
+from decube.access.guard import ABSENT, Guard, Presented
+from decube.access.guarded_mode import GuardedMode, is_guarded, is_open
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Unauthenticated
@@ -35,8 +35,6 @@ if TYPE_CHECKING:
     from litestar.types import Scope
 
     from decube.access.audit.policy import Stage
-    from decube.access.guard import Guard
-    from decube.access.guarded_mode import GuardedMode
     from decube.access.web_sessions import WebSessions
 
 _USER_KEY: Final = "decube.user"

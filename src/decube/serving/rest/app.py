@@ -20,7 +20,7 @@ from decube.serving.rest.preconditions import (
     reject_unsupported_preconditions,
 )
 from decube.serving.rest.responses import Response
-from decube.serving.rest.routing import ENDPOINT_KEY, RestRoutes, endpoint_of
+from decube.serving.rest.routing import ENDPOINT_KEY, Endpoint, RestRoutes, endpoint_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping, Sequence
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
 
     from decube.serving.rest.access import RestAccess
     from decube.serving.rest.dependencies import RestOptions
-    from decube.serving.rest.routing import Endpoint
 
 _NO_CONTENT = 204
 _PARAMETER: Final = re.compile(r"\{(\w+)\}")

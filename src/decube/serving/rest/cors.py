@@ -12,12 +12,11 @@ from typing import TYPE_CHECKING, Final
 
 from decube.model.names import shown
 from decube.serving.rest.errors import HttpError
-from decube.serving.rest.responses import Response
+from decube.serving.rest.responses import Headers, Response
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.serving.rest.responses import Headers
 
 _METHODS: Final = ("GET", "HEAD", "POST", "PUT", "DELETE")
 _ALWAYS_ALLOWED: Final = frozenset({"accept", "accept-language", "content-language"})

@@ -7,20 +7,17 @@ from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry
 
-from decube.access.guard import Open
+from decube.access.guard import Guard, Open
 from decube.access.web_sessions import WebSessions
 from decube.config.sections.api import RestSettings
-from decube.kit.clock import SystemClock
-from decube.kit.ids import RandomIds
+from decube.kit.clock import Clock, SystemClock
+from decube.kit.ids import Ids, RandomIds
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from decube.access.guard import Guard
     from decube.access.guarded_mode import GuardedMode
-    from decube.kit.clock import Clock
-    from decube.kit.ids import Ids
     from decube.kit.net.addresses import Address
     from decube.serving.certificate import ServerCertificate
     from decube.serving.part import Part

@@ -13,14 +13,7 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from decube.access.permissions import (
-    GROUP,
-    PUBLIC,
-    Attributes,
-    Permission,
-    Verb,
-    namespace_wanted,
-)
+from decube.access.permissions import GROUP, PUBLIC, Attributes, Permission, Verb, namespace_wanted
 from decube.serving.rest.bodies import to_utf8
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.parameters import is_false

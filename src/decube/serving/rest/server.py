@@ -13,7 +13,7 @@ from decube.serving.open_streams import OpenStreams
 from decube.serving.rest.access import RestAccess
 from decube.serving.rest.app import create_app
 from decube.serving.rest.middleware import RestMiddleware
-from decube.serving.rest.routing import RestStreams
+from decube.serving.rest.routing import RestRoutes, RestStreams
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
 from decube.serving.rest.transport.protocol import ConnectionLimits
@@ -21,7 +21,6 @@ from decube.serving.rest.transport.protocol import ConnectionLimits
 if TYPE_CHECKING:
     from decube.kit.net.addresses import Address
     from decube.serving.rest.dependencies import RestDependencies
-    from decube.serving.rest.routing import RestRoutes
 
 
 class RestServer:

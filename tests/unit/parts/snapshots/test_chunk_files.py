@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.snapshots import CHUNK_BYTES, KIB, noise, service_with_small_chunks
-from tests.support.stores import WAIT_S_MAX, embedded
+from tests.support.stores import embedded
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.errors import Closed, Damaged, Denied, Exhausted, NotFound

@@ -12,7 +12,8 @@ import msgspec
 import pytest
 from prometheus_client import CollectorRegistry
 from tests.support.snapshots import stream
-from tests.support.stores import WAIT_S_MAX, embedded
+from tests.support.stores import embedded
+from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.clock import ManualClock

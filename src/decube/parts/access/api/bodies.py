@@ -12,12 +12,11 @@ import msgspec
 
 from decube.access.authentication.signed_tokens.types import AUDIENCE, TTL_S_DEFAULT
 from decube.access.authorization.rules import Rule
-from decube.access.authorization.types import AggregationRule, RoleRef, Subject
+from decube.access.authorization.types import AggregationRule, AnyBinding, AnyRole, RoleRef, Subject
 from decube.kit.errors import Invalid
 from decube.parts.access.types import Allowed, SignedTokenKind, TokenKind, TokenView
 
 if TYPE_CHECKING:
-    from decube.access.authorization.types import AnyBinding, AnyRole
     from decube.objects.kind import Kind
 
 

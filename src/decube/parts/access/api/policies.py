@@ -17,16 +17,13 @@ from decube.kit.errors import Invalid
 from decube.model.names import ALL_NAMESPACES, NAMESPACE_DEFAULT, Namespace
 from decube.parts.access.api.bodies import Granted, Policy, PolicyList, Revoked, item_of, policy_of
 from decube.parts.access.api.rest import ROOT
-from decube.parts.access.policies import KINDS
+from decube.parts.access.policies import KINDS, Policies
 from decube.parts.access.reviews import acting_user
 from decube.serving.rest.access import set_object, user_of
-from decube.serving.rest.parameters import (
-    ContinueToken,
-    Query,
-)
-from decube.serving.rest.permissions import needs
+from decube.serving.rest.parameters import ContinueToken, Query
+from decube.serving.rest.permissions import RoutePermission, needs
 from decube.serving.rest.responses import Deleted, json_response
-from decube.serving.rest.routing import STORE_ERRORS, delete, get, put
+from decube.serving.rest.routing import STORE_ERRORS, Endpoint, delete, get, put
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -34,9 +31,6 @@ if TYPE_CHECKING:
     from decube.access.control import AccessControl
     from decube.access.permissions import Verb
     from decube.objects.kind import Kind
-    from decube.parts.access.policies import Policies
-    from decube.serving.rest.permissions import RoutePermission
-    from decube.serving.rest.routing import Endpoint
 
 _ROLE_EXAMPLE: Final = {"rules": [{"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]}]}
 _BINDING_EXAMPLE: Final = {

@@ -33,12 +33,7 @@ from decube.parts.access.types import (
 )
 from decube.serving.rest.access import set_object, set_user, user_of
 from decube.serving.rest.headers import headers_of
-from decube.serving.rest.parameters import (
-    ContinueToken,
-    Limit,
-    Path,
-    Query,
-)
+from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put

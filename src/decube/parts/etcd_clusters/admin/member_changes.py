@@ -14,7 +14,7 @@ import msgspec
 from decube.kit.errors import Conflict, Invalid, NotFound, Unavailable
 from decube.model.timestamps import rfc3339
 from decube.parts.etcd_clusters.etcd_api.client import quorum
-from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, cluster_lock
+from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, SharedSettings, cluster_lock
 from decube.parts.etcd_clusters.overview import fetch_overview, unhealthy_reason
 from decube.parts.etcd_clusters.process.binary import Version
 from decube.parts.etcd_clusters.types import ChangePlan
@@ -22,7 +22,6 @@ from decube.parts.etcd_clusters.types import ChangePlan
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Sequence
 
-    from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedSettings
     from decube.parts.etcd_clusters.machine.context import ManagerContext
     from decube.parts.etcd_clusters.overview import ClusterOverview, ProbedMember
     from decube.parts.etcd_clusters.types import (

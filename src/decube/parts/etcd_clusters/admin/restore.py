@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from decube.kit.errors import Conflict, Invalid, NotFound
 from decube.parts.etcd_clusters.bootstrap.absent_data import with_absent_data
-from decube.parts.etcd_clusters.bootstrap.restore_orders import replaced_clusters
-from decube.parts.etcd_clusters.peers.metadata import RestoreOrder
-from decube.parts.etcd_clusters.types import ChangePlan
+from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders, replaced_clusters
+from decube.parts.etcd_clusters.peers.metadata import MemberMetadata, RestoreOrder
+from decube.parts.etcd_clusters.types import ChangePlan, RestoreRequest
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -16,10 +16,7 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.backups.manifest import Backup
     from decube.parts.etcd_clusters.backups.service import BackupService
     from decube.parts.etcd_clusters.bootstrap.backup_restorer import BackupRestorer
-    from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders
     from decube.parts.etcd_clusters.machine.context import ManagerContext
-    from decube.parts.etcd_clusters.peers.metadata import MemberMetadata
-    from decube.parts.etcd_clusters.types import RestoreRequest
 
 
 class RestoreCommand:

@@ -9,12 +9,11 @@ from __future__ import annotations
 from datetime import datetime
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.kit.http.server import Response
+from decube.kit.http.server import Request, Response
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
-    from decube.kit.http.server import Request
     from decube.parts.etcd_clusters.api.routes import Route
     from decube.parts.etcd_clusters.peers.gossip import GossipStatistics
     from decube.parts.etcd_clusters.service import ClusterService

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.parts.etcd_clusters.types import (
-    KnownClusterList,
-)
+from decube.parts.etcd_clusters.types import KnownClusterList
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import get
 

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 
 from decube.kit.errors import DecubeError, Invalid
-from decube.kit.http.server import Response, error_fields, json_response
+from decube.kit.http.server import JsonLines, Request, Response, error_fields, json_response
 from decube.parts.etcd_clusters.types import (
     ChangePlan,
     PauseRequest,
@@ -27,7 +27,6 @@ from decube.parts.etcd_clusters.types import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from decube.kit.http.server import JsonLines, Request
     from decube.parts.etcd_clusters.etcd_api.messages import StatusResponse
     from decube.parts.etcd_clusters.service import ClusterService
 

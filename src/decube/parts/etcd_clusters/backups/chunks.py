@@ -16,7 +16,7 @@ from decube.kit.errors import Damaged, Denied, NotFound
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.etcd_clusters.backups.database import SnapshotVerifier
-from decube.parts.etcd_clusters.backups.manifest import BackupManifest
+from decube.parts.etcd_clusters.backups.manifest import Backup, BackupManifest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from decube.archives.chunk_entry import Compression
     from decube.archives.encryption import DecryptionKeys, Recipients
     from decube.archives.index import ManifestIndex
-    from decube.parts.etcd_clusters.backups.manifest import Backup
 
 
 class BackupDraft(NamedTuple):

@@ -12,7 +12,7 @@ import contextlib
 import shutil
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, Self
 
 from decube.archives.location.directory import failure
 from decube.kit.errors import (
@@ -29,7 +29,6 @@ from decube.parts.etcd_clusters.process.binary import Version, environment, read
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
-    from typing import Self
 
 RESTORE_S_MAX: Final = 3600.0
 PARTIAL: Final = ".restoring"

@@ -24,8 +24,8 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.kit.ids import Ids, RandomIds
 from decube.model.timestamps import rfc3339
-from decube.parts.etcd_clusters.backups.e2d import E2D_ID
-from decube.parts.etcd_clusters.backups.manifest import Backup
+from decube.parts.etcd_clusters.backups.e2d import E2D_ID, E2dFile
+from decube.parts.etcd_clusters.backups.manifest import Backup, BackupManifest
 from decube.parts.etcd_clusters.backups.retention import expired
 
 if TYPE_CHECKING:
@@ -34,8 +34,6 @@ if TYPE_CHECKING:
     from decube.archives.chunk_entry import Compression
     from decube.archives.encryption import DecryptionKeys, Recipients
     from decube.archives.index import ManifestIndex
-    from decube.parts.etcd_clusters.backups.e2d import E2dFile
-    from decube.parts.etcd_clusters.backups.manifest import BackupManifest
     from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 
 VERIFIED: Final = "verified.json"

@@ -19,8 +19,8 @@ from decube.parts.etcd_clusters.bootstrap.agreement import (
     Wait,
     next_step,
 )
-from decube.parts.etcd_clusters.bootstrap.backup_restorer import new_token
-from decube.parts.etcd_clusters.bootstrap.membership import SPARE
+from decube.parts.etcd_clusters.bootstrap.backup_restorer import BackupRestorer, new_token
+from decube.parts.etcd_clusters.bootstrap.membership import SPARE, Membership
 from decube.parts.etcd_clusters.bootstrap.restore_orders import newer_order, with_old_data
 from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
 from decube.parts.etcd_clusters.peers.metadata import BootstrapProposal
@@ -29,8 +29,6 @@ from decube.parts.etcd_clusters.process.options import InitialCluster
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.etcd_clusters.bootstrap.backup_restorer import BackupRestorer
-    from decube.parts.etcd_clusters.bootstrap.membership import Membership
     from decube.parts.etcd_clusters.bootstrap.restore_orders import RestoreOrders
     from decube.parts.etcd_clusters.machine.context import ManagerContext
     from decube.parts.etcd_clusters.peers.metadata import (

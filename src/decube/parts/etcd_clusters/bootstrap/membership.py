@@ -15,7 +15,7 @@ import structlog
 
 from decube.kit.errors import Conflict, DecubeError, NotFound
 from decube.parts.etcd_clusters.etcd_api.client import first_response
-from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER
+from decube.parts.etcd_clusters.etcd_api.messages import NO_MEMBER, Member, MemberListResponse
 from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys, cluster_lock
 from decube.parts.etcd_clusters.process.binary import Version
 from decube.parts.etcd_clusters.process.options import InitialCluster
@@ -23,7 +23,6 @@ from decube.parts.etcd_clusters.process.options import InitialCluster
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.etcd_clusters.etcd_api.messages import Member, MemberListResponse
     from decube.parts.etcd_clusters.machine.context import ManagerContext
 
 SPARE: Final = "the cluster is complete: this machine waits as a spare"

@@ -5,13 +5,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
-from decube.kit.net.addresses import parse_address
+from decube.kit.net.addresses import Address, parse_address
 from decube.kit.text import decode
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.kit.net.addresses import Address
 
 LIST_BYTES_MAX: Final = 1 << 20
 _PEERS: Final = "discovery.initialPeers"

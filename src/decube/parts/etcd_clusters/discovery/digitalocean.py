@@ -11,20 +11,18 @@ from urllib.parse import urlencode
 import msgspec
 import structlog
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Invalid, Unavailable
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
 from decube.kit.net.addresses import Address
 from decube.kit.tasks import in_network_thread
-from decube.parts.etcd_clusters.discovery.settings import validate_url
+from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings, validate_url
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
     from http.client import HTTPResponse
 
-    from decube.kit.clock import Clock
-    from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 API: Final = "https://api.digitalocean.com"
 TOKEN_VARIABLES: Final = ("DIGITALOCEAN_ACCESS_TOKEN", "DIGITALOCEAN_TOKEN", "ACCESS_TOKEN")

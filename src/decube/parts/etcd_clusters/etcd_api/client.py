@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.errors import Unauthenticated, Unavailable
-from decube.parts.etcd_clusters.etcd_api.gateway import GatewayTarget, stream_database
+from decube.parts.etcd_clusters.etcd_api.gateway import Gateway, GatewayTarget, stream_database
 from decube.parts.etcd_clusters.etcd_api.messages import (
     AlarmResponse,
     AuthenticateResponse,
@@ -24,7 +24,6 @@ from decube.parts.etcd_clusters.etcd_api.messages import (
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 
-    from decube.parts.etcd_clusters.etcd_api.gateway import Gateway
 
 Result = TypeVar("Result")
 

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, DecubeError, Unavailable
 from decube.parts.etcd_clusters.etcd_api.messages import (
     EtcdResponse,
@@ -26,7 +26,6 @@ from decube.parts.etcd_clusters.etcd_api.messages import (
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Mapping
 
-    from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
 
 PREFIX: Final = b"/decube/cluster/"

@@ -15,14 +15,12 @@ from typing import TYPE_CHECKING, Final, Self
 import structlog
 
 from decube.kit.errors import Conflict, DecubeError, NotFound
-from decube.parts.etcd_clusters.machine.state_file import SelectedBinary
-from decube.parts.etcd_clusters.process.binary import EtcdBinary, find_binary
+from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile, SelectedBinary
+from decube.parts.etcd_clusters.process.binary import EtcdBinary, Version, find_binary
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile
-    from decube.parts.etcd_clusters.process.binary import Version
 
 # In a directory: `etcd`, `etcd-3.7` and `v3.7/etcd`, but not `etcdctl`.
 _NAMES: Final = re.compile(r"etcd([-_.]?v?\d[\w.-]*)?")

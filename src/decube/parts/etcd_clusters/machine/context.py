@@ -4,10 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 
 if TYPE_CHECKING:
-    from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
     from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
     from decube.parts.etcd_clusters.machine.binaries import EtcdBinaries

@@ -10,13 +10,12 @@ import os
 import shutil
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.exit_codes import ExitCode, StartFailure
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.kit.clock import Clock
 
 MEMBER: Final = "member"
 _SYSTEM_CLOCK: Final = SystemClock()

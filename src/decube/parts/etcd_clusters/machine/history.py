@@ -11,16 +11,14 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
-from decube.parts.etcd_clusters.etcd_api.shared_keys import PREFIX
+from decube.parts.etcd_clusters.etcd_api.shared_keys import PREFIX, SharedKeys
 from decube.parts.etcd_clusters.types import HistoryEvent
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.kit.clock import Clock
-    from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedKeys
 
 EVENTS_MAX: Final = 1000
 _EVENTS: Final = PREFIX + b"events/"

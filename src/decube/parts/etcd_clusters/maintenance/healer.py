@@ -14,9 +14,9 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
-from decube.parts.etcd_clusters.etcd_api.shared_keys import cluster_lock
+from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedSettings, cluster_lock
 from decube.parts.etcd_clusters.maintenance.removal_plan import (
     KeepMembers,
     ObservedMember,
@@ -28,10 +28,8 @@ from decube.parts.etcd_clusters.maintenance.removal_plan import (
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable
 
-    from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.etcd_api.client import EtcdGatewayClient
     from decube.parts.etcd_clusters.etcd_api.messages import Member, MemberId, MemberListResponse
-    from decube.parts.etcd_clusters.etcd_api.shared_keys import SharedSettings
     from decube.parts.etcd_clusters.machine.context import ManagerContext
     from decube.parts.etcd_clusters.peers.machines import GossipView
 

@@ -27,7 +27,7 @@ from decube.parts.etcd_clusters.maintenance.version_plan import (
     RestartWithVersion,
     plan_version,
 )
-from decube.parts.etcd_clusters.process.binary import Version
+from decube.parts.etcd_clusters.process.binary import EtcdBinary, Version
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -36,7 +36,6 @@ if TYPE_CHECKING:
     from decube.parts.etcd_clusters.lifecycle import MemberLifecycle
     from decube.parts.etcd_clusters.machine.context import ManagerContext
     from decube.parts.etcd_clusters.maintenance.version_plan import VersionStep
-    from decube.parts.etcd_clusters.process.binary import EtcdBinary
 
 # Large data takes minutes to load.
 START_S_MAX: Final = 600.0

@@ -7,17 +7,13 @@ The protocol runs on a thread of the Rust core (`crates/gossip`).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
-from typing import TYPE_CHECKING, Literal, ParamSpec, TypeVar
+from collections.abc import Callable, Mapping, Sequence
+from typing import Literal, ParamSpec, Self, TypeVar
 
 import msgspec
 
 from decube import _native
 from decube.store.embedded.errors import translate
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
-    from typing import Self
 
 P = ParamSpec("P")
 T = TypeVar("T")

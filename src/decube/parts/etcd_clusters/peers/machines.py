@@ -8,7 +8,7 @@ import msgspec
 import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.parts.etcd_clusters.peers.metadata import (
     MemberMetadata,
@@ -19,7 +19,6 @@ from decube.parts.etcd_clusters.peers.metadata import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.kit.clock import Clock
     from decube.parts.etcd_clusters.discovery.discovery import Discovery
     from decube.parts.etcd_clusters.peers.gossip import Gossip
 

@@ -21,7 +21,7 @@ Importing `cryptography` takes memory that an idle manager should not have: the 
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
 from decube.kit.errors import Invalid, NotFound, system_reason
@@ -31,7 +31,6 @@ from decube.parts.etcd_clusters.process.options import TlsFiles
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from datetime import datetime
     from pathlib import Path
 
     from cryptography import x509
@@ -60,9 +59,9 @@ def files_of(directory: Path, role: str) -> CertificateFiles:
 
 def create_ca(directory: Path, now: datetime) -> CertificateFiles:
     """Generate a self-signed CA. Raises `Conflict` if the directory already has one."""
-    from decube.kit.crypto.ca import (
-        Validity,  # noqa: PLC0415
-        make_authority,  # noqa: PLC0415
+    from decube.kit.crypto.ca import (  # noqa: PLC0415
+        Validity,
+        make_authority,
     )
     from decube.kit.errors import Conflict  # noqa: PLC0415
 
@@ -80,9 +79,9 @@ def derive_authority(directory: Path, secrets: Sequence[str]) -> CertificateFile
     Call it before etcd starts. If the first secret has changed, this machine's private keys are
     deleted, because whoever knew the old secret may know them. Raises `Invalid` if that fails.
     """
-    from decube.kit.crypto.ca import (
-        Issued,  # noqa: PLC0415
-        derive_authority,  # noqa: PLC0415
+    from decube.kit.crypto.ca import (  # noqa: PLC0415
+        Issued,
+        derive_authority,
     )
 
     derived = [derive_authority("DeCube cluster", secret.strip()) for secret in secrets]
@@ -153,11 +152,11 @@ def _issue(
     now: datetime,
     key: CertificateIssuerPrivateKeyTypes | None,
 ) -> Issued:
-    from decube.kit.crypto.ca import (
-        WRONG_TIME_ZONE,  # noqa: PLC0415
-        LeafRequest,  # noqa: PLC0415
-        Validity,  # noqa: PLC0415
-        issue,  # noqa: PLC0415
+    from decube.kit.crypto.ca import (  # noqa: PLC0415
+        WRONG_TIME_ZONE,
+        LeafRequest,
+        Validity,
+        issue,
     )
 
     request = LeafRequest(f"etcd-{role}", hosts, server=role != "client", client=True)
@@ -166,9 +165,9 @@ def _issue(
 
 def _subject_alt_names(path: Path) -> Sequence[str]:
     """Return the subject alternative names of a certificate, none if it cannot be read."""
-    from decube.kit.crypto.certificates import (
-        facts_of,  # noqa: PLC0415
-        read_certificates,  # noqa: PLC0415
+    from decube.kit.crypto.certificates import (  # noqa: PLC0415
+        facts_of,
+        read_certificates,
     )
 
     try:
@@ -181,11 +180,11 @@ def _is_up_to_date(
     files: CertificateFiles, ca: x509.Certificate, hosts: Sequence[str], now: datetime
 ) -> bool:
     """Return whether a certificate matches its key, CA and hosts, and is not due for renewal."""
-    from decube.kit.crypto.certificates import (
-        belong_together,  # noqa: PLC0415
-        facts_of,  # noqa: PLC0415
-        read_certificates,  # noqa: PLC0415
-        read_private_key,  # noqa: PLC0415
+    from decube.kit.crypto.certificates import (  # noqa: PLC0415
+        belong_together,
+        facts_of,
+        read_certificates,
+        read_private_key,
     )
 
     try:
@@ -215,10 +214,10 @@ def _is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
 
 def _load_ca(ca: CertificateFiles) -> Authority:
     from decube.kit.crypto.ca import Authority  # noqa: PLC0415
-    from decube.kit.crypto.certificates import (
-        belong_together,  # noqa: PLC0415
-        read_certificates,  # noqa: PLC0415
-        read_private_key,  # noqa: PLC0415
+    from decube.kit.crypto.certificates import (  # noqa: PLC0415
+        belong_together,
+        read_certificates,
+        read_private_key,
     )
 
     try:

@@ -16,13 +16,12 @@ from typing import TYPE_CHECKING, Final, Self
 import msgspec
 
 from decube.kit.errors import Invalid, system_reason
-from decube.parts.etcd_clusters.process.binary import environment
+from decube.parts.etcd_clusters.process.binary import EtcdBinary, environment
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from decube.parts.etcd_clusters.process.binary import EtcdBinary
 
 PID_FILE: Final = "etcd.pid"
 LOG_FILE: Final = "etcd.log"

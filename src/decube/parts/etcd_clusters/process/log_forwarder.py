@@ -16,12 +16,11 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 import structlog
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.kit.clock import Clock
 
 FILE_BYTES_MAX: Final = 16 << 20
 LINE_BYTES_MAX: Final = 64 << 10

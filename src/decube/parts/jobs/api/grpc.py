@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import msgspec
 from google.protobuf import json_format
 
-from decube.access.permissions import Permission
+from decube.access.permissions import Permission, Verb
 from decube.kit.errors import Invalid
 from decube.kit.offload import offload
 from decube.model.names import shown
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
 
     from google.protobuf.message import Message
 
-    from decube.access.permissions import Verb
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.schedules.types import Schedule

@@ -11,7 +11,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.access.guarded_mode import OwnerToken
-from decube.access.users import OWNER
+from decube.access.users import OWNER, User
 from decube.client.local_token import ensure_token
 from decube.config.listening import configured_addresses
 from decube.kit.errors import Denied, Unauthenticated
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from litestar.types import Scope
 
     from decube.access.guard import Guard
-    from decube.access.users import User
     from decube.config.settings import Settings
     from decube.serving.part import Caller
 

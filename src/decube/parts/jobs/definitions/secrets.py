@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.keyring.keys import SecretMissing
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.crypto.encryption import UnknownSecret, secret_id
 from decube.kit.errors import AlreadyExists, Invalid, NotFound, Unavailable
-from decube.kit.ids import RandomIds
+from decube.kit.ids import Ids, RandomIds
 from decube.model.metadata import ObjectMeta, Resource
 from decube.model.names import Name, Namespace, shown
 from decube.objects.kind import Kind
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from decube.keyring.service import Keyring
-    from decube.kit.clock import Clock
-    from decube.kit.ids import Ids
     from decube.objects.unreadable import UnreadableRows
     from decube.parts.jobs.types import Job
     from decube.store.protocol import Store

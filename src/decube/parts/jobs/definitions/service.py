@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound
-from decube.kit.ids import RandomIds
+from decube.kit.ids import Ids, RandomIds
 from decube.kit.offload import offload
-from decube.model.metadata import ObjectMeta
+from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.names import Name, Namespace
 from decube.model.resource_versions import parse_resource_version
 from decube.model.selector import EVERYTHING, Selector
@@ -30,9 +30,6 @@ from decube.parts.jobs.types import Job, JobSpec
 from decube.store.types import Delete, KeyRange
 
 if TYPE_CHECKING:
-    from decube.kit.clock import Clock
-    from decube.kit.ids import Ids
-    from decube.model.metadata import ResourceVersion
     from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
 

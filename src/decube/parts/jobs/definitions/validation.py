@@ -12,20 +12,18 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.access.users import ADMINISTRATORS
+from decube.access.users import ADMINISTRATORS, User
 from decube.kit.errors import Invalid
 from decube.model.labels import check_labels
 from decube.model.labels import value_fault as label_value_fault
 from decube.model.names import Name, shown
 from decube.parts.jobs.definitions.arguments import match_weight, validate_pattern, value_error
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
-from decube.parts.jobs.types import PRIORITY_MAX
+from decube.parts.jobs.types import PRIORITY_MAX, Job, JobSpec, Notification, Parameter
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from decube.access.users import User
-    from decube.parts.jobs.types import Job, JobSpec, Notification, Parameter
 
 VARIABLES_MAX: Final = 200
 COMMAND_WORDS_MAX: Final = 1000

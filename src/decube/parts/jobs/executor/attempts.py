@@ -6,11 +6,10 @@ from typing import TYPE_CHECKING, Final
 
 from decube.kit.boot_clock import timestamp
 from decube.parts.jobs.executor.runtimes.interface import parse_attempt_key
-from decube.parts.jobs.protocol import AttemptId, Report
+from decube.parts.jobs.protocol import AttemptId, Report, ReportedState
 
 if TYPE_CHECKING:
     from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
-    from decube.parts.jobs.protocol import ReportedState
 
 _STATES: Final[dict[EndCause, ReportedState]] = {
     "timeout": "TIMED_OUT",

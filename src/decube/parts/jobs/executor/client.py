@@ -8,7 +8,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from decube.client.http_client import Request
+from decube.client.http_client import HttpClient, Request
 from decube.client.responses import error_from_response, unexpected_response
 from decube.kit.boot_clock import boot_s
 from decube.kit.errors import Unauthenticated
@@ -25,7 +25,6 @@ from decube.parts.jobs.protocol import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.client.http_client import HttpClient
     from decube.client.signed_token import SignedToken
     from decube.parts.jobs.protocol import LogAppend, LogOutcome, Registration, Report
 

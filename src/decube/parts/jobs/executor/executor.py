@@ -16,17 +16,15 @@ import structlog
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
-from decube.parts.jobs.executor.reports import is_session_over
-from decube.parts.jobs.executor.session import SessionKeeper
+from decube.parts.jobs.executor.reports import AttemptReporter, is_session_over
+from decube.parts.jobs.executor.session import ExecutorInfo, SessionKeeper
 from decube.parts.jobs.executor.tracker import AttemptTracker
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.jobs.executor.client import ExecutorClient
-    from decube.parts.jobs.executor.reports import AttemptReporter
     from decube.parts.jobs.executor.runtimes.interface import JobRuntime
-    from decube.parts.jobs.executor.session import ExecutorInfo
     from decube.parts.jobs.protocol import Verdict, Work
 
 _EXIT_GRACE_S: Final = 5.0

@@ -9,14 +9,13 @@ import structlog
 
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Conflict, DecubeError
-from decube.parts.jobs.protocol import SESSION_OVER
+from decube.parts.jobs.protocol import SESSION_OVER, Report, Verdict
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from decube.parts.jobs.executor.client import ExecutorClient
     from decube.parts.jobs.executor.session import SessionKeeper
-    from decube.parts.jobs.protocol import Report, Verdict
 
 _BATCH_MAX: Final = 500
 _BATCH_DELAY_S: Final = 0.002

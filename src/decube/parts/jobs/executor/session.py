@@ -12,14 +12,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
 import structlog
 
 from decube.kit.version import product_version
-from decube.parts.jobs.protocol import Registration
+from decube.parts.jobs.protocol import AttemptId, Registration, Report, Session
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.parts.jobs.executor.client import ExecutorClient
     from decube.parts.jobs.executor.runtimes.interface import JobRuntime
-    from decube.parts.jobs.protocol import AttemptId, Report, Session
     from decube.parts.jobs.protocol import Runtime as RuntimeName
 
 _STOP_LEASE_FRACTION: Final = 0.7

@@ -18,18 +18,16 @@ from msgspec.structs import replace
 from decube.kit.boot_clock import boot_s
 from decube.parts.jobs.executor.attempts import LocalAttempt, final_report
 from decube.parts.jobs.executor.reports import AttemptReporter
-from decube.parts.jobs.executor.runtimes.interface import attempt_key
+from decube.parts.jobs.executor.runtimes.interface import JobRuntime, attempt_key
 from decube.parts.jobs.executor.uploads import LogUploader
-from decube.parts.jobs.protocol import AttemptId, Report
+from decube.parts.jobs.protocol import AttemptId, Report, Stop, Work
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.jobs.executor.client import ExecutorClient
-    from decube.parts.jobs.executor.runtimes.interface import JobRuntime
     from decube.parts.jobs.executor.session import SessionKeeper
     from decube.parts.jobs.executor.supervisor.protocol import AttemptResult
-    from decube.parts.jobs.protocol import Stop, Work
 
 STOP_GRACE_S: Final = 10.0
 """The time between SIGTERM and SIGKILL for cancelled jobs."""

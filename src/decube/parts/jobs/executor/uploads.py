@@ -27,14 +27,13 @@ from decube.kit.errors import (
     Unavailable,
     system_reason,
 )
-from decube.parts.jobs.protocol import LogAppend
+from decube.parts.jobs.protocol import LogAppend, LogOutcome
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.jobs.executor.attempts import LocalAttempt
     from decube.parts.jobs.executor.client import ExecutorClient
-    from decube.parts.jobs.protocol import LogOutcome
 
 _CHUNK_BYTES: Final = 1 << 18
 _REQUEST_BYTES_MIN: Final = 1 << 10

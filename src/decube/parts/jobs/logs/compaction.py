@@ -14,13 +14,12 @@ import structlog
 
 from decube.kit.errors import Corrupt, DecubeError, NotFound
 from decube.parts.jobs.logs.blocks import coalesce
-from decube.parts.jobs.logs.storage import folder_of
+from decube.parts.jobs.logs.storage import LogBlock, LogStorage, folder_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from decube.kit.clock import Clock
-    from decube.parts.jobs.logs.storage import LogBlock, LogStorage
 
 INTERVAL_S: Final = 5.0
 REMOVAL_INTERVAL_S: Final = 600.0

@@ -15,14 +15,13 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import NotFound
 from decube.parts.jobs.logs.blocks import ENDED, LogId
-from decube.parts.jobs.logs.storage import LISTING_S_MAX
+from decube.parts.jobs.logs.storage import LISTING_S_MAX, LogStorage
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
     from decube.kit.clock import Clock
     from decube.parts.jobs.logs.run_lookup import RunLookup
-    from decube.parts.jobs.logs.storage import LogStorage
     from decube.parts.jobs.logs.writer import RunLogWriter
 
 CHUNK_BYTES: Final = 256 << 10

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.archives.location.opening import open_location
 from decube.archives.settings import naming
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.jobs.logs.compaction import BlockCompactor, LogMaintenance
 from decube.parts.jobs.logs.reader import RunLogReader
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from decube.archives.location.protocol import Location
     from decube.config.settings import Settings
-    from decube.kit.clock import Clock
     from decube.parts.jobs.logs.run_lookup import RunLookup
 
 _CLOCK: Final = SystemClock()

@@ -19,14 +19,13 @@ import structlog
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Conflict, DecubeError, Denied, Unauthenticated, Unavailable
 from decube.parts.jobs.logs.blocks import ENDED, TRUNCATED, LogChunk, LogId
-from decube.parts.jobs.logs.storage import LogExtent
+from decube.parts.jobs.logs.storage import LogBlock, LogExtent, LogStorage
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from decube.kit.clock import Clock
     from decube.parts.jobs.logs.run_lookup import RunLookup
-    from decube.parts.jobs.logs.storage import LogBlock, LogStorage
 
 FLUSH_INTERVAL_S: Final = 1.0
 FLUSH_THRESHOLD_BYTES: Final = 4 << 20

@@ -15,25 +15,23 @@ from urllib.parse import urlsplit
 import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Corrupt, DecubeError, Denied, Invalid, NotFound
 from decube.objects.cache import Cache
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 from decube.parts.jobs.runs.outbox import OUTBOX_KEYS, parse_outbox_key, receivers_of
 from decube.reconcile.leader import LeaderController
-from decube.store.types import Delete, KeyRange, Txn
+from decube.store.types import Delete, KeyRange, KeyValue, Txn
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.config.sections.notifications import NotificationSettings
-    from decube.kit.clock import Clock
     from decube.objects.cache_entries import Entry
     from decube.parts.jobs.notifications.delivery import NotificationDelivery, SecretOf
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.types import Notification
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue
 
 GIVE_UP_AFTER: Final = timedelta(days=1)
 OUTBOX_SIZE_MAX: Final = 10_000

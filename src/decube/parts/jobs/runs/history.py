@@ -16,7 +16,7 @@ from decube.parts.jobs.runs.states import awaits_decision
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, idempotency_key
 from decube.parts.jobs.runs.types import Run, State
 from decube.store.backwards import last_page
-from decube.store.types import Delete, KeyRange, RangeRequest, Txn
+from decube.store.types import Delete, KeyRange, KeyValue, RangeRequest, RangeResult, Revision, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from decube.objects.kind import Kind
     from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, RangeResult, Revision
 
 PAGE_DEFAULT: Final = 100
 PAGE_MAX: Final = 1000

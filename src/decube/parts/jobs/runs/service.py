@@ -12,7 +12,7 @@ from decube.kit.tasks import in_portions
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import stamped
-from decube.objects.companions import NO_COMPANIONS
+from decube.objects.companions import NO_COMPANIONS, Companions
 from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.runs.ids import RunIdGenerator
@@ -26,15 +26,8 @@ from decube.parts.jobs.runs.storage import (
     is_absent,
 )
 from decube.parts.jobs.runs.types import Run, RunRequest, RunSpec
-from decube.parts.jobs.types import PRIORITY_MAX, Task
-from decube.store.types import (
-    KeyRange,
-    Put,
-    RangeRequest,
-    RangeResult,
-    Txn,
-    TxnResult,
-)
+from decube.parts.jobs.types import PRIORITY_MAX, Job, Task
+from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -42,10 +35,8 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.model.names import Name
-    from decube.objects.companions import Companions
     from decube.parts.jobs.definitions.catalog import JobCatalog
     from decube.parts.jobs.runs.storage import RunStorage
-    from decube.parts.jobs.types import Job
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 

@@ -18,11 +18,10 @@ from msgspec.structs import replace
 
 from decube.kit.errors import Conflict
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.jobs.runs.types import ATTEMPTS_KEPT_MAX, Attempt, Run, RunStatus
+from decube.parts.jobs.runs.types import ATTEMPTS_KEPT_MAX, Attempt, Run, RunStatus, State
 
 if TYPE_CHECKING:
     from decube.parts.jobs.protocol import Report
-    from decube.parts.jobs.runs.types import State
 
 DISPATCHED_STATES: Final = frozenset({"ASSIGNED", "RUNNING", "LOST"})
 """The states in which an executor has the run, or may still have it."""

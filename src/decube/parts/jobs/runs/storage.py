@@ -23,7 +23,7 @@ from decube.objects.kind import ROOT, Kind
 from decube.parts.jobs.runs.ids import validate_run_id
 from decube.parts.jobs.runs.outbox import outbox_writes
 from decube.parts.jobs.runs.states import is_finished
-from decube.parts.jobs.runs.types import Run
+from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.store.limits import REQUEST_BYTES_MAX
 from decube.store.types import (
     Compare,
@@ -43,7 +43,6 @@ if TYPE_CHECKING:
 
     from decube.model.names import Name
     from decube.objects.unreadable import UnreadableRows
-    from decube.parts.jobs.runs.types import RunSpec
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 

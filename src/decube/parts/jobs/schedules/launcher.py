@@ -17,12 +17,12 @@ from typing import TYPE_CHECKING, Final
 import structlog
 from msgspec.structs import replace
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
 from decube.model.timestamps import rfc3339
 from decube.objects.cache import Cache
 from decube.objects.codec import Codec
-from decube.parts.jobs.schedules.runs import ScheduledRun
+from decube.parts.jobs.schedules.runs import RunSubmitter, ScheduledRun
 from decube.parts.jobs.schedules.types import SCHEDULES, due_time, is_ahead_of_clock, next_times
 from decube.reconcile.leader import LeaderController
 
@@ -30,12 +30,10 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from decube.access.users import User
-    from decube.kit.clock import Clock
     from decube.model.names import Name
     from decube.objects.cache_entries import Entry
     from decube.objects.objects import Objects
     from decube.objects.unreadable import UnreadableRows
-    from decube.parts.jobs.schedules.runs import RunSubmitter
     from decube.parts.jobs.schedules.types import Schedule
     from decube.store.protocol import Store
 

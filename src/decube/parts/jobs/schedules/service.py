@@ -10,10 +10,10 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from decube.kit.errors import Invalid
-from decube.model.metadata import ObjectMeta
-from decube.model.names import check_name
+from decube.model.metadata import ObjectMeta, ResourceVersion
+from decube.model.names import Name, check_name
 from decube.model.timestamps import rfc3339
-from decube.objects.listing import ListQuery
+from decube.objects.listing import ListQuery, Page
 from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
@@ -29,9 +29,6 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.kit.clock import Clock
-    from decube.model.metadata import ResourceVersion
-    from decube.model.names import Name
-    from decube.objects.listing import Page
     from decube.objects.objects import Objects
     from decube.parts.jobs.schedules.launcher import ScheduleLauncher
     from decube.parts.jobs.schedules.runs import RunSubmitter

@@ -15,7 +15,7 @@ from msgspec import UNSET, UnsetType
 from decube.access.users import ADMINISTRATORS
 from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.errors import Invalid
-from decube.parts.keys.service import LIMIT_DEFAULT, LIMIT_MAX
+from decube.parts.keys.service import LIMIT_DEFAULT, LIMIT_MAX, Keys
 from decube.parts.keys.types import Encoding, KeyInfo, KeyView, info_of, view_of
 from decube.serving.rest.access import user_of
 from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
@@ -26,7 +26,6 @@ from decube.serving.rest.routing import STORE_ERRORS, delete, get, put
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
-    from decube.parts.keys.service import Keys
 
 Key = Annotated[
     str,

@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import AlreadyExists
-from decube.parts.leases.service import LeaseDraft
+from decube.parts.leases.service import LeaseDraft, Leases
 from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED
 
 if TYPE_CHECKING:
-    from decube.parts.leases.service import Leases
     from decube.parts.leases.types import LeaseView
 
 

@@ -5,7 +5,7 @@ A lease has no ETag, because a renewal changes its expiry without a new resource
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated
+from typing import Annotated
 
 from litestar.types import ASGIApp, Scope
 
@@ -18,23 +18,14 @@ from decube.parts.leases.api.bodies import (
     LeaseList,
     LeaseRenewal,
 )
-from decube.parts.leases.service import ID_PATTERN, LeaseDraft
+from decube.parts.leases.service import ID_PATTERN, LeaseDraft, Leases
 from decube.parts.leases.types import HOLDER_LENGTH_MAX, TTL_S_DEFAULT
 from decube.serving.rest.access import set_object
 from decube.serving.rest.openapi.schemas import ANNOTATIONS, NON_EMPTY_STRING, PRINTABLE
-from decube.serving.rest.parameters import (
-    ContinueToken,
-    Limit,
-    Path,
-    Query,
-    Schema,
-)
+from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query, Schema
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post
-
-if TYPE_CHECKING:
-    from decube.parts.leases.service import Leases
 
 LeaseId = Annotated[
     str, Path(f"The lease's id, like `{ID_PATTERN}`.", name="id", schema=NON_EMPTY_STRING)

@@ -12,19 +12,16 @@ compaction is tried again at the next sample.
 from __future__ import annotations
 
 from collections import deque
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NoReturn
 
 import structlog
 from prometheus_client import CollectorRegistry, Counter
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Compacted, DecubeError, NotLeader, require
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from typing import NoReturn
-
-    from decube.kit.clock import Clock
     from decube.store.protocol import Store
 
 COMPACTION_INTERVAL_S_MAX = 3600.0

@@ -10,16 +10,14 @@ from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry, Gauge
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.reconcile.loop import ReconcileLoop
-from decube.store.types import RangeRequest
+from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.kit.clock import Clock
     from decube.store.protocol import Store
-    from decube.store.types import KeyRange
 
 COUNT_INTERVAL_S = 5.0
 PAUSE_PER_COUNT = 100

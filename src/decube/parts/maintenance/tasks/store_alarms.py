@@ -12,15 +12,13 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.store.limits import QUOTA_HINT
 
 if TYPE_CHECKING:
     from collections.abc import Callable
-
-    from decube.kit.clock import Clock
 
     StoreErrors = Callable[[], tuple[str | None, str | None]]
 

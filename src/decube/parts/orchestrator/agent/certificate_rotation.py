@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.client.kubernetes.kubeconfig import load_client_certificate, read_client_certificate
-from decube.kit.crypto.certificates import facts_of, read_certificates
+from decube.kit.crypto.certificates import CertificateFacts, facts_of, read_certificates
 from decube.kit.errors import DecubeError, Unauthenticated
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.bootstrap import REJOIN_HINT, renew_certificate
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
-    from decube.kit.crypto.certificates import CertificateFacts
 
 _CHECK_INTERVAL_S: Final = 5.0
 _RENEWAL_INTERVAL_S_MIN: Final = 60.0

@@ -24,12 +24,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import (
     POD_UID_LABEL,
 )
 from decube.parts.orchestrator.agent.runtime.logs import log_directory
-from decube.parts.orchestrator.model.metadata import (
-    ObjectKey,
-    is_terminating,
-    key_of,
-    uid_of,
-)
+from decube.parts.orchestrator.model.metadata import ObjectKey, is_terminating, key_of, uid_of
 from decube.parts.orchestrator.model.pods import SYSTEM_CRITICAL_PRIORITY, is_active, phase_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import pod_requests, resource_values

@@ -10,7 +10,7 @@ import structlog
 
 from decube.kit.errors import DecubeError
 from decube.parts.orchestrator.agent.host_stats import bytes_to_reclaim
-from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
+from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL, NodeConfig
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from decube.containers.client import ContainerRuntime
     from decube.containers.types import Image
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 
 _INTERVAL_S: Final = 10.0
 _LOG_BYTES_MAX: Final = 10 * 2**20

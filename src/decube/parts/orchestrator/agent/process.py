@@ -13,7 +13,7 @@ from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.containers.client import ContainerRuntime
 from decube.containers.managed_containerd import ManagedContainerd
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.imports import import_dnspython
 from decube.kit.process.directory_lock import reserved
@@ -49,7 +49,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.model.api import Node
 

@@ -6,7 +6,6 @@ import base64
 from typing import TYPE_CHECKING, Final, NamedTuple, TypedDict
 
 from decube.kit.errors import NotFound, Unavailable
-from decube.parts.orchestrator.model.api import Pod
 from decube.parts.orchestrator.model.kinds import (
     CONFIG_MAPS,
     CSI_DRIVERS,

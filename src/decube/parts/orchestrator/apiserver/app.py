@@ -20,8 +20,8 @@ from decube.parts.orchestrator.apiserver.http.responses import (
 )
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.serving.open_streams import OpenStreams
-from decube.serving.rest.streams import interruptible, until_stream_ends, wait_for_disconnect
+from decube.serving.open_streams import OpenStreams, Revocation
+from decube.serving.rest.streams import Drain, interruptible, until_stream_ends, wait_for_disconnect
 from decube.serving.rest.transport.connection import (
     abort_connection,
     is_disconnected,
@@ -37,8 +37,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.audit import Auditor, RequestAudit
     from decube.parts.orchestrator.apiserver.http.responses import Headers
     from decube.parts.orchestrator.apiserver.router import Router
-    from decube.serving.open_streams import Revocation
-    from decube.serving.rest.streams import Drain
 
     Scope = dict[str, Any]
     Receive = Callable[[], Awaitable[dict[str, Any]]]

@@ -9,12 +9,12 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.access.permissions import Attributes, Permission
+from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.apiserver.auth.access_control import selected_name
-from decube.parts.orchestrator.apiserver.http.request_info import request_info
+from decube.parts.orchestrator.apiserver.http.request_info import RequestInfo, request_info
 from decube.serving.rest.errors import REQUEST_ID_KEY
 from decube.serving.rest.transport.connection import address_of
 
@@ -26,9 +26,7 @@ if TYPE_CHECKING:
     from decube.access.audit.log import AuditLog
     from decube.access.audit.policy import Stage
     from decube.access.guard import Guard
-    from decube.access.permissions import Verb
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
-    from decube.parts.orchestrator.apiserver.http.request_info import RequestInfo
     from decube.parts.orchestrator.apiserver.http.responses import Headers, Response
 
     Send = Callable[[dict[str, Any]], Awaitable[None]]

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.apiserver.http.request_info import Target
 from decube.parts.orchestrator.model.api import Binding
-from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.model.errors import Reason, StatusError
 from decube.parts.orchestrator.model.kinds import PODS, STATEFUL_SETS
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.deletion import check_preconditions
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from decube.model.pod_writes import PodPatch, PodReference
     from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
     from decube.parts.orchestrator.model.api import Pod
-    from decube.parts.orchestrator.model.errors import Reason
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
 

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Final
 
 from decube.access.authorization.types import GROUP as RBAC_GROUP
-from decube.access.users import ADMINISTRATORS
+from decube.access.users import ADMINISTRATORS, User
 from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.apiserver.auth.access_control import AccessControl
 from decube.parts.orchestrator.apiserver.auth.escalation import EscalationCheck
@@ -26,9 +26,9 @@ from decube.parts.orchestrator.apiserver.handlers.scale import ScaleHandler
 from decube.parts.orchestrator.apiserver.handlers.token_requests import TokenRequestHandler
 from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
 from decube.parts.orchestrator.apiserver.http.content import decode_body, negotiate_representation
-from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS
+from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.options import parse_write_options
-from decube.parts.orchestrator.apiserver.http.request_info import target_of
+from decube.parts.orchestrator.apiserver.http.request_info import Target, target_of
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     RawResponse,
@@ -45,30 +45,25 @@ from decube.parts.orchestrator.apiserver.streaming.handler import (
 )
 from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
 from decube.parts.orchestrator.identity.revocations import Revocations
-from decube.parts.orchestrator.identity.token_key import KEYS_PATH, openid_configuration
+from decube.parts.orchestrator.identity.token_key import KEYS_PATH, TokenKey, openid_configuration
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.version import GIT_VERSION
-from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache
+from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore, RenewalCache
 
 if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
-    from decube.access.users import User
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.apiserver.http.limits import InFlightLimits
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
-    from decube.parts.orchestrator.apiserver.http.request_info import Target
     from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
         PolicyAddressPublisher,
     )
     from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
     from decube.parts.orchestrator.health import Readiness
     from decube.parts.orchestrator.identity.signers import NodeCertificateSigner
-    from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.parts.orchestrator.usage.reports import UsageCache
 
 VERSION: Final = {

@@ -9,7 +9,7 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, update
-from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
+from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot, partial_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch, same_key, spec_changed
 from decube.parts.orchestrator.model.api import Node
 from decube.parts.orchestrator.model.kinds import NODES
@@ -19,7 +19,6 @@ from decube.parts.orchestrator.model.networks import POD_NETWORK
 if TYPE_CHECKING:
     from datetime import datetime
 
-    from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 
 _NODE_PREFIX_LENGTH: Final = 24
 _RETRY_S: Final = 1.0

@@ -14,9 +14,9 @@ from decube.kit.tasks import in_portions
 from decube.parts.orchestrator.dns.forwarder import Forwarder
 from decube.parts.orchestrator.dns.listeners import TcpListener, UdpListener, listening_sockets
 from decube.parts.orchestrator.dns.resolver import Resolver
-from decube.parts.orchestrator.dns.zone import Zone, service_records
-from decube.parts.orchestrator.node_state.problems import DNS_DEGRADED, Problem
-from decube.parts.orchestrator.node_state.services import EndpointSliceIndex
+from decube.parts.orchestrator.dns.zone import RecordsByName, Zone, service_records
+from decube.parts.orchestrator.node_state.problems import DNS_DEGRADED, NodeProblems, Problem
+from decube.parts.orchestrator.node_state.services import EndpointSliceIndex, ServiceInformers
 
 if TYPE_CHECKING:
     import socket
@@ -25,10 +25,7 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.dns.resolv_conf import NameServer
-    from decube.parts.orchestrator.dns.zone import RecordsByName
     from decube.parts.orchestrator.model.metadata import ObjectKey, TypedObject
-    from decube.parts.orchestrator.node_state.problems import NodeProblems
-    from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 ObjectT = TypeVar("ObjectT", bound="TypedObject")
 _BIND_RETRY_S: Final = 2.0

@@ -15,18 +15,16 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, read_jwt, refused
+from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, Jwt, read_jwt, refused
 from decube.access.users import User, groups_of_user
-from decube.parts.orchestrator.identity.token_key import ISSUER
+from decube.parts.orchestrator.identity.token_key import ISSUER, TokenKey
 from decube.parts.orchestrator.model.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from decube.access.authentication.jwt import Jwt
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.identity.revocations import Revocations
-    from decube.parts.orchestrator.identity.token_key import TokenKey
     from decube.parts.orchestrator.model.api import ServiceAccount
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import Listers

@@ -9,7 +9,7 @@ Servers with the same secret have the same CA, so clients can use any of them.
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import cache
 from typing import TYPE_CHECKING, Final, NamedTuple
 
@@ -17,16 +17,14 @@ from decube.access.users import ADMINISTRATORS
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.config.listener_tls import ListenerTls, NamedFile
 from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, derive_authority, issue
-from decube.kit.crypto.certificates import facts_of, read_certificates
+from decube.kit.crypto.certificates import CertificateFacts, facts_of, read_certificates
 from decube.kit.files import replace_file
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
-    from datetime import datetime
     from pathlib import Path
 
     from decube.kit.crypto.ca import Issued
-    from decube.kit.crypto.certificates import CertificateFacts
 
 DIRECTORY: Final = "kubernetes"
 

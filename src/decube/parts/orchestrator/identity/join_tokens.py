@@ -19,13 +19,12 @@ from decube.access.users import User
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import NODES, SECRETS
-from decube.parts.orchestrator.model.metadata import name_of, uid_of
+from decube.parts.orchestrator.model.metadata import Object, name_of, uid_of
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Secret
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry
 

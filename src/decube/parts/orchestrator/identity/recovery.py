@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.access.recovery import RBAC, describe
-from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue
-from decube.model.recovery import below, decode_object, name_in
+from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
+from decube.model.recovery import RecoveryPlan, Rollback, below, decode_object, name_in
 from decube.objects.kind import ROOT
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS, revocation_key
 from decube.parts.orchestrator.model.namespaces import SYSTEM_NAMESPACES
@@ -28,8 +28,6 @@ from decube.parts.orchestrator.model.service_accounts import TOKEN_SECRET_TYPE
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.kit.crypto.encryption import Encryption
-    from decube.model.recovery import RecoveryPlan, Rollback
 
 _CORE: Final = f"{ROOT}kubernetes/core/".encode()
 _NAMESPACES: Final = _CORE + b"namespaces/"

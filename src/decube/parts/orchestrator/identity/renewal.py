@@ -14,7 +14,7 @@ import structlog
 from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from decube.kit.crypto.certificates import facts_of, read_certificates
+from decube.kit.crypto.certificates import CertificateFacts, facts_of, read_certificates
 from decube.kit.net.local_addresses import own_addresses, own_host_names
 from decube.parts.orchestrator.model.networks import API_ADDRESS
 from decube.serving.certificate import ServerCertificate
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
     from decube.kit.clock import Clock
-    from decube.kit.crypto.certificates import CertificateFacts
     from decube.parts.orchestrator.identity.files import IdentityFiles
 
 _CHECK_S: Final = 5.0

@@ -14,12 +14,11 @@ import math
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.objects.kind import ROOT
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import KeyRange, KeyValue, RangeRequest
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue
 
 REVOCATIONS: Final = f"{ROOT}access/revocations/".encode()
 _FRESH_S, _FRESH_S_MAX = 1.0, 60.0

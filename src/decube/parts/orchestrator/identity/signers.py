@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from datetime import timedelta
+from datetime import datetime, timedelta
 from functools import cached_property
 from typing import TYPE_CHECKING, Final
 
@@ -11,7 +11,7 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 
-from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, certify
+from decube.kit.crypto.ca import WRONG_TIME_ZONE, Authority, LeafRequest, Validity, certify
 from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_request
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.identity.files import derive_ca
@@ -24,9 +24,7 @@ from decube.parts.orchestrator.validation.certificate_requests import (
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
-    from datetime import datetime
 
-    from decube.kit.crypto.ca import Authority
     from decube.parts.orchestrator.model.api import CertificateSigningRequestSpec
 
 _NODE_VALIDITY: Final = timedelta(days=90)

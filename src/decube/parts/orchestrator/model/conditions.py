@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
-
     from decube.parts.orchestrator.model.api import PodCondition
 
 ConditionT = TypeVar("ConditionT", bound=Mapping[str, Any])

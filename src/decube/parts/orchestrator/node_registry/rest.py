@@ -10,7 +10,7 @@ import msgspec
 from litestar.types import ASGIApp, Scope
 
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import LEASES, NODES
+from decube.parts.orchestrator.model.kinds import LEASES, NODES, ResourceKind
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.node_registry.nodes import (
     Heartbeat,
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Node
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory, RegisteredNode
     from decube.parts.orchestrator.registry.service import Registry
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, Generic, NamedTuple
 
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import ObjectT
+from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
 from decube.parts.orchestrator.registry.deletion import is_finalized
 from decube.parts.orchestrator.registry.storage.rows import decode, encode, encode_update
 from decube.parts.orchestrator.registry.storage.transactions import revision_equals
@@ -30,7 +30,6 @@ from decube.store.types import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.storage.transactions import NamespaceLifecycle
     from decube.store.protocol import Store

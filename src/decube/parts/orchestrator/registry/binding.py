@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import PODS, kind_of
-from decube.parts.orchestrator.model.metadata import annotations_of, is_terminating
+from decube.parts.orchestrator.model.metadata import ObjectKey, annotations_of, is_terminating
 from decube.parts.orchestrator.model.pods import is_record
 from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row
@@ -22,7 +22,6 @@ from decube.parts.orchestrator.validation.formats import subdomain
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Binding, Pod, PodStatus
-    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.store.protocol import Store
 
 

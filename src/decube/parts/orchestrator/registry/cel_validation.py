@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
 from decube.parts.orchestrator.registry.admission.expressions import (
     expressions_in,
     validate_expressions,
@@ -15,7 +15,6 @@ from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_s
 from decube.parts.orchestrator.registry.custom.schema.cel_rules import compile_rules, validate_rules
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 

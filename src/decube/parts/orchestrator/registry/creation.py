@@ -19,8 +19,8 @@ from decube.parts.orchestrator.model.errors import (
     generate_name_conflict,
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.kinds import RESOURCE_QUOTAS, ResourceKind
+from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.decoding import decode_request_object
@@ -42,22 +42,19 @@ from decube.parts.orchestrator.validation.metadata import (
     init_metadata,
     raise_if_invalid,
 )
-from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.store.types import KeyRange, Put, RangeRequest, Txn, TxnResult
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.chain import Admission
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel_validation import CelValidator
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.storage.transactions import EventLeases
     from decube.store.protocol import Store
-    from decube.store.types import TxnResult
 
 _ATTEMPTS_MAX: Final = 8
 _COPIED_BYTES_MAX: Final = 1024 * 1024

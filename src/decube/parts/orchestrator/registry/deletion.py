@@ -35,7 +35,7 @@ from decube.parts.orchestrator.registry.storage.unreadable import (
 )
 from decube.parts.orchestrator.registry.storage.versioned_store import store_for
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
-from decube.store.types import Delete, KeyRange, Put
+from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
@@ -46,7 +46,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.options import DeleteOptions
     from decube.parts.orchestrator.registry.webhooks.conversion import Converter
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, Operation
 
 _ATTEMPTS_MAX: Final = 8
 

@@ -11,14 +11,14 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.finalizers import FOREGROUND
-from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
+from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES, ResourceKind
 from decube.parts.orchestrator.model.local_volumes import (
     DELETED_CLAIM,
     is_deletion_requested,
     is_local,
     state_of,
 )
-from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.metadata import Object, annotations_of
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
 from decube.store.limits import QUOTA
 from decube.store.types import KeyRange, RangeRequest
@@ -28,8 +28,6 @@ if TYPE_CHECKING:
 
     from decube.kit.errors import Exhausted
     from decube.parts.orchestrator.model.api import PersistentVolume
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.store.protocol import Store
 

@@ -21,24 +21,20 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.errors import StatusError, internal_error, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES
-from decube.parts.orchestrator.model.metadata import ObjectKey, name_of, uid_of
-from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS
+from decube.parts.orchestrator.model.kinds import IP_ADDRESSES, NODES, SERVICES, ResourceKind
+from decube.parts.orchestrator.model.metadata import Object, ObjectKey, name_of, uid_of
+from decube.parts.orchestrator.model.networks import CLUSTER_IPS, NODE_PORTS, AllocationRange
 from decube.parts.orchestrator.registry.storage.rows import encode
 from decube.parts.orchestrator.registry.storage.transactions import (
     NO_EXTRA_OPERATIONS,
     ExtraOperations,
     revision_equals,
 )
-from decube.store.types import Delete, KeyRange, Put, RangeRequest
+from decube.store.types import Delete, KeyRange, Operation, Put, RangeRequest
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, Service, ServiceSpec
-    from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
-    from decube.parts.orchestrator.model.networks import AllocationRange
     from decube.store.protocol import Store
-    from decube.store.types import Operation
 
 _KEY_PREFIX: Final = "/decube/kubernetes/reserved/"
 _RESERVATIONS_MAX: Final = 118

@@ -26,7 +26,7 @@ from decube.parts.orchestrator.registry.admission.chain import Admission
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
     admit_node_restriction,
 )
-from decube.parts.orchestrator.registry.batches import update_many
+from decube.parts.orchestrator.registry.batches import BatchUpdate, update_many
 from decube.parts.orchestrator.registry.binding import bind
 from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 from decube.parts.orchestrator.registry.cel_validation import CelValidator
@@ -70,7 +70,7 @@ from decube.parts.orchestrator.validation.metadata import (
     raise_if_invalid,
     validate_object_meta_update,
 )
-from decube.store.types import Delete, KeyRange, Put, RangeRequest
+from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -80,12 +80,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Binding
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
-    from decube.parts.orchestrator.registry.batches import BatchUpdate
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.parts.orchestrator.registry.strategies.base import Strategy
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, Operation, Revision
 
 _ATTEMPTS_MAX: Final = 8
 _UNDELETABLE: Final[Mapping[tuple[ResourceKind, str], str]] = {

@@ -7,11 +7,10 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from decube.kit.offload import LARGE, offload, weigh
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import AnyObject
 
 

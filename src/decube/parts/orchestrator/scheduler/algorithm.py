@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.model.selector import Selector
-from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod
-from decube.parts.orchestrator.scheduler.framework import NO_NODES, Framework
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
+from decube.parts.orchestrator.scheduler.framework import NO_NODES, Diagnosis, Framework
 from decube.parts.orchestrator.scheduler.pod_info import GROUP_LABEL, PodSelector
 from decube.parts.orchestrator.scheduler.preemption import preempt
 
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.framework import Diagnosis
     from decube.parts.orchestrator.scheduler.plugins.volume_binding import ClaimBinding
     from decube.parts.orchestrator.scheduler.queue import QueuedPod
 

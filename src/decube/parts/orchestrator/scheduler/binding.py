@@ -8,11 +8,11 @@ import structlog
 
 from decube.kit.errors import DecubeError
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.events import EventRecord, InvolvedObject
+from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
 from decube.parts.orchestrator.model.conditions import pod_condition, with_condition
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES, PODS
-from decube.parts.orchestrator.model.metadata import with_annotations
+from decube.parts.orchestrator.model.metadata import ObjectKey, with_annotations
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 from decube.parts.orchestrator.model.volumes import (
     BOUND_BY_CONTROLLER,
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.events import EventRecorder
     from decube.parts.orchestrator.model.api import (
         PersistentVolume,
         PersistentVolumeClaim,
@@ -35,7 +34,6 @@ if TYPE_CHECKING:
         PodCondition,
         PodStatus,
     )
-    from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.scheduler.algorithm import (
         DelayedBinding,

@@ -21,15 +21,13 @@ from decube.parts.orchestrator.model.kinds import (
 )
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER, TERMINAL_PHASES
 from decube.parts.orchestrator.scheduler import structs
-from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.parts.orchestrator.scheduler.pod_info import PodInfoCache
-from decube.parts.orchestrator.scheduler.queue import QueuedPod
+from decube.parts.orchestrator.scheduler.queue import QueuedPod, SchedulingQueue
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.queue import SchedulingQueue
     from decube.reconcile.supervisor import ControllerStatus
     from decube.store.types import KeyValue
 

@@ -8,13 +8,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import numpy as np
 
 from decube.parts.orchestrator.model.metadata import ObjectKey
-from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod
-from decube.parts.orchestrator.scheduler.framework import no_fit_message
+from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
+from decube.parts.orchestrator.scheduler.framework import Diagnosis, Framework, no_fit_message
 from decube.parts.orchestrator.scheduler.plugins.node_resources import insufficient_reason
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.framework import Diagnosis, Framework
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _CANDIDATES_MAX: Final = 100

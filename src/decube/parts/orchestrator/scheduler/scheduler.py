@@ -11,7 +11,7 @@ import structlog
 from decube.kit.errors import Compacted
 from decube.kit.tasks import in_portions
 from decube.parts.orchestrator.events import EventRecorder
-from decube.parts.orchestrator.model.kinds import PODS
+from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 from decube.parts.orchestrator.scheduler.algorithm import (
@@ -22,15 +22,13 @@ from decube.parts.orchestrator.scheduler.algorithm import (
 from decube.parts.orchestrator.scheduler.binding import Binder
 from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
 from decube.parts.orchestrator.scheduler.event_handlers import WATCHED_KINDS, EventHandlers
-from decube.parts.orchestrator.scheduler.queue import SchedulingQueue
+from decube.parts.orchestrator.scheduler.queue import QueuedPod, SchedulingQueue
 from decube.reconcile.supervisor import ControllerStatus
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.scheduler.queue import QueuedPod
     from decube.store.types import Revision
 
 _BATCH_SIZE: Final = 100

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import structlog
 
-from decube.client.kubernetes.informer import Change
+from decube.client.kubernetes.informer import Change, SharedInformer
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Unavailable
 from decube.parts.orchestrator.model.metadata import TypedObject, labels_of
-from decube.parts.orchestrator.node_state.problems import PROXY_DEGRADED, Problem
+from decube.parts.orchestrator.node_state.problems import PROXY_DEGRADED, NodeProblems, Problem
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
 from decube.parts.orchestrator.service_proxy.health_checks import HealthCheckServer
 from decube.parts.orchestrator.service_proxy.nft import has_nftables
@@ -21,10 +21,8 @@ from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from decube.client.kubernetes.informer import SharedInformer
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Node
-    from decube.parts.orchestrator.node_state.problems import NodeProblems
     from decube.parts.orchestrator.node_state.services import ServiceInformers
 
 ObjectT = TypeVar("ObjectT", bound=TypedObject)

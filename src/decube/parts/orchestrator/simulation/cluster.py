@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.client.kubernetes.client import KubernetesClient
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound, Unavailable
 from decube.kit.process.signals import run_until_signal
 from decube.parts.orchestrator.model.kinds import NODES
@@ -23,16 +23,14 @@ from decube.parts.orchestrator.node_state.lease import (
 )
 from decube.parts.orchestrator.simulation.kubelet import SimulatedKubelet
 from decube.parts.orchestrator.simulation.metrics import report_usage
-from decube.parts.orchestrator.simulation.nodes import new_node, node_name, node_status
+from decube.parts.orchestrator.simulation.nodes import NodeShape, new_node, node_name, node_status
 from decube.parts.orchestrator.simulation.provisioner import run_provisioner
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Lease, Node
-    from decube.parts.orchestrator.simulation.nodes import NodeShape
 
 _CONCURRENCY: Final = 32
 _log = structlog.get_logger("decube.simulation")

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError, NotFound
-from decube.parts.orchestrator.model.metadata import annotations_of, name_of, namespace_of
+from decube.parts.orchestrator.model.metadata import Object, annotations_of, name_of, namespace_of
 from decube.parts.orchestrator.model.pods import phase_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.resource_lists import CPU, MEMORY
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Container, Pod
-    from decube.parts.orchestrator.model.metadata import Object
 
 _INTERVAL_S: Final = 10.0
 _NODES_PER_REQUEST: Final = 50

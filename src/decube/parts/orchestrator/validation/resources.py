@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
+from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
 from decube.parts.orchestrator.validation import formats
 
@@ -12,7 +12,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.orchestrator.model.api import ResourceRequirements, VolumeResourceRequirements
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _NANO_PER_MILLI: Final = 10**6
 _HUGE_PAGES_PREFIX: Final = "hugepages-"

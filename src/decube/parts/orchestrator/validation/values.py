@@ -5,16 +5,11 @@ from __future__ import annotations
 import ipaddress
 import re
 import socket
-from collections.abc import Hashable
+from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, TypeVar
 
-from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
-
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
+from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 
 _PORT_RANGE: Final = "must be between 1 and 65535, inclusive"
 _PORT_MAX: Final = 65535

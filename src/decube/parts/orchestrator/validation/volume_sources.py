@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
@@ -10,8 +10,6 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import validate_format, validate_no_backsteps
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
-
     from decube.parts.orchestrator.model.api import (
         CSIVolumeSource,
         HostPathVolumeSource,

@@ -12,15 +12,13 @@ from decube.model.labels import check_labels
 from decube.model.names import shown
 from decube.model.selector import EVERYTHING, Selector
 from decube.model.selector_text import parse_selector
-from decube.parts.pods.service import PodChange, PodDraft
-from decube.parts.pods.types import updated_at
+from decube.parts.pods.service import PodChange, PodDraft, Pods
+from decube.parts.pods.types import Pod, updated_at
 from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED, describe
 
 if TYPE_CHECKING:
     from decube.model.metadata import ObjectMeta
-    from decube.parts.pods.service import Pods
-    from decube.parts.pods.types import Pod
     from decube.serving.part import Caller
 
 MUTABLE_FIELDS = ("status", "node_name", "labels", "annotations")

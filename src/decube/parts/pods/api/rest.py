@@ -22,8 +22,8 @@ from decube.parts.pods.api.bodies import (
     PodUpdate,
 )
 from decube.parts.pods.api.watch_stream import ErrorLine, WatchStream
-from decube.parts.pods.service import PodChange, PodDraft
-from decube.parts.pods.types import PHASE_LENGTH_MAX, view_of
+from decube.parts.pods.service import PodChange, PodDraft, Pods
+from decube.parts.pods.types import PHASE_LENGTH_MAX, Pod, view_of
 from decube.serving.rest.access import set_object, user_of
 from decube.serving.rest.openapi.schemas import ANNOTATIONS, PRINTABLE, label_map
 from decube.serving.rest.parameters import (
@@ -36,17 +36,13 @@ from decube.serving.rest.parameters import (
     Query,
     Schema,
 )
-from decube.serving.rest.permissions import needs
+from decube.serving.rest.permissions import RoutePermission, needs
 from decube.serving.rest.preconditions import etag_header, read_condition
 from decube.serving.rest.responses import Deleted, json_response
-from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
+from decube.serving.rest.routing import STORE_ERRORS, RestStreams, delete, get, post, put
 
 if TYPE_CHECKING:
     from decube.access.permissions import Verb
-    from decube.parts.pods.service import Pods
-    from decube.parts.pods.types import Pod
-    from decube.serving.rest.permissions import RoutePermission
-    from decube.serving.rest.routing import RestStreams
 
 
 def _parse_consistency(name: str, value: str) -> bool:

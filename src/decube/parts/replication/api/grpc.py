@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from decube.kit.errors import Invalid
-from decube.parts.replication.service import SentRevision, SentWrite
+from decube.parts.replication.service import Roles, SentRevision, SentWrite
 from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED
 
@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from grpc.aio import ServicerContext
 
     from decube.model.replication import Peer, ReplicationState
-    from decube.parts.replication.service import Roles
     from decube.serving.node_info import NodeInfoSource
 
 

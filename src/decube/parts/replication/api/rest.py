@@ -5,9 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Annotated
 
 from decube.model.replication import ReplicationState
-from decube.serving.rest.parameters import (
-    Query,
-)
+from decube.serving.rest.parameters import Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, get, post
 

@@ -5,12 +5,11 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Damaged, Denied
-from decube.parts.snapshots.service import SnapshotDraft
+from decube.parts.snapshots.service import SnapshotDraft, Snapshots
 from decube.pb.decube import decube_pb2 as pb
 from decube.serving.grpc.errors import EXPECTED
 
 if TYPE_CHECKING:
-    from decube.parts.snapshots.service import Snapshots
     from decube.parts.snapshots.types import SnapshotView
 
 NOT_RESTORED = (*EXPECTED, Damaged, Denied)

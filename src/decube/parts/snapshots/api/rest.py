@@ -23,12 +23,7 @@ from decube.serving.rest.access import set_object
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.schemas import ANNOTATIONS, BINARY, NON_EMPTY_STRING, PRINTABLE
-from decube.serving.rest.parameters import (
-    ContinueToken,
-    Path,
-    Query,
-    Schema,
-)
+from decube.serving.rest.parameters import ContinueToken, Path, Query, Schema
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put

@@ -16,17 +16,15 @@ import structlog
 
 from decube.archives.unfinished import UnfinishedChunks
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.clock import SystemClock
+from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, Conflict, DecubeError, NotLeader, require
-from decube.parts.snapshots.service import SnapshotDraft
+from decube.parts.snapshots.service import SnapshotDraft, Snapshots
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from decube.kit.clock import Clock
     from decube.parts.snapshots.dependencies import DumpSource
     from decube.parts.snapshots.manifest import Manifest
-    from decube.parts.snapshots.service import Snapshots
 
 POLL_INTERVAL_S_MAX: Final = 30.0
 """The longest time until a new leader continues the schedule."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from litestar.types import ASGIApp, Scope
 
 from decube.access.users import ANONYMOUS
-from decube.access.web_sessions import CODE_S_MAX, Credential
+from decube.access.web_sessions import CODE_S_MAX, Credential, WebSessions
 from decube.kit.errors import Conflict, Denied
 from decube.parts.web.files import compressed, page_file
 from decube.parts.web.types import WebCode, WebSessionCreated, WebSignIn
@@ -21,7 +21,6 @@ from decube.serving.rest.transport.connection import peer_identity_of
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
-    from decube.access.web_sessions import WebSessions
 
 _IMMUTABLE: Final = b"max-age=31536000, immutable"
 

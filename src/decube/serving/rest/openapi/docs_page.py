@@ -18,12 +18,11 @@ from decube.serving.rest.errors import HttpError
 from decube.serving.rest.openapi.document import openapi_json
 from decube.serving.rest.permissions import PUBLIC_ROUTE
 from decube.serving.rest.responses import Response
-from decube.serving.rest.routing import get
+from decube.serving.rest.routing import RestRoutes, get
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from decube.serving.rest.routing import RestRoutes
 
 STATIC = Path(__file__).parents[1] / "static"
 ASSETS = {

@@ -12,14 +12,12 @@ import msgspec
 
 from decube.serving.rest.errors import ErrorBody
 from decube.serving.rest.openapi.schemas import BINARY
-from decube.serving.rest.parameters import Path
-from decube.serving.rest.routing import STORE_ERRORS
+from decube.serving.rest.parameters import Path, Schema
+from decube.serving.rest.routing import STORE_ERRORS, Argument, Endpoint, RestRoutes, Route
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from decube.serving.rest.parameters import Schema
-    from decube.serving.rest.routing import Argument, Endpoint, RestRoutes, Route
 
 _ERROR_DESCRIPTIONS: Final = {
     304: "`If-None-Match` contains the ETag",

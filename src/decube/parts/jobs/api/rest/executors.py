@@ -18,9 +18,7 @@ from decube.parts.jobs.protocol import (
     WorkRequest,
 )
 from decube.serving.rest.openapi.schemas import NON_EMPTY_STRING
-from decube.serving.rest.parameters import (
-    Path,
-)
+from decube.serving.rest.parameters import Path
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post

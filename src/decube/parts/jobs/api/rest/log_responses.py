@@ -26,7 +26,7 @@ import structlog
 from decube.kit.errors import DecubeError, Denied, Internal, Unauthenticated
 from decube.serving.rest import websocket
 from decube.serving.rest.errors import error_detail
-from decube.serving.rest.responses import STREAMED
+from decube.serving.rest.responses import STREAMED, Header
 from decube.serving.rest.streams import wait_for_disconnect
 from decube.serving.rest.transport.connection import abort_connection
 
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
 
     from decube.parts.jobs.logs.blocks import LogId
     from decube.serving.rest.cors import Cors
-    from decube.serving.rest.responses import Header
     from decube.serving.rest.routing import RestStreams
     from decube.serving.rest.websocket import WebSocket
 

@@ -26,18 +26,15 @@ from decube.parts.jobs.api.rest.log_responses import (
 )
 from decube.parts.jobs.api.rest.runs import RUN_ID_SCHEMA
 from decube.parts.jobs.logs.blocks import LogId
-from decube.parts.jobs.protocol import LogAppends, LogOutcome, LogOutcomes
+from decube.parts.jobs.protocol import LogAppend, LogAppends, LogOutcome, LogOutcomes
 from decube.parts.jobs.runs.ids import validate_run_id
 from decube.serving.rest.access import user_of
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.schemas import BINARY, STRING
-from decube.serving.rest.parameters import (
-    Path,
-    Query,
-)
+from decube.serving.rest.parameters import Path, Query
 from decube.serving.rest.permissions import needs
-from decube.serving.rest.responses import Response
-from decube.serving.rest.routing import STORE_ERRORS, get, post, put
+from decube.serving.rest.responses import Header, Response
+from decube.serving.rest.routing import STORE_ERRORS, RestStreams, get, post, put
 from decube.serving.rest.websocket import is_websocket
 
 if TYPE_CHECKING:
@@ -46,10 +43,7 @@ if TYPE_CHECKING:
     from decube.parts.jobs.api.rest.log_responses import LogSink
     from decube.parts.jobs.logs.reader import SelectedLog
     from decube.parts.jobs.logs.service import LogService
-    from decube.parts.jobs.protocol import LogAppend
     from decube.serving.rest.cors import Cors
-    from decube.serving.rest.responses import Header
-    from decube.serving.rest.routing import RestStreams
 ATTEMPT_MAX: Final = 1_000_000
 OFFSET_MAX: Final = 1 << 53
 _DIGITS_MAX: Final = 18

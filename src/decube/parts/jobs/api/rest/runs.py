@@ -10,14 +10,9 @@ from litestar.types import Scope
 from decube.kit.errors import Invalid
 from decube.model.names import shown
 from decube.parts.jobs.runs.history import RunQuery
-from decube.parts.jobs.runs.types import Attempt, RunRequest, State
+from decube.parts.jobs.runs.types import Attempt, Run, RunRequest, State
 from decube.serving.rest.access import set_object, user_of
-from decube.serving.rest.parameters import (
-    ContinueToken,
-    Limit,
-    Path,
-    Query,
-)
+from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.routing import STORE_ERRORS, get, post
 
@@ -25,7 +20,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.parts.jobs.api.services import JobServices
-    from decube.parts.jobs.runs.types import Run
 WAIT_S_MAX: Final = 60
 _EXAMPLE: Final = {"job": "hello", "arguments": {"name": "Ann"}}
 

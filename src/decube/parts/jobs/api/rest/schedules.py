@@ -9,15 +9,10 @@ import msgspec
 from litestar.types import Scope
 
 from decube.kit.errors import Invalid
-from decube.parts.jobs.schedules.service import ScheduleChange
-from decube.parts.jobs.schedules.types import Overlap
+from decube.parts.jobs.schedules.service import ScheduleChange, ScheduleService
+from decube.parts.jobs.schedules.types import Overlap, Schedule
 from decube.serving.rest.access import set_object, user_of
-from decube.serving.rest.parameters import (
-    ContinueToken,
-    Limit,
-    Path,
-    Query,
-)
+from decube.serving.rest.parameters import ContinueToken, Limit, Path, Query
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put
@@ -26,8 +21,6 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
     from datetime import datetime
 
-    from decube.parts.jobs.schedules.service import ScheduleService
-    from decube.parts.jobs.schedules.types import Schedule
 NEXT_TIMES: Final = 5
 """The number of launch times in the response for a single schedule."""
 NEXT_TIMES_MAX: Final = 200

@@ -7,9 +7,7 @@ from typing import TYPE_CHECKING, Annotated
 import msgspec
 
 from decube.parts.jobs.api.rest.jobs import JobName
-from decube.serving.rest.parameters import (
-    Path,
-)
+from decube.serving.rest.parameters import Path
 from decube.serving.rest.permissions import needs
 from decube.serving.rest.responses import Deleted
 from decube.serving.rest.routing import STORE_ERRORS, delete, get, post, put

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import AlreadyExists, Invalid, NotFound
 from decube.model.names import shown
 from decube.parts.jobs.runs.types import RunRequest
-from decube.parts.jobs.types import EnvVars, JobSpec, Parameter, SecretName
+from decube.parts.jobs.types import EnvVars, Job, JobSpec, Parameter, SecretName
 from decube.pb.octavius import octavius_pb2 as pb
 
 if TYPE_CHECKING:
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
     from decube.parts.jobs.definitions.service import DefinitionService
     from decube.parts.jobs.logs.service import LogService
     from decube.parts.jobs.runs.service import RunService
-    from decube.parts.jobs.types import Job
     from decube.serving.part import Caller
 
 LOG_BYTES_MAX: Final = 3 << 20

@@ -11,12 +11,12 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Conflict, Unauthenticated
-from decube.parts.jobs.compat.octavius.executors import job_id_of, parse_job_id
-from decube.parts.jobs.compat.octavius.registrations import executor_name
+from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors, job_id_of, parse_job_id
+from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations, executor_name
 from decube.parts.jobs.executor.secret_forms import secret_encodings
 from decube.parts.jobs.executor.supervisor.masking import SecretMasker
 from decube.parts.jobs.logs.blocks import LogId
-from decube.parts.jobs.protocol import Report
+from decube.parts.jobs.protocol import Report, ReportedState
 from decube.pb.octavius import octavius_pb2 as pb
 
 if TYPE_CHECKING:
@@ -24,10 +24,7 @@ if TYPE_CHECKING:
 
     from decube.parts.jobs.api.local_access import LocalAccess
     from decube.parts.jobs.api.services import Environment
-    from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors
-    from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
     from decube.parts.jobs.logs.writer import RunLogWriter
-    from decube.parts.jobs.protocol import ReportedState
     from decube.parts.jobs.runs.service import RunService
     from decube.parts.jobs.runs.types import Run
     from decube.serving.part import Caller

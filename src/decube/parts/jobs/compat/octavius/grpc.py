@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.access.permissions import Permission
+from decube.access.permissions import Permission, Verb
 from decube.kit.clock import SystemClock
 from decube.parts.jobs.compat.octavius.client_calls import OctaviusClientCalls
 from decube.parts.jobs.compat.octavius.executor_calls import OctaviusExecutorCalls, OutputCollector
@@ -12,7 +12,6 @@ from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors
 from decube.serving.part import GrpcCall
 
 if TYPE_CHECKING:
-    from decube.access.permissions import Verb
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.compat.octavius.registrations import OctaviusRegistrations
     from decube.serving.part import CallWithCaller

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from decube.kit.errors import Invalid, NotFound
 from decube.parts.jobs.runs.dispatch.environment import image_tag
-from decube.parts.jobs.types import EnvVars, JobSpec, Parameter, SecretName
+from decube.parts.jobs.types import EnvVars, Job, JobSpec, Parameter, SecretName
 from decube.serving.rest.responses import Response
 
 if TYPE_CHECKING:
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from litestar.types import ASGIApp
 
     from decube.parts.jobs.runs.types import Run
-    from decube.parts.jobs.types import Job
 
 _STATUSES: Final = {"PENDING": "CREATED", "ASSIGNED": "CREATED", "SUCCEEDED": "SUCCEEDED"}
 _STARTED, _FAILED = "POD_READY", "FAILED"

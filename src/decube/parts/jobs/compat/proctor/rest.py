@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from litestar.types import ASGIApp, Scope
 
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import DecubeError, Invalid, NotFound
 from decube.parts.jobs.api.rest.log_responses import AsgiExchange, send_log
 from decube.parts.jobs.compat.proctor.messages import (
     BAD_REQUEST,
@@ -26,10 +26,10 @@ from decube.parts.jobs.compat.proctor.messages import (
     with_text_errors,
 )
 from decube.parts.jobs.definitions.validation import may_run
-from decube.parts.jobs.runs.types import RunRequest
+from decube.parts.jobs.runs.types import Run, RunRequest
 from decube.parts.jobs.types import JobSpec
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
-from decube.serving.rest.routing import delete, get, post
+from decube.serving.rest.routing import RestStreams, delete, get, post
 from decube.serving.rest.websocket import (
     GOING_AWAY,
     INTERNAL_ERROR,
@@ -43,12 +43,9 @@ if TYPE_CHECKING:
 
     from litestar.types import Receive, Send
 
-    from decube.kit.errors import DecubeError
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.logs.reader import SelectedLog
-    from decube.parts.jobs.runs.types import Run
     from decube.serving.rest.cors import Cors
-    from decube.serving.rest.routing import RestStreams
 
 NOT_A_NUMBER: Final = "Failed to translate path parameter to uint64"
 

@@ -33,7 +33,7 @@ from decube.parts.jobs.compat.proctor.rest import (
 from decube.parts.jobs.definitions.validation import validate_receivers
 from decube.parts.jobs.schedules.recurrence import parse_cron
 from decube.parts.jobs.schedules.service import ScheduleChange
-from decube.parts.jobs.types import Notification
+from decube.parts.jobs.types import Job, Notification
 from decube.serving.rest.permissions import needs
 
 if TYPE_CHECKING:
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
 
     from decube.parts.jobs.api.services import JobServices
     from decube.parts.jobs.schedules.types import Schedule
-    from decube.parts.jobs.types import Job
     from decube.serving.rest.routing import Endpoint
 
 _TAGS, _GROUP = "proctor/tags", "proctor/group"

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Final
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.image_names import pull_failure_reason
-from decube.containers.logs import LogFile, LogWatcher
-from decube.containers.types import ContainerConfig, SandboxConfig
+from decube.containers.logs import LogFile, LogWatch, LogWatcher
+from decube.containers.types import ContainerConfig, ContainerExit, SandboxConfig
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import DecubeError, Internal, Unavailable, Unimplemented
 
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.containers.logs import LogWatch
-    from decube.containers.types import ContainerExit
     from decube.parts.jobs.executor.supervisor.protocol import StartRequest
 
 _OWNER_LABEL: Final = "decube-executor"

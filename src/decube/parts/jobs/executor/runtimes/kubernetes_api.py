@@ -19,7 +19,7 @@ from lightkube.config.client_adapter import user_auth, verify_cluster
 from lightkube.core.exceptions import ConfigError, LoadResourceError
 
 from decube.client.destination import Destination
-from decube.client.http_client import Request
+from decube.client.http_client import Request, Response
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import ClientConfig
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from lightkube.config.kubeconfig import SingleConfig
     from lightkube.config.models import User
 
-    from decube.client.http_client import Response
 
 CONNECT_S_MAX: Final = 30.0
 CALL_S_MAX: Final = 60.0

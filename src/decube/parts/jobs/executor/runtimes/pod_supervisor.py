@@ -23,13 +23,12 @@ from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.parts.jobs.executor.supervisor.attempts import AttemptTable
 from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines, SupervisedJob
 from decube.parts.jobs.executor.supervisor.protocol import ExecutorConnection
-from decube.parts.jobs.executor.supervisor.slots import AttemptSlots
+from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, AttemptSlots, LogSpool
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
     from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, Message, StartRequest
-    from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, LogSpool
 _WAIT_S_MAX: Final = 1.0
 """Bounds how late a deadline is noticed that passed while the machine was suspended."""
 _SIGTERM_GRACE_S: Final = 86400.0

@@ -13,10 +13,9 @@ import signal
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.boot_clock import boot_s, timestamp
-from decube.parts.jobs.executor.runtimes.interface import attempt_key
+from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents, attempt_key
 
 if TYPE_CHECKING:
-    from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents
     from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
     from decube.parts.jobs.protocol import Assignment
 

@@ -26,23 +26,21 @@ from decube.kit.backoff import Backoff
 from decube.kit.boot_clock import timestamp
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kit.net.unix_sockets import private_socket, short_address
-from decube.parts.jobs.executor.runtimes.interface import attempt_key
+from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents, attempt_key
 from decube.parts.jobs.executor.secret_forms import secret_encodings
 from decube.parts.jobs.executor.supervisor.protocol import MessageDecoder, encode_messages
-from decube.parts.jobs.executor.supervisor.spawn import PATH_DEFAULT
+from decube.parts.jobs.executor.supervisor.spawn import PATH_DEFAULT, JobUser
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
 
     from decube.parts.jobs.executor.options import ClusterOptions, NetworkName
-    from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents
     from decube.parts.jobs.executor.supervisor.protocol import (
         AttemptResult,
         EndCause,
         Message,
         StartRequest,
     )
-    from decube.parts.jobs.executor.supervisor.spawn import JobUser
     from decube.parts.jobs.protocol import Assignment
     from decube.parts.jobs.types import Task
 LOG_BYTES_MAX_DEFAULT: Final = 100 << 20

@@ -9,11 +9,10 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.boot_clock import timestamp
 from decube.parts.jobs.executor.supervisor.masking import SecretMasker
-from decube.parts.jobs.executor.supervisor.protocol import READ_BYTES
+from decube.parts.jobs.executor.supervisor.protocol import READ_BYTES, AttemptResult, EndCause
 
 if TYPE_CHECKING:
     from decube.parts.jobs.executor.supervisor.cgroups import JobCgroup
-    from decube.parts.jobs.executor.supervisor.protocol import AttemptResult, EndCause
     from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, LogSpool
 
 GRACE_S: Final = 10.0

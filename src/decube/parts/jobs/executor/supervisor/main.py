@@ -14,23 +14,20 @@ import signal
 import socket
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from decube.kit.boot_clock import boot_s, timestamp
-from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines
+from decube.parts.jobs.executor.supervisor.job import LeaseDeadlines, SupervisedJob
 from decube.parts.jobs.executor.supervisor.processes import (
     ProcessTable,
     become_subreaper,
     find_attempt_processes,
     find_orphans,
 )
-from decube.parts.jobs.executor.supervisor.protocol import ExecutorConnection
+from decube.parts.jobs.executor.supervisor.protocol import ExecutorConnection, Message
 from decube.parts.jobs.executor.supervisor.slots import AttemptSlots
 from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
-if TYPE_CHECKING:
-    from decube.parts.jobs.executor.supervisor.job import SupervisedJob
-    from decube.parts.jobs.executor.supervisor.protocol import Message
 _WAIT_S_MAX: Final = 1.0
 _SWEEP_FACTOR: Final = 20
 """Scanning for orphaned processes takes at most a twentieth of the time."""

@@ -14,14 +14,13 @@ from typing import TYPE_CHECKING, Final
 from decube.parts.jobs.executor.supervisor.attempts import AttemptTable
 from decube.parts.jobs.executor.supervisor.cgroups import JobCgroups
 from decube.parts.jobs.executor.supervisor.job import SupervisedJob
-from decube.parts.jobs.executor.supervisor.spawn import SpawnOptions, spawn, spawn_cleaner
+from decube.parts.jobs.executor.supervisor.spawn import JobUser, SpawnOptions, spawn, spawn_cleaner
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from decube.parts.jobs.executor.supervisor.protocol import StartRequest
     from decube.parts.jobs.executor.supervisor.slots import AttemptSlot, AttemptSlots
-    from decube.parts.jobs.executor.supervisor.spawn import JobUser
 
 _NOT_FOUND: Final = 127  # as in shells
 _NOT_EXECUTABLE: Final = 126

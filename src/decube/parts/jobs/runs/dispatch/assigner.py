@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Final
 from decube.kit.errors import DecubeError, NotFound
 from decube.parts.jobs.protocol import Assignment, Stop
 from decube.parts.jobs.runs.dispatch.queue import cached_row, run_id_of, run_key
-from decube.parts.jobs.runs.dispatch.sessions import ExecutorSessions, session_over
+from decube.parts.jobs.runs.dispatch.sessions import Executor, ExecutorSessions, session_over
 from decube.parts.jobs.runs.states import assign, block, fail_pending
-from decube.parts.jobs.runs.storage import ConditionFailed, RunUpdate, SlotTaken
+from decube.parts.jobs.runs.storage import ConditionFailed, RunStorage, RunUpdate, SlotTaken
 from decube.parts.jobs.runs.types import Run
 
 if TYPE_CHECKING:
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
     from decube.parts.jobs.runs.dispatch.queue import RunClaim, RunQueue, RunSummary
-    from decube.parts.jobs.runs.dispatch.sessions import Executor
-    from decube.parts.jobs.runs.storage import RunStorage
     from decube.store.types import KeyValue
 
     Environment = Callable[[Run], Awaitable[dict[str, str]]]

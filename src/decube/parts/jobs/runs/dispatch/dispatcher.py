@@ -40,7 +40,7 @@ from decube.parts.jobs.runs.states import (
     resume,
     unblock,
 )
-from decube.parts.jobs.runs.storage import RUNS, RunUpdate
+from decube.parts.jobs.runs.storage import RUNS, RunStorage, RunUpdate
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
@@ -60,7 +60,6 @@ if TYPE_CHECKING:
     from decube.parts.jobs.runs.dispatch.assigner import Environment
     from decube.parts.jobs.runs.dispatch.queue import RunSummary
     from decube.parts.jobs.runs.dispatch.sessions import Executor, ExecutorSessions
-    from decube.parts.jobs.runs.storage import RunStorage
     from decube.parts.jobs.runs.types import Run
 
 _LONG_POLL_LEASE_FRACTION: Final = 0.6

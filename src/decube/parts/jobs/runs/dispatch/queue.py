@@ -23,7 +23,7 @@ import msgspec
 from decube.kit.errors import Compacted, Corrupt
 from decube.kit.text import escaped
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.jobs.runs.dispatch.long_poll import LongPolls
+from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
 from decube.parts.jobs.runs.storage import RUNS
 from decube.parts.jobs.runs.types import State
 from decube.parts.jobs.types import PRIORITY_DEFAULT
@@ -34,7 +34,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.objects.cache_entries import Entry
-    from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
     from decube.store.types import KeyValue
 
 _SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)

@@ -22,10 +22,10 @@ from decube.kit.errors import Corrupt, Invalid, NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.recovery import TIMELINE_KEY, Timeline, read_timeline
 from decube.model.timestamps import rfc3339
-from decube.parts.jobs.runs.dispatch.queue import RunClaim
+from decube.parts.jobs.runs.dispatch.queue import RunClaim, RunQueue
 from decube.parts.jobs.runs.ids import created_at, validate_run_id
 from decube.parts.jobs.runs.states import adopt, can_be_adopted, mark_in_doubt, replay_result
-from decube.parts.jobs.runs.storage import RunUpdate, SlotTaken
+from decube.parts.jobs.runs.storage import RunStorage, RunUpdate, SlotTaken
 from decube.parts.jobs.runs.types import Run, RunSpec
 from decube.parts.jobs.types import Task
 from decube.store.types import KeyRange, RangeRequest
@@ -35,9 +35,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.jobs.protocol import AttemptId, Registration
-    from decube.parts.jobs.runs.dispatch.queue import RunQueue
     from decube.parts.jobs.runs.dispatch.sessions import Executor
-    from decube.parts.jobs.runs.storage import RunStorage
 
     LimitsOf = Callable[[str], Awaitable[dict[str, int]]]
 

@@ -23,7 +23,7 @@ from decube.objects.codec import Codec
 from decube.objects.companions import Companions
 from decube.objects.kind import Kind
 from decube.objects.objects import Objects
-from decube.parts.jobs.protocol import SESSION_OVER, Runtime
+from decube.parts.jobs.protocol import SESSION_OVER, Registration, Runtime
 from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, LeaseId
 
 if TYPE_CHECKING:
@@ -32,7 +32,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
     from decube.objects.unreadable import UnreadableRows
-    from decube.parts.jobs.protocol import Registration
     from decube.store.protocol import Store
 
 CAPACITY_MAX: Final = 10_000

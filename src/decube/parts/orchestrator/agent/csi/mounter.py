@@ -21,7 +21,7 @@ from decube.parts.orchestrator.agent.csi.client import (
     STAGE_UNSTAGE_VOLUME,
     VOLUME_MOUNT_GROUP,
 )
-from decube.parts.orchestrator.agent.csi.paths import CsiPaths
+from decube.parts.orchestrator.agent.csi.paths import CsiPaths, CsiVolumeRecord
 from decube.parts.orchestrator.agent.csi.registration import CsiDriverRegistry, CsiNodeWriter
 from decube.parts.orchestrator.agent.csi.volume_spec import (
     has_tokens_in_secrets,
@@ -47,7 +47,6 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
-    from decube.parts.orchestrator.agent.csi.paths import CsiVolumeRecord
     from decube.parts.orchestrator.agent.csi.volume_spec import CsiVolumeSpec
     from decube.parts.orchestrator.agent.options import AgentOptions
     from decube.parts.orchestrator.agent.references import BoundClaim, ReferencedObjects

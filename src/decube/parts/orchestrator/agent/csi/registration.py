@@ -15,9 +15,7 @@ from decube.containers.rpc import connect, response_of
 from decube.kit.errors import DecubeError, Invalid, NotFound, Unavailable
 from decube.parts.orchestrator.agent.csi.client import CsiDriverClient
 from decube.parts.orchestrator.model.kinds import CSI_NODES, NODES
-from decube.parts.orchestrator.model.metadata import (
-    labels_of,
-)
+from decube.parts.orchestrator.model.metadata import labels_of
 from decube.parts.orchestrator.model.nodes import node_reference
 from decube.pb.csi import registration_pb2 as pb
 from decube.pb.csi.registration_pb2_grpc import RegistrationStub
@@ -28,11 +26,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.api import (
-        CSINodeDriver,
-        CSINodeSpec,
-        Node,
-    )
+    from decube.parts.orchestrator.model.api import CSINodeDriver, CSINodeSpec, Node
     from decube.pb.csi.csi_pb2 import NodeGetInfoResponse
 
 _POLL_INTERVAL_S: Final = 1.0

@@ -7,14 +7,9 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.parts.orchestrator.agent.csi.client import SINGLE_NODE_MULTI_WRITER, VOLUME_MOUNT_GROUP
 from decube.parts.orchestrator.agent.csi.paths import CsiVolumeRecord
-from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.references import BoundClaim, PodConfigError
 from decube.parts.orchestrator.model import conditions
-from decube.parts.orchestrator.model.metadata import (
-    ObjectKey,
-    name_of,
-    namespace_of,
-    uid_of,
-)
+from decube.parts.orchestrator.model.metadata import ObjectKey, name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import attachment_name, requires_attachment
 from decube.pb.csi.csi_pb2 import VolumeCapability
@@ -22,7 +17,6 @@ from decube.pb.csi.csi_pb2 import VolumeCapability
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.agent.references import BoundClaim
     from decube.parts.orchestrator.model.api import (
         CSIDriver,
         CSIDriverSpec,

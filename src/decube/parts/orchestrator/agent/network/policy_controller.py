@@ -25,8 +25,8 @@ from decube.parts.orchestrator.agent.network.policy_table import (
 )
 from decube.parts.orchestrator.agent.runtime.cri_config import POD_UID_LABEL
 from decube.parts.orchestrator.model.kinds import NETWORK_POLICIES
-from decube.parts.orchestrator.model.metadata import labels_of, namespace_of, uid_of
-from decube.parts.orchestrator.node_state.problems import POLICY_DEGRADED, Problem
+from decube.parts.orchestrator.model.metadata import ObjectKey, labels_of, namespace_of, uid_of
+from decube.parts.orchestrator.node_state.problems import POLICY_DEGRADED, NodeProblems, Problem
 from decube.parts.orchestrator.policies.protocol import PodGroupUpdate
 
 if TYPE_CHECKING:
@@ -38,8 +38,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.network.policy_table import ParsedPolicy, PodChains
     from decube.parts.orchestrator.model.api import Pod
-    from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.node_state.problems import NodeProblems
 
 _STREAM_IDLE_TIMEOUT_S: Final = 45.0
 _VERIFY_PERIOD_S: Final = 10.0

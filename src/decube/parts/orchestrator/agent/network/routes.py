@@ -17,7 +17,7 @@ from decube.kit.errors import DecubeError
 from decube.kit.process.subprocesses import run_program
 from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.model.metadata import name_of
-from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, Problem
+from decube.parts.orchestrator.node_state.problems import NETWORK_DEGRADED, NodeProblems, Problem
 from decube.parts.orchestrator.service_proxy.nft import ROUTE_PROTOCOL
 
 if TYPE_CHECKING:
@@ -26,7 +26,6 @@ if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Node
-    from decube.parts.orchestrator.node_state.problems import NodeProblems
 
 TUNNEL: Final = "decube1"
 _VXLAN_PORT: Final = 4789

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.agent.runtime.handlers import LifecycleHooks
 from decube.parts.orchestrator.agent.runtime.images import ImageManager
 from decube.parts.orchestrator.agent.runtime.logs import log_directory, termination_message_from_log
 from decube.parts.orchestrator.agent.runtime.prober import Prober
-from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState
+from decube.parts.orchestrator.agent.runtime.state import PodRuntimeState, WaitingReason
 from decube.parts.orchestrator.agent.volumes.manager import VolumeManager
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import key_of, uid_of
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.static_pods import StaticPods
     from decube.parts.orchestrator.agent.references import ReferencedObjects
     from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
-    from decube.parts.orchestrator.agent.runtime.state import WaitingReason
     from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
     from decube.parts.orchestrator.model.api import Pod, PodStatus
 

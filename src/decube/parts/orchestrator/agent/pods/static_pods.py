@@ -189,9 +189,9 @@ def _read_normalized(path: Path) -> str:
 
 def _parse_manifest(content: str, node: str, now: datetime) -> Pod:
     """Return the defaulted and validated static pod in a manifest. Raises `Invalid`."""
-    from decube.kit.documents.yaml_reader import (
-        YamlError,  # noqa: PLC0415
-        parse_document,  # noqa: PLC0415
+    from decube.kit.documents.yaml_reader import (  # noqa: PLC0415
+        YamlError,
+        parse_document,
     )
     from decube.parts.orchestrator.model.errors import StatusError  # noqa: PLC0415
 
@@ -210,9 +210,9 @@ def _parse_manifest(content: str, node: str, now: datetime) -> Pod:
 
 def _single_object(content: str) -> Object:
     """Return the only object in a manifest, parsed as kubectl does. Raises `YamlError`."""
-    from decube.kit.documents.manifests import (
-        KUBECTL,  # noqa: PLC0415
-        list_items,  # noqa: PLC0415
+    from decube.kit.documents.manifests import (  # noqa: PLC0415
+        KUBECTL,
+        list_items,
     )
     from decube.kit.documents.yaml_reader import parse_documents  # noqa: PLC0415
 

@@ -7,7 +7,6 @@ from collections import ChainMap
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.agent.references import PodConfigError, ReferencedObjects
-from decube.parts.orchestrator.model.api import Container, Pod
 from decube.parts.orchestrator.model.metadata import (
     annotations_of,
     labels_of,

@@ -6,12 +6,7 @@ import os
 from contextlib import suppress
 from typing import TYPE_CHECKING, BinaryIO, Final
 
-from decube.parts.orchestrator.model.metadata import (
-    AnyObject,
-    name_of,
-    namespace_of,
-    uid_of,
-)
+from decube.parts.orchestrator.model.metadata import AnyObject, name_of, namespace_of, uid_of
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -15,7 +15,6 @@ from decube.parts.orchestrator.agent.runtime.state import (
     restart_backoff_s,
     stop_order,
 )
-from decube.parts.orchestrator.model.api import Container, Pod
 from decube.parts.orchestrator.model.pods import is_sidecar, is_terminal
 
 if TYPE_CHECKING:

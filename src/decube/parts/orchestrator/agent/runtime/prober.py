@@ -14,7 +14,6 @@ from decube.kit.errors import DecubeError, Unavailable
 from decube.parts.orchestrator.agent.runtime.environment import expand_variables
 from decube.parts.orchestrator.agent.runtime.handlers import HandlerTarget, run_handler
 from decube.parts.orchestrator.agent.runtime.plan import ProbeResult
-from decube.parts.orchestrator.model.api import Container, Pod
 from decube.parts.orchestrator.model.metadata import uid_of
 
 if TYPE_CHECKING:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.model.api import Container, Pod
 from decube.parts.orchestrator.model.pods import is_sidecar
 
 if TYPE_CHECKING:

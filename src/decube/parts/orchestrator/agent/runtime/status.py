@@ -12,7 +12,6 @@ from decube.parts.orchestrator.agent.runtime.state import (
     WaitingReason,
     restart_backoff_s,
 )
-from decube.parts.orchestrator.model.api import Container, Pod
 from decube.parts.orchestrator.model.conditions import with_condition
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar, is_terminal, phase_of

@@ -12,14 +12,13 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.errors import NotFound, Unavailable, mapping_of
+from decube.kit.errors import DecubeError, NotFound, Unavailable, mapping_of
 from decube.kit.http.messages import encode_request_head, read_response_head
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
-    from decube.kit.errors import DecubeError
 
 _READ_BYTES: Final = 1 << 16
 _OPEN_S_MAX: Final = 10.0

@@ -6,7 +6,7 @@ import asyncio
 import os
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, BinaryIO, Final, NamedTuple
 from urllib.parse import parse_qs
 
 from decube.kit.errors import Invalid, NotFound
@@ -15,7 +15,6 @@ from decube.parts.orchestrator.agent.runtime.logs import log_directory, tail_off
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
-    from typing import BinaryIO
 
     from decube.parts.orchestrator.agent.pods.context import NodeContext
     from decube.parts.orchestrator.agent.streams.connection import StreamConnection, StreamRequest

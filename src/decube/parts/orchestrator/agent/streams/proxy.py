@@ -21,11 +21,10 @@ from decube.kit.http.messages import (
     encode_request_head,
     read_response_head,
 )
-from decube.parts.orchestrator.agent.streams.connection import pipe
+from decube.parts.orchestrator.agent.streams.connection import StreamConnection, StreamRequest, pipe
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.agent.pods.context import NodeContext
-    from decube.parts.orchestrator.agent.streams.connection import StreamConnection, StreamRequest
 
 _CONNECT_S_MAX: Final = 10.0
 _HEAD_S_MAX: Final = 300.0

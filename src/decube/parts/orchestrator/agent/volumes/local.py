@@ -17,7 +17,7 @@ from weakref import WeakValueDictionary
 import msgspec
 from msgspec.structs import replace
 
-from decube.client.kubernetes.informer import Informer
+from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
 from decube.kit.files import replace_file, sync_directory
 from decube.parts.orchestrator.agent.mounts import mounts_in
@@ -48,7 +48,6 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.informer import SharedInformer
     from decube.parts.orchestrator.model.api import Node, PersistentVolume
     from decube.parts.orchestrator.node_state.problems import NodeProblems
 

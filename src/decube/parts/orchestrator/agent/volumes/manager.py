@@ -15,7 +15,7 @@ from decube.containers.types import Mount
 from decube.kit.errors import DecubeError, Internal, system_reason
 from decube.parts.orchestrator.agent.fs_group import apply_fs_group
 from decube.parts.orchestrator.agent.mounts import mount_tmpfs, mounts_in, unmount
-from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.references import PodConfigError, ReferencedObjects
 from decube.parts.orchestrator.agent.runtime.dns import hosts_file
 from decube.parts.orchestrator.agent.volumes.projected import (
     is_projected,
@@ -40,7 +40,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.agent.csi.mounter import CsiMounter
     from decube.parts.orchestrator.agent.events import NodeEventRecorder
-    from decube.parts.orchestrator.agent.references import ReferencedObjects
     from decube.parts.orchestrator.agent.volumes.local import LocalVolumes
     from decube.parts.orchestrator.model.api import Container, PersistentVolume, Pod, Volume
 

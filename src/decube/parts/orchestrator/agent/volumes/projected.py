@@ -16,7 +16,7 @@ import os
 import shutil
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.parts.orchestrator.agent.references import PodConfigError
+from decube.parts.orchestrator.agent.references import PodConfigError, ReferencedObjects
 from decube.parts.orchestrator.agent.runtime.environment import (
     pod_field_value,
     resource_field_value,
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from datetime import datetime
     from pathlib import Path
 
-    from decube.parts.orchestrator.agent.references import ReferencedObjects
     from decube.parts.orchestrator.model.api import (
         ConfigMapProjection,
         DownwardAPIVolumeFile,

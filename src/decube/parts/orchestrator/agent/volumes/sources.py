@@ -16,11 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
     from decube.containers.types import Mount
-    from decube.parts.orchestrator.model.api import (
-        HostPathVolumeSource,
-        Volume,
-        VolumeMount,
-    )
+    from decube.parts.orchestrator.model.api import HostPathVolumeSource, Volume, VolumeMount
 _HOST_PATH_CHECKS: Final[dict[str, Callable[[int], bool]]] = {
     "Directory": stat.S_ISDIR,
     "DirectoryOrCreate": stat.S_ISDIR,

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from decube.access.authorization.rules import ALL
 from decube.access.guard import Presented
-from decube.access.permissions import Attributes, Permission, denial_message
+from decube.access.permissions import Attributes, Permission, Verb, denial_message
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
 from decube.parts.orchestrator.apiserver.auth.impersonation import (
@@ -18,7 +18,7 @@ from decube.parts.orchestrator.apiserver.auth.impersonation import (
 from decube.parts.orchestrator.identity.join_tokens import is_join_token
 from decube.parts.orchestrator.model.errors import StatusError, forbidden
 from decube.parts.orchestrator.model.kinds import kind_of
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.serving.open_streams import Permit
 from decube.serving.rest.access import check_session, session_of
@@ -30,12 +30,10 @@ if TYPE_CHECKING:
     from litestar.types import Scope
 
     from decube.access.always_on import AlwaysOn
-    from decube.access.permissions import Verb
     from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Target
     from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
-    from decube.parts.orchestrator.model.metadata import Object
 
 _PATH_VERBS: Final[Mapping[str, Verb]] = {
     "GET": "get",

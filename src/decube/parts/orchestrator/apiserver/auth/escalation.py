@@ -18,7 +18,7 @@ from decube.access.permissions import Attributes, Permission
 from decube.kit.errors import Denied
 from decube.parts.orchestrator.model.errors import forbidden
 from decube.parts.orchestrator.model.field_errors import format_value
-from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, kind_of
+from decube.parts.orchestrator.model.kinds import CLUSTER_ROLES, ResourceKind, kind_of
 from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE, aggregated_rules
 
 if TYPE_CHECKING:
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
     from decube.access.users import User
     from decube.parts.orchestrator.model.api import PolicyRule
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.service import Registry

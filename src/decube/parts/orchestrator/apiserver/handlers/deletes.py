@@ -15,7 +15,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     success_status,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.model.metadata import uid_of
+from decube.parts.orchestrator.model.metadata import Object, uid_of
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import parse_delete_options
 from decube.parts.orchestrator.registry.storage.listing import ListIterator
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.content import RequestBody
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
     from decube.store.protocol import Store

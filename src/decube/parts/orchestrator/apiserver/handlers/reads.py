@@ -8,7 +8,7 @@ import msgspec
 
 from decube.kit.offload import offload
 from decube.parts.orchestrator.apiserver.http.content import negotiate_representation
-from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter
+from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.options import validate_list_options
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
@@ -23,30 +23,26 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
 )
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.cache.node_listing import open_listing
-from decube.parts.orchestrator.registry.storage.listing import ListParameters
+from decube.parts.orchestrator.registry.storage.listing import ListIterator, ListParameters
 from decube.parts.orchestrator.registry.storage.rows import decode, read_row, response_json
-from decube.parts.orchestrator.registry.storage.selection import parse_predicate
+from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate, parse_predicate
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
 from decube.parts.orchestrator.registry.storage.versioned_store import rows_in_version, store_for
 from decube.parts.orchestrator.registry.weights import weight_of
-from decube.store.types import LATEST, KeyRange, RangeRequest
+from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator
     from datetime import datetime
 
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.apiserver.http.limits import InFlightLimits
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchEvent
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.storage.listing import ListIterator
-    from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue
 
 _BOOKMARK_INTERVAL_S: Final = 60.0
 _DEFAULT_WATCH_TIMEOUT_S: Final = 1800

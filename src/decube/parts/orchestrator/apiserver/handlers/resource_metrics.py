@@ -23,7 +23,7 @@ from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
 from decube.parts.orchestrator.model.quantities import Quantity, parse_quantity
-from decube.parts.orchestrator.registry.storage.selection import parse_predicate
+from decube.parts.orchestrator.registry.storage.selection import ObjectView, parse_predicate
 from decube.parts.orchestrator.usage.kinds import USAGE_GROUPS
 from decube.parts.orchestrator.usage.reports import UsageReports, parse_reports
 
@@ -37,7 +37,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
-    from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.parts.orchestrator.usage.reports import ContainerUsage, NodeUsage, UsageCache
 
 _CREATED: Final = 201

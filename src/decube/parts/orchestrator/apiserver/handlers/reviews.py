@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import msgspec
 
 from decube.access.guard import Presented
-from decube.access.permissions import Attributes, Permission
+from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import AUTHENTICATED, User
 from decube.kit.errors import DecubeError, Denied, Unauthenticated
 from decube.kit.offload import offload
@@ -20,7 +20,6 @@ from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
     from decube.access.always_on import AlwaysOn
-    from decube.access.permissions import Verb
     from decube.parts.orchestrator.apiserver.http.request_info import Target
     from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
     from decube.parts.orchestrator.model.metadata import Object

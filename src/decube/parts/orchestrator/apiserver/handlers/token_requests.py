@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from decube.kit.offload import offload
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.identity.account_tokens import BINDABLE_KINDS, account_user_name
-from decube.parts.orchestrator.identity.token_key import ISSUER
+from decube.parts.orchestrator.identity.token_key import ISSUER, TokenKey
 from decube.parts.orchestrator.model.errors import (
     bad_request,
     conflict,
@@ -18,7 +18,7 @@ from decube.parts.orchestrator.model.errors import (
 )
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import ResourceKind
-from decube.parts.orchestrator.model.metadata import uid_of
+from decube.parts.orchestrator.model.metadata import Object, uid_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.weights import weight_of
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.apiserver.http.request_info import Target
-    from decube.parts.orchestrator.identity.token_key import TokenKey
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.options import WriteOptions
 

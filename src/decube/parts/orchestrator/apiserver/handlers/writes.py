@@ -16,14 +16,14 @@ from decube.parts.orchestrator.model.api import Binding
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import LEASES
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.apply import apply
 from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
 from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
 from decube.parts.orchestrator.registry.patches.strategic_merge import apply_strategic_merge_patch
-from decube.parts.orchestrator.registry.storage.node_leases import parse_renewal
+from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache, parse_renewal
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace
 
@@ -32,10 +32,8 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Target
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache
 
 _OK, _CREATED = 200, 201
 _CREATED_BY_UPDATE: Final = frozenset(

@@ -8,11 +8,10 @@ import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.registry.options import FieldValidation, WriteOptions
+from decube.parts.orchestrator.registry.options import DeleteOptions, FieldValidation, WriteOptions
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
-    from decube.parts.orchestrator.registry.options import DeleteOptions
 
 _FIELD_MANAGER_BYTES_MAX: Final = 128
 _MATCH: Final = "resourceVersionMatch"

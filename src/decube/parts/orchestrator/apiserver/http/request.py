@@ -12,7 +12,6 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.access.users import User
-    from decube.parts.orchestrator.apiserver.http.request_info import Target
     from decube.parts.orchestrator.registry.options import WriteOptions
 
     Receive = Callable[[], Awaitable[dict[str, Any]]]

@@ -16,13 +16,12 @@ from decube.kit.errors import Invalid
 from decube.model.label_selector import LabelSelector
 from decube.model.selector import Operator, Requirement, Selector
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
-from decube.parts.orchestrator.policies.protocol import PodGroupUpdate
+from decube.parts.orchestrator.policies.protocol import PodGroup, PodGroupUpdate
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
-    from decube.parts.orchestrator.policies.protocol import PodGroup
 
 _SELECTOR_DECODER: Final = msgspec.json.Decoder(LabelSelector)
 

@@ -20,7 +20,7 @@ from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
     PodGroupIndex,
     Subscriber,
 )
-from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS
+from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS, ResourceKind
 from decube.parts.orchestrator.model.pods import TERMINAL_PHASES
 from decube.parts.orchestrator.policies.rules import groups_of
 
@@ -28,7 +28,6 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable
 
     from decube.objects.cache_entries import Entry
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.policies.protocol import PodGroup
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches

@@ -9,7 +9,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import parse_qsl
 
-from decube.access.users import ADMINISTRATORS
+from decube.access.users import ADMINISTRATORS, User
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     RawResponse,
@@ -19,13 +19,12 @@ from decube.parts.orchestrator.apiserver.streaming.links import pod_reference, r
 from decube.parts.orchestrator.apiserver.streaming.proxy import ProxyHandler, proxied_path
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.model.kinds import NODES
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.nodes import is_simulated
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
-    from decube.access.users import User
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Target
     from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
@@ -33,7 +32,6 @@ if TYPE_CHECKING:
     )
     from decube.parts.orchestrator.apiserver.streaming.links import AgentLinks
     from decube.parts.orchestrator.model.api import Pod
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.service import Registry
 
 AGENTS_PATH: Final = "/decube/v1/agents/"

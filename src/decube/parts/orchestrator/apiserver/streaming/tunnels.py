@@ -14,13 +14,12 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Unavailable
-from decube.parts.orchestrator.apiserver.streaming.links import pod_reference
+from decube.parts.orchestrator.apiserver.streaming.links import AgentLink, AgentLinks, pod_reference
 from decube.parts.orchestrator.model.errors import StatusError
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.parts.orchestrator.apiserver.streaming.links import AgentLink, AgentLinks
     from decube.parts.orchestrator.model.api import Pod
 
 _SWITCHING: Final = 101

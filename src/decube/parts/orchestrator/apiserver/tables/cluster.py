@@ -14,14 +14,13 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     field_cell,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.metadata import labels_of
+from decube.parts.orchestrator.model.metadata import Object, labels_of
 
 if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.parts.orchestrator.apiserver.tables.columns import Cell
     from decube.parts.orchestrator.model.api import Node
-    from decube.parts.orchestrator.model.metadata import Object
 
 _ROLE_LABEL_PREFIX: Final = "node-role.kubernetes.io/"
 

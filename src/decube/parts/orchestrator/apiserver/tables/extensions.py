@@ -15,7 +15,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     human_duration,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.metadata import Object, is_terminating
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
         CertificateSigningRequest,
         ResourceV1ResourceClaim,
     )
-    from decube.parts.orchestrator.model.metadata import Object
 
 _UNSET: Final = "<unset>"
 

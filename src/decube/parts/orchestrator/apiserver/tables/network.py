@@ -14,7 +14,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     join_truncated,
     selector_column,
 )
-from decube.parts.orchestrator.model.metadata import is_terminating
+from decube.parts.orchestrator.model.metadata import Object, is_terminating
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -27,7 +27,6 @@ if TYPE_CHECKING:
         Service,
         ServicePort,
     )
-    from decube.parts.orchestrator.model.metadata import Object
 
 _ACCESS_MODE_ABBREVIATIONS: Final = {
     "ReadWriteOnce": "RWO",

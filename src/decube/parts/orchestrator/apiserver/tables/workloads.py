@@ -17,11 +17,10 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     human_duration,
     selector_column,
 )
-from decube.parts.orchestrator.model.metadata import controller_of, is_terminating
+from decube.parts.orchestrator.model.metadata import Object, controller_of, is_terminating
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import ControllerRevision, CronJob, Job
-    from decube.parts.orchestrator.model.metadata import Object
 
 _JOB_STATES: Final = ("Complete", "Failed", "Suspended", "FailureTarget", "SuccessCriteriaMet")
 _TEMPLATE: Final = container_columns("spec.template.spec")

@@ -26,14 +26,13 @@ from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, Pl
 from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
 from decube.parts.orchestrator.controllers.runtime.watches import Watch, controller_key, same_key
 from decube.parts.orchestrator.events import EventRecord, EventRecorder, InvolvedObject
-from decube.parts.orchestrator.model.metadata import AnyObjectT
+from decube.parts.orchestrator.model.metadata import AnyObject, AnyObjectT, ObjectKey
 from decube.parts.orchestrator.registry.event_sink import RegistryEventSink
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import AnyObject, ObjectKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
     from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.registry.storage.selection import ObjectView

@@ -7,13 +7,12 @@ from typing import TYPE_CHECKING, Any
 
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.errors import not_found
-from decube.parts.orchestrator.model.kinds import NAMESPACES
+from decube.parts.orchestrator.model.kinds import NAMESPACES, ResourceKind
 from decube.parts.orchestrator.model.metadata import AnyObject, labels_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 

@@ -13,7 +13,7 @@ from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
 from decube.parts.orchestrator.registry.storage.versioned_store import rows_in_version
 from decube.parts.orchestrator.registry.webhooks.conversion import Converter
-from decube.store.types import KeyRange, RangeRequest, Revision
+from decube.store.types import KeyRange, KeyValue, RangeRequest, Revision
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.parts.orchestrator.registry.webhooks.client import PodTunnels
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue
 
 _LISTS_MAX: Final = 10_000
 _POLL_INTERVAL_S: Final = 0.05

@@ -7,13 +7,12 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.registry.storage.listing import CHUNK_BYTES, ListIterator
 from decube.parts.orchestrator.registry.storage.records import POD_KEY_PREFIX
-from decube.store.types import LATEST, KeyRange, RangeRequest, RangeResult, Revision
+from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, RangeResult, Revision
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
     from decube.parts.orchestrator.registry.storage.listing import ListParameters
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue
 
 _CACHE_WAIT_S_MAX: Final = 1.0
 

@@ -16,7 +16,7 @@ from decube.objects.cache import Cache
 from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 from decube.parts.orchestrator.registry.storage.records import POD_KEY_PREFIX
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
-from decube.store.types import KeyRange
+from decube.store.types import KeyRange, KeyValue, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -24,7 +24,6 @@ if TYPE_CHECKING:
     from decube.objects.cache_entries import Entry
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, Revision
 
 _KEY_PREFIX: Final = b"/decube/kubernetes/"
 

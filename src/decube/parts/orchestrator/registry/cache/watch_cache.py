@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.storage.selection import (
     view_of,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import require_intact
-from decube.store.types import KeyRange, Revision
+from decube.store.types import KeyRange, KeyValue, Revision
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from decube.objects.cache_history import CacheEvent
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue
 
 INDEXES: Final = {
     "namespace": index_by_namespace,

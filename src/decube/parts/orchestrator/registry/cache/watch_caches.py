@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.supervision import run_supervised
-from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
 from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache
@@ -15,7 +15,6 @@ from decube.parts.orchestrator.registry.custom.definitions import CustomKinds
 from decube.parts.orchestrator.usage.kinds import USAGE_KINDS
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.protocol import Store
 
 _SYNC_WAIT_S_MAX: Final = 5.0

@@ -8,24 +8,20 @@ import subprocess
 import sys
 import weakref
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.cel.protocol import (
     FAILURES_DECODER,
     RESULTS_DECODER,
+    CelResult,
+    EvaluationRequest,
+    RuleFailure,
+    RuleRequest,
+    TypeCheckRequest,
     read_message,
     write_message,
 )
-
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.cel.protocol import (
-        CelResult,
-        EvaluationRequest,
-        RuleFailure,
-        RuleRequest,
-        TypeCheckRequest,
-    )
 
 _WORKER: Final = "decube.parts.orchestrator.registry.cel.worker"
 _RESPONSE_TIMEOUT_S: Final = 60.0

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.registry.cel.environment import (
     ADMISSION_VARIABLES,
     compile_expression,
 )
-from decube.parts.orchestrator.registry.cel.object_literals import rewrite_literals
+from decube.parts.orchestrator.registry.cel.object_literals import ResultType, rewrite_literals
 from decube.parts.orchestrator.registry.cel.protocol import (
     TIMESTAMP,
     CelResult,
@@ -38,7 +38,6 @@ from decube.parts.orchestrator.registry.cel.protocol import (
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.parts.orchestrator.registry.cel.object_literals import ResultType
 
 _CPU_TIME_S: Final = 1.0
 _MEMORY_BYTES: Final = 2 << 30

@@ -10,12 +10,11 @@ import re
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.schema.types import META, fields_of, type_of
-from decube.parts.orchestrator.registry.cel.protocol import ROOT_STRUCT
+from decube.parts.orchestrator.registry.cel.protocol import ROOT_STRUCT, TypeOutline
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.registry.cel.protocol import TypeOutline
     from decube.parts.orchestrator.registry.custom.schema.structural import StructuralSchema
 
 _ANY: Final = "any"

@@ -17,13 +17,12 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
-from decube.parts.orchestrator.model.schema.types import fields_of
+from decube.parts.orchestrator.model.schema.types import Field, fields_of
 
 if TYPE_CHECKING:
     from collections.abc import Hashable
 
     from decube.parts.orchestrator.model.metadata import JsonValue
-    from decube.parts.orchestrator.model.schema.types import Field
 
 _DIRECTIVE: Final = "$patch"
 _RETAIN_KEYS: Final = "$retainKeys"

@@ -8,7 +8,7 @@ Within one server, the writes to a namespace with quotas are serialized.
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager, nullcontext
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from typing import TYPE_CHECKING, Final
 from weakref import WeakValueDictionary
 
@@ -20,7 +20,7 @@ from decube.parts.orchestrator.model.kinds import (
     RESOURCE_QUOTAS,
     SERVICES,
 )
-from decube.parts.orchestrator.model.metadata import key_of, name_of
+from decube.parts.orchestrator.model.metadata import Object, key_of, name_of
 from decube.parts.orchestrator.model.resource_lists import (
     ResourceList,
     add_resources,
@@ -46,12 +46,10 @@ from decube.store.types import Put
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
-    from contextlib import AbstractAsyncContextManager
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import PodSpec, ResourceQuota
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 

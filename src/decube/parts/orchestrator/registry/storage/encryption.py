@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue
+from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
 from decube.parts.orchestrator.model.kinds import SECRETS
 from decube.store.delegating import DelegatingStore
 from decube.store.types import Delete, Put, RangeRequest, RangeResult, Txn, TxnResult
@@ -19,7 +19,6 @@ from decube.store.types import Delete, Put, RangeRequest, RangeResult, Txn, TxnR
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from decube.kit.crypto.encryption import Encryption
     from decube.store.protocol import Store, Watch
     from decube.store.types import (
         Event,

@@ -13,14 +13,13 @@ from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate, view_of
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.store.pages import next_page_keys
-from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, Revision
+from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest, RangeResult, Revision
 
 if TYPE_CHECKING:
     from decube.objects.cache import Cache
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.storage.selection import ObjectView
     from decube.store.protocol import Store
-    from decube.store.types import RangeResult
 
 CHUNK_BYTES: Final = 128 * 1024
 """Larger chunks would delay other requests, and each running list holds one in memory."""

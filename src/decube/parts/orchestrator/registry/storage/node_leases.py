@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.schema.values import SCALAR_READERS, WrongType
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.store.delegating import DelegatingStore
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import KeyRange, KeyValue, RangeRequest, RangeResult
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -31,7 +31,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, RangeResult
 
 _KEY_PREFIX: Final = LEASES.key(NODE_LEASE_NAMESPACE, "")
 _RENEW_TIME: Final = b'"renewTime":"'

@@ -21,14 +21,13 @@ from decube.parts.orchestrator.model.schema.decoder import UnknownFields
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.storage import records, versions
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import KeyRange, KeyValue, RangeRequest
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.model.kinds import ObjectT, ResourceKind
     from decube.parts.orchestrator.model.metadata import AnyObject, Object
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue
 
 _KINDS_MAX: Final = 1024
 _BYTES_MAX: Final = 1536 * 1024

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.parts.orchestrator.model.errors import forbidden, not_found
-from decube.parts.orchestrator.model.kinds import EVENTS, NAMESPACES
+from decube.parts.orchestrator.model.kinds import EVENTS, NAMESPACES, ResourceKind
 from decube.parts.orchestrator.model.metadata import is_terminating
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
@@ -26,7 +26,6 @@ from decube.store.types import (
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, LeaseId, Operation
 

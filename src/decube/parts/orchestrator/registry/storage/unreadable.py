@@ -17,13 +17,12 @@ import msgspec
 from decube.kit.errors import Corrupt
 from decube.kit.text import escaped
 from decube.parts.orchestrator.model.errors import StatusError
-from decube.parts.orchestrator.model.kinds import built_in_kinds
+from decube.parts.orchestrator.model.kinds import ResourceKind, built_in_kinds
 from decube.parts.orchestrator.model.schema.stored_types import stored_type
 from decube.parts.orchestrator.model.schema.types import META, type_of
 from decube.parts.orchestrator.registry.storage import records
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.types import KeyValue
 
 REMEDY: Final = "delete it with kubectl, or restore it"

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.model.api import (
     ReplicaSet,
     StatefulSet,
 )
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, copy_field
@@ -41,7 +41,6 @@ if TYPE_CHECKING:
         StatefulSetUpdateStrategy,
         Volume,
     )
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _ROLLING_UPDATE: Final = "RollingUpdate"
 _DEPLOYMENT_STRATEGY_TYPES: Final = ("Recreate", _ROLLING_UPDATE)

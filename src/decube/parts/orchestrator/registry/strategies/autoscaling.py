@@ -5,9 +5,7 @@ from __future__ import annotations
 import copy
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.parts.orchestrator.model.api import (
-    HorizontalPodAutoscaler,
-)
+from decube.parts.orchestrator.model.api import HorizontalPodAutoscaler
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.registry.strategies.base import Strategy
@@ -17,10 +15,7 @@ from decube.parts.orchestrator.validation.values import validate_required_format
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.parts.orchestrator.model.api import (
-        HPAScalingRules,
-        MetricSpec,
-    )
+    from decube.parts.orchestrator.model.api import HPAScalingRules, MetricSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _DEFAULT_METRIC: Final[MetricSpec] = {

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from cryptography import x509
 
-from decube.access.users import groups_of_user
+from decube.access.users import User, groups_of_user
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.model.api import (
     CertificateSigningRequest,
@@ -14,7 +14,7 @@ from decube.parts.orchestrator.model.api import (
     CertificateSigningRequestSpec,
     ClusterTrustBundle,
 )
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.registry.strategies.base import (
     StatuslessStrategy,
     Strategy,
@@ -30,8 +30,6 @@ from decube.parts.orchestrator.validation.values import enumerate_duplicates
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.access.users import User
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
 
 _REQUESTER_FIELDS: Final = frozenset({"username", "uid", "groups", "extra"})

@@ -5,8 +5,8 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
-from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
+from decube.parts.orchestrator.model.metadata import JsonValue, Object, annotations_of
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
 from decube.parts.orchestrator.registry.custom.schema.schema_validation import validate_schema
 from decube.parts.orchestrator.registry.strategies.admissionregistration.webhooks import (
@@ -27,8 +27,6 @@ if TYPE_CHECKING:
         CustomResourceDefinitionSpec,
         CustomResourceDefinitionVersion,
     )
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
-    from decube.parts.orchestrator.model.metadata import JsonValue, Object
 
 CLEANUP_FINALIZER: Final = "customresourcecleanup.apiextensions.k8s.io"
 _APPROVAL_ANNOTATION: Final = "api-approved.kubernetes.io"

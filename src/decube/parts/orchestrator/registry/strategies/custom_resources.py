@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.field_errors import FieldErrors
-from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.model.metadata import JsonValue, Object
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
 from decube.parts.orchestrator.registry.custom.json_path import find_values
 from decube.parts.orchestrator.registry.custom.schema.object_validation import (
@@ -18,7 +18,6 @@ from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_fi
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.custom_types import CustomType
-    from decube.parts.orchestrator.model.metadata import JsonValue
 
 _GO_TYPES: Final = {str: "string", float: "float64", bool: "bool", list: "[]interface {}"}
 _REPLICAS_MAX: Final = 2**31 - 1

@@ -6,7 +6,7 @@ import ipaddress
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.api import EndpointSlice
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.core.endpoints import validate_endpoint_ip
@@ -16,7 +16,6 @@ from decube.parts.orchestrator.validation.values import validate_enum, validate_
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Endpoint
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _IP_VERSIONS: Final = {"IPv4": 4, "IPv6": 6}
 _ADDRESS_TYPES: Final = frozenset({*_IP_VERSIONS, "FQDN"})

@@ -24,10 +24,7 @@ from decube.parts.orchestrator.registry.strategies.apps import (
 from decube.parts.orchestrator.registry.strategies.autoscaling import (
     HorizontalPodAutoscalerStrategy,
 )
-from decube.parts.orchestrator.registry.strategies.base import (
-    StatuslessStrategy,
-    Strategy,
-)
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, Strategy
 from decube.parts.orchestrator.registry.strategies.batch.cron_jobs import CronJobStrategy
 from decube.parts.orchestrator.registry.strategies.batch.jobs import JobStrategy
 from decube.parts.orchestrator.registry.strategies.certificates import (

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.kit.errors import Invalid
 from decube.model.label_selector import read_selector
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.strategies.base import ObjectT, Strategy
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.model.api import PodTemplateSpec
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _ALWAYS: Final = ("Always",)
 

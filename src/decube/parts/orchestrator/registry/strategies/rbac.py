@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from decube.access.authorization.kinds import ACTIONS_MAX
 from decube.access.authorization.types import GROUP
 from decube.parts.orchestrator.model.api import ClusterRole, RoleBinding
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
@@ -17,7 +17,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.parts.orchestrator.model.api import PolicyRule, Subject
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _USER_AND_GROUP: Final = frozenset({"User", "Group"})
 _RESOURCE_FIELDS: Final[tuple[Literal["apiGroups", "resources", "resourceNames"], ...]] = (

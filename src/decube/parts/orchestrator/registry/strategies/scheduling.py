@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from decube.parts.orchestrator.model.api import PriorityClass
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.pods import SYSTEM_CRITICAL_PRIORITY
 from decube.parts.orchestrator.registry.strategies.base import Strategy
-
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 SYSTEM_PRIORITIES: Final = {
     "system-node-critical": SYSTEM_CRITICAL_PRIORITY + 1000,

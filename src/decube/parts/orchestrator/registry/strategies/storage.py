@@ -2,15 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from decube.parts.orchestrator.model.api import CSIDriver, StorageClass
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
-
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _RECLAIM_POLICIES: Final = ("Delete", "Retain")
 _BINDING_MODES: Final = ("Immediate", "WaitForFirstConsumer")

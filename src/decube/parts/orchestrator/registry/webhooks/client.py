@@ -26,7 +26,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from decube.client.destination import Destination
-from decube.client.http_client import HttpClient, Request
+from decube.client.http_client import HttpClient, Request, Response
 from decube.kit.errors import DecubeError, system_reason
 from decube.kit.net.denied_addresses import read_address, refusal_of
 from decube.parts.orchestrator.model.kinds import (
@@ -43,9 +43,7 @@ from decube.parts.orchestrator.model.nodes import is_simulated
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
-    from contextlib import AbstractAsyncContextManager
 
-    from decube.client.http_client import Response
     from decube.parts.orchestrator.model.api import (
         Endpoint,
         EndpointSlice,
@@ -53,7 +51,6 @@ if TYPE_CHECKING:
         ServiceReference,
         WebhookClientConfig,
     )
-    from decube.parts.orchestrator.model.metadata import Object
 
 _REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 _HTTPS_PORT: Final = 443

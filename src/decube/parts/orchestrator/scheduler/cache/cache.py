@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import numpy as np
 
-from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable
+from decube.parts.orchestrator.scheduler.cache.node_table import NodeTable, NodeValues
 from decube.parts.orchestrator.scheduler.cache.pod_counts import PodCounts
 
 if TYPE_CHECKING:
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.scheduler import structs
-    from decube.parts.orchestrator.scheduler.cache.node_table import NodeValues
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _DIRTY_ROWS_MAX: Final = 1000

@@ -5,11 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.networks import host_ips_overlap
-from decube.parts.orchestrator.scheduler.plugins.interface import Rejection
+from decube.parts.orchestrator.scheduler.plugins.interface import Rejection, Rejections
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
-    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 

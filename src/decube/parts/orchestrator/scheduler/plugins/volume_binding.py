@@ -12,14 +12,13 @@ from typing import TYPE_CHECKING, NamedTuple
 from decube.parts.orchestrator.model.node_affinity import NodeSelectorMatcher
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import BIND_COMPLETED, NO_PROVISIONER, SELECTED_NODE
-from decube.parts.orchestrator.scheduler.plugins.interface import PodMemo, unresolvable
+from decube.parts.orchestrator.scheduler.plugins.interface import PodMemo, Rejections, unresolvable
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask
-    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
     from decube.parts.orchestrator.scheduler.structs import (
         PersistentVolume,

@@ -5,14 +5,13 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.scheduler.plugins.interface import Rejection
+from decube.parts.orchestrator.scheduler.plugins.interface import Rejection, Rejections
 
 if TYPE_CHECKING:
     from collections.abc import Container
 
     from decube.parts.orchestrator.scheduler.cache.cache import SchedulerCache
     from decube.parts.orchestrator.scheduler.cache.node_table import NodeMask
-    from decube.parts.orchestrator.scheduler.plugins.interface import Rejections
     from decube.parts.orchestrator.scheduler.pod_info import PodInfo
 
 _READ_WRITE_ONCE_POD_CONFLICT: Final = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES
+from decube.parts.orchestrator.model.kinds import INGRESS_CLASSES, STORAGE_CLASSES, ResourceKind
 from decube.parts.orchestrator.model.metadata import annotations_of, metadata_of
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS, IS_DEFAULT_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.networking import INGRESS_CLASS_ANNOTATION
@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.model.api import Ingress, PersistentVolumeClaim
-    from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import Listers
 
 _DEFAULT_ANNOTATIONS: Final[Mapping[ResourceKind, tuple[str, ...]]] = {

@@ -11,14 +11,13 @@ from decube.parts.orchestrator.model.local_volumes import (
     is_local,
     node_of_volume,
 )
-from decube.parts.orchestrator.model.metadata import annotations_of, labels_of
+from decube.parts.orchestrator.model.metadata import AnyObject, Object, annotations_of, labels_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.model.nodes import LABEL_ARCH, LABEL_HOSTNAME, LABEL_OS
 from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, referenced_objects
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Node, PersistentVolume, Pod
-    from decube.parts.orchestrator.model.metadata import AnyObject, Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 
 

@@ -20,7 +20,7 @@ from decube.kit.offload import offload
 from decube.parts.orchestrator.model.errors import forbidden, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
-from decube.parts.orchestrator.model.metadata import labels_of, name_of
+from decube.parts.orchestrator.model.metadata import Object, labels_of, name_of
 from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.registry.storage.rows import decode
 from decube.parts.orchestrator.registry.weights import weight_of
@@ -29,7 +29,6 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.api import Pod
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.plugins.pod_security_standards import (
         StandardViolation,

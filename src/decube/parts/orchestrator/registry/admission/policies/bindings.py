@@ -12,7 +12,7 @@ from decube.parts.orchestrator.model.api import (
     ValidatingAdmissionPolicy,
     ValidatingAdmissionPolicyBinding,
 )
-from decube.parts.orchestrator.model.metadata import labels_of, name_of
+from decube.parts.orchestrator.model.metadata import Object, labels_of, name_of
 from decube.parts.orchestrator.registry.admission.matching import RequestMatcher
 
 if TYPE_CHECKING:
@@ -20,7 +20,6 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.api import NamedRuleWithOperations
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
 

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.kinds import (
     MUTATING_ADMISSION_POLICIES,
     MUTATING_ADMISSION_POLICY_BINDINGS,
 )
-from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.model.metadata import JsonValue, Object, name_of
 from decube.parts.orchestrator.model.schema.types import type_of
 from decube.parts.orchestrator.registry.admission.attributes import (
     Defaulter,
@@ -61,7 +61,6 @@ if TYPE_CHECKING:
         Mutation,
     )
     from decube.parts.orchestrator.model.kinds import ResourceKind
-    from decube.parts.orchestrator.model.metadata import JsonValue, Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.policies.bindings import BoundPolicy
     from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext

@@ -28,7 +28,7 @@ from decube.parts.orchestrator.registry.admission.policies.bindings import (
     PolicySource,
     collect_params,
 )
-from decube.parts.orchestrator.registry.cel.protocol import EvaluationRequest
+from decube.parts.orchestrator.registry.cel.protocol import CelResult, EvaluationRequest
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
-    from decube.parts.orchestrator.registry.cel.protocol import CelResult
 
 _Policy: TypeAlias = BoundPolicy[ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding]
 _MESSAGE_BYTES_MAX: Final = 5 * 1024

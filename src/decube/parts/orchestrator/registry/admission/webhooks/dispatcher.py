@@ -34,6 +34,7 @@ from decube.parts.orchestrator.registry.admission.expressions import (
 )
 from decube.parts.orchestrator.registry.admission.matching import RequestMatcher
 from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
+    AdmissionResponse,
     AdmissionReviewClient,
     WebhookDenial,
     parse_patch,
@@ -52,9 +53,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
     from decube.parts.orchestrator.registry.admission.reinvocation import ReinvocationContext
-    from decube.parts.orchestrator.registry.admission.webhooks.admission_review import (
-        AdmissionResponse,
-    )
     from decube.parts.orchestrator.registry.cache.listers import Listers
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 

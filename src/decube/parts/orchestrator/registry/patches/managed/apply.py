@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kit.documents.json_reader import decode_json
-from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION, annotations_of
+from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION, Object, annotations_of
 from decube.parts.orchestrator.registry.patches.managed.entries import (
     APPLY,
     UPDATE,
@@ -48,7 +48,6 @@ from decube.parts.orchestrator.registry.patches.managed.typed_values import (
 )
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.patches.managed.shapes import MergeShape
     from decube.parts.orchestrator.registry.patches.managed.typed_values import ObjectType
 

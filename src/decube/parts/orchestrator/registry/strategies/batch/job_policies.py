@@ -6,7 +6,7 @@ import re
 from itertools import pairwise
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.field_errors import OMITTED
+from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrors
 from decube.parts.orchestrator.model.workloads import parse_completion_indexes
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.pod_specs import CONTAINER_LISTS
@@ -22,7 +22,6 @@ if TYPE_CHECKING:
         PodFailurePolicyOnPodConditionsPattern,
         SuccessPolicy,
     )
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _RULES_MAX: Final = 20
 _EXIT_CODES_MAX: Final = 255

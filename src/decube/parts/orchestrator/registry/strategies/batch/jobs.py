@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.model.label_selector import read_selector
 from decube.parts.orchestrator.model.api import Job
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_field
 from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
     validate_pod_failure_policy,
@@ -28,7 +28,6 @@ from decube.parts.orchestrator.validation.values import validate_non_negative
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import JobSpec, PodTemplateSpec
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _INT32_MAX: Final = 2**31 - 1
 _NAME_LABELS: Final = ("job-name", "batch.kubernetes.io/job-name")

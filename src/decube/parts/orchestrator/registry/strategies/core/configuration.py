@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import base64
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 from decube.kit.documents.json_reader import decode_json
 from decube.parts.orchestrator.model.api import ConfigMap, Secret, ServiceAccount
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.service_accounts import (
     ACCOUNT_NAME_ANNOTATION,
@@ -15,9 +15,6 @@ from decube.parts.orchestrator.model.service_accounts import (
 )
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
-
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _BYTES_MAX: Final = 1024 * 1024
 _IMMUTABLE_DATA: Final = "field is immutable when `immutable` is set"

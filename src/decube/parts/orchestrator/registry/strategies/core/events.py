@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.registry.storage.versions import EVENTS_GROUP_FIELDS, event_to_core
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import validate_format
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
     from decube.parts.orchestrator.model.metadata import Object
 
 _NAMESPACE_MISMATCH: Final = "does not match event.namespace"

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from copy import deepcopy
-from typing import TYPE_CHECKING, Final, cast
+from typing import Final, cast
 
 from decube.parts.orchestrator.model.api import Pod
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.pods import is_record, is_terminal
 from decube.parts.orchestrator.registry.strategies.base import (
@@ -26,8 +26,6 @@ from decube.parts.orchestrator.validation.pods import (
 )
 from decube.parts.orchestrator.validation.values import validate_ip
 
-if TYPE_CHECKING:
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 _EPHEMERAL_CONTAINERS: Final = "ephemeralcontainers"
 """The subresource through which `kubectl debug` adds containers."""
 

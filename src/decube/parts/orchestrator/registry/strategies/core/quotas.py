@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from decube.parts.orchestrator.model.api import LimitRange, ResourceQuota
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.model.api import ScopedResourceSelectorRequirement
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _POD_RESOURCES: Final = frozenset(
     {"pods", "cpu", "memory"}

@@ -9,7 +9,7 @@ from decube.parts.orchestrator.model.api import (
     PersistentVolumeClaim,
     TypedObjectReference,
 )
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
@@ -38,7 +38,6 @@ if TYPE_CHECKING:
         PersistentVolumeClaimSpec,
         VolumeResourceRequirements,
     )
-    from decube.parts.orchestrator.model.field_errors import FieldErrors
 
 _RECLAIM_POLICIES: Final = frozenset({"Delete", "Recycle", "Retain"})
 # In Kubernetes' order: of several sources, the first is validated and the others are forbidden.
