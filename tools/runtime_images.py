@@ -6,7 +6,7 @@ import json
 from http.server import BaseHTTPRequestHandler
 from typing import TYPE_CHECKING, Any, Final
 
-from tests.support.images import Image
+from tests.support.nodes.images import Image
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -19,8 +19,8 @@ from pathlib import Path
 from threading import Thread
 from typing import Any, Final
 
-from tests.support.containerd import Containerd, private_containerd
-from tests.support.simulated_runtime import SimulatedRuntime
+from tests.support.nodes.containerd import Containerd, private_containerd
+from tests.support.nodes.simulated_runtime import SimulatedRuntime
 
 from tools.kubernetes_reports import Outcome, compare, page, read, summary
 from tools.runtime_images import Mirror, build, listed

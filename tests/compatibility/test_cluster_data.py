@@ -24,7 +24,7 @@ from tests.support.peers import peer
 from decube.db import sync
 
 if TYPE_CHECKING:
-    from tests.support.orchestrator import Orchestrator
+    from tests.support.orchestrator.server import Orchestrator
 
 RELEASED = Path(__file__).parent / "released" / "a9347073"
 # A restore raises versions, and controllers update the status as time passes.

@@ -17,8 +17,8 @@ from tempfile import TemporaryDirectory
 from typing import Any
 
 from tests.support.cli import Cli
-from tests.support.executor import ExecutorProcess
-from tests.support.orchestrator import Orchestrator
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.peers import peer
 from tests.support.waiting import wait_until
 

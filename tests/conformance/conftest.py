@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.node import EtcdProcess
-from tests.support.stores import BACKENDS, PROGRESS_INTERVAL_S, Scene, opened, remote
-from tests.support.tikv import TikvStandIn
+from tests.support.store.backends import BACKENDS, PROGRESS_INTERVAL_S, Scene, opened, remote
+from tests.support.store.tikv import TikvStandIn
 
 from decube.kit.errors import Closed
 

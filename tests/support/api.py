@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import httpx2
 from prometheus_client import CollectorRegistry
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.control import AccessControl

@@ -20,7 +20,9 @@ PATTERNS = {
         rf"|^_?(?:{'|'.join(TYPE_NAMES)})(?:: TypeAlias)? = ",
         re.MULTILINE,
     ),
-    "name the loop variable after its value": re.compile(r"\bfor one in (?!\w+ [a-z]+ [a-z]|three\b|ten\b)"),
+    "name the loop variable after its value": re.compile(
+        r"\bfor one in (?!\w+ [a-z]+ [a-z]|three\b|ten\b)"
+    ),
     "write requeue_after_s or key_of": re.compile(r"\b(?:again_s|place_of)\b"),
     "write CPU time, bootstrap or maintenance": re.compile(r"(?i)processor time|\bfounding|upkeep"),
 }

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
-from tests.support.systemd_unit import unit_settings
+from tests.support.processes.systemd_unit import unit_settings
 from tests.support.tools import require
 
 from decube.cli.commands import app

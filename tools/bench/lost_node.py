@@ -6,7 +6,7 @@ import asyncio
 import time
 from typing import TYPE_CHECKING, Any, Final
 
-from tests.support.machines import (
+from tests.support.nodes.machines import (
     LEAVES_AT_ONCE,
     cluster_of_machines,
     create,

@@ -9,8 +9,8 @@ import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from tests.support.agent import Agent, Cluster
-from tests.support.containerd import IMAGE, private_containerd
+from tests.support.nodes.agent import Agent, Cluster
+from tests.support.nodes.containerd import IMAGE, private_containerd
 
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config
@@ -21,7 +21,7 @@ from tools.bench.lost_node import measure_lost_node
 from tools.bench.orchestrator import pod_latency_ms
 
 if TYPE_CHECKING:
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
     from tools.bench.figures import Bench
 

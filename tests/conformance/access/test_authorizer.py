@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.support.access import access_over, action, user
+from tests.support.access.policies import access_over, action, user
 
 from decube.access.authorization.grants import Grants
 from decube.access.authorization.types import Subject
@@ -12,7 +12,7 @@ from decube.access.users import ADMINISTRATORS
 from decube.objects.unreadable import UnreadableRows
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
 ROOT, JANE = user("root", ADMINISTRATORS), user("jane")
 

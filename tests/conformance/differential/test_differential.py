@@ -23,8 +23,8 @@ from tests.conformance.differential.run import (
 from tests.conformance.differential.sides import Side
 from tests.conformance.differential.users import UserRequests
 from tests.conformance.gateway.sides import GatewaySide
-from tests.support import stores
 from tests.support.node import EtcdProcess, NodeProcess
+from tests.support.store import backends
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
     Pair = Callable[[int], AbstractContextManager[Servers]]
 
-ENGINES = (*stores.ENGINES, "memory")
+ENGINES = (*backends.ENGINES, "memory")
 STEPS = 2_500
 SEEDS = range(3)
 SLOW_SEEDS = range(3, 803)

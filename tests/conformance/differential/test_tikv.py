@@ -11,7 +11,7 @@ import pytest
 from tests.conformance.differential.requests import Requests
 from tests.conformance.differential.run import compare, random_steps, written
 from tests.support.node import EtcdProcess
-from tests.support.tikv import etcd_port
+from tests.support.store.tikv import etcd_port
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import grpc
 import pytest
 from tests.conformance.etcd_bugs.client import ALL, Client
-from tests.support.replicas import Replicas
+from tests.support.replication.replicas import Replicas
 from tests.support.waiting import pause
 
 from decube.pb.etcd import kv_pb2

@@ -11,7 +11,7 @@ import pytest
 from tests.conformance.etcd_files.stores import STEPS, calling, preserved, write_versions
 from tests.support.node import EtcdProcess
 from tests.support.peers import ETCD_VERSIONS, peer
-from tests.support.stores import embedded, serving
+from tests.support.store.backends import embedded, serving
 
 from decube.store.embedded import EmbeddedOptions, import_etcd_file
 

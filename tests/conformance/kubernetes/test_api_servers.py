@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.node import EtcdProcess, NodeProcess
 from tests.support.peers import peer, run_peer
-from tests.support.stores import ENGINES
-from tests.support.tikv import etcd_port
+from tests.support.store.backends import ENGINES
+from tests.support.store.tikv import etcd_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable

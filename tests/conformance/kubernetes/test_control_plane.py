@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.node import NodeProcess
-from tests.support.stores import ENGINES
-from tests.support.tikv import TikvNode, TikvStandIn
+from tests.support.store.backends import ENGINES
+from tests.support.store.tikv import TikvNode, TikvStandIn
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.kubernetes_cluster import ControlPlane

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.peers import run_peer
-from tests.support.process_use import ProcessUse
+from tests.support.processes.usage import ProcessUse
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import take_events
+from tests.support.store.backends import take_events
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
@@ -21,7 +21,7 @@ from decube.store.delegating import DelegatingStore
 from decube.store.types import Delete, KeyRange, LeaseId, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
     from decube.store.protocol import Store
     from decube.store.types import Revision

@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.api_servers import OwnApi, RealApiServer, Request
-from tests.support.certificates import TestAuthority
-from tests.support.stores import embedded
-from tests.support.webhook_server import WebhookServer, patch
+from tests.support.access.certificates import TestAuthority
+from tests.support.orchestrator.api_servers import OwnApi, RealApiServer, Request
+from tests.support.orchestrator.webhook_server import WebhookServer, patch
+from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

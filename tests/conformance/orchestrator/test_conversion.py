@@ -7,10 +7,10 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.api_servers import OwnApi, RealApiServer, Request
-from tests.support.certificates import TestAuthority
-from tests.support.stores import embedded
-from tests.support.webhook_server import WebhookServer
+from tests.support.access.certificates import TestAuthority
+from tests.support.orchestrator.api_servers import OwnApi, RealApiServer, Request
+from tests.support.orchestrator.webhook_server import WebhookServer
+from tests.support.store.backends import embedded
 
 from decube.store.types import KeyRange, RangeRequest
 

@@ -9,8 +9,8 @@ from random import Random  # noqa: TID251 - repeatable
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.api_servers import JsonResponse, OwnApi, RealApiServer, Request
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, RealApiServer, Request
+from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.api_servers import OwnApi, RealApiServer, Request
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import OwnApi, RealApiServer, Request
+from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from tests.support.kubernetes_api import NAMESPACE, OurApi, RealApiServer, differences
-from tests.support.stores import embedded
+from tests.support.orchestrator.kubernetes_api import NAMESPACE, OurApi, RealApiServer, differences
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds

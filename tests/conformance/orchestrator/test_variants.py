@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
-from tests.support.kubernetes_api import NAMESPACE, OurApi, RealApiServer, comparable
-from tests.support.stores import embedded
+from tests.support.orchestrator.kubernetes_api import NAMESPACE, OurApi, RealApiServer, comparable
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds
@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.service import Registry
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.support.kubernetes_api import Outcome
+    from tests.support.orchestrator.kubernetes_api import Outcome
 
     from decube.parts.orchestrator.model.metadata import Object
 

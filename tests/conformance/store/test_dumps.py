@@ -10,7 +10,7 @@ from decube import _native
 from decube.kit.errors import Unimplemented
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
     from decube.store.protocol import StoreDump
 

@@ -10,7 +10,7 @@ from decube.kit.errors import Compacted, Invalid
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
 
 async def test_every_revision_stays_readable_until_it_is_compacted(scene: Scene) -> None:

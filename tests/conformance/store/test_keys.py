@@ -19,7 +19,7 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
 
 async def test_a_put_is_read_back_with_its_revisions(scene: Scene) -> None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.stores import Scene, take_events
+from tests.support.store.backends import Scene, take_events
 
 from decube.kit.errors import AlreadyExists, Invalid, NotFound
 from decube.kit.ids import RandomIds

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import take_events
+from tests.support.store.backends import take_events
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Closed
@@ -22,7 +22,7 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
 
 async def test_status_describes_the_store(scene: Scene) -> None:

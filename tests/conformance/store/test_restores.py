@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import Scene, embedded, take_events
+from tests.support.store.backends import Scene, embedded, take_events
 
 from decube.kit.errors import Compacted, Corrupt
 from decube.store.types import LATEST

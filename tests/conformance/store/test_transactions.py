@@ -29,7 +29,7 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
 EQUAL, GREATER = CompareOperator.EQUAL, CompareOperator.GREATER
 LESS, NOT_EQUAL = CompareOperator.LESS, CompareOperator.NOT_EQUAL

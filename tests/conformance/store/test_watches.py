@@ -6,14 +6,14 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import take_events, take_progress
+from tests.support.store.backends import take_events, take_progress
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Compacted, Invalid
 from decube.store.types import Delete, KeyRange, Put
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
 
 async def test_a_watch_gets_events_after_its_creation(scene: Scene) -> None:

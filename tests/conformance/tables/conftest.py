@@ -12,7 +12,7 @@ from decube.db import open_store
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
     from decube.db import Database
 

@@ -12,7 +12,7 @@ from decube.db import Database, LockLost, LockTimeout, PrimaryKey, Table
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
 OpenClient = Callable[[], Database]
 

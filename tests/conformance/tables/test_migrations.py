@@ -27,7 +27,7 @@ from decube.store.delegating import DelegatingStore
 if TYPE_CHECKING:
     from collections.abc import Awaitable
 
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
     from decube.store.protocol import Store
 

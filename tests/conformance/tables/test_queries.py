@@ -24,7 +24,7 @@ from decube.store.delegating import DelegatingStore
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
     from decube.db import Select
     from decube.store.protocol import Store

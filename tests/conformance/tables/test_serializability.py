@@ -20,7 +20,7 @@ from decube.store.types import RangeRequest
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tests.support.stores import Scene
+    from tests.support.store.backends import Scene
 
 CLIENTS = 4
 TURNS = 15

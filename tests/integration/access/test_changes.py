@@ -11,10 +11,10 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
 import yaml
-from tests.support.certificates import TestAuthority
+from tests.support.access.certificates import TestAuthority
+from tests.support.access.oidc_issuer import oidc_issuer
+from tests.support.access.tls_node import TlsNode
 from tests.support.cli import Cli
-from tests.support.oidc_issuer import oidc_issuer
-from tests.support.tls_node import TlsNode
 from tests.support.waiting import wait_until
 
 from decube.kit.clock import SystemClock
@@ -24,8 +24,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.certificates import Pair
-    from tests.support.oidc_issuer import OidcIssuer
+    from tests.support.access.certificates import Pair
+    from tests.support.access.oidc_issuer import OidcIssuer
 
 CLOCK = SystemClock()
 PAUSE_S = 0.01

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import pytest
 import yaml
+from tests.support.access.oidc_issuer import oidc_issuer
 from tests.support.node import NodeProcess
-from tests.support.oidc_issuer import oidc_issuer
 from tests.support.waiting import wait_until
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens

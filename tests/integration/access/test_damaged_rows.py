@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import httpx2
 from tests.support.cli import Cli, InnerCli
 from tests.support.node import EtcdProcess
-from tests.support.orchestrator import Orchestrator
-from tests.support.stores import remote
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.store.backends import remote
 
 from decube.access.server_secrets import has_key
 from decube.access.state import KEY, read_state

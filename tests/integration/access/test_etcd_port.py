@@ -7,9 +7,9 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.certificates import TestAuthority
+from tests.support.access.certificates import TestAuthority
+from tests.support.access.tls_node import TlsNode
 from tests.support.peers import etcdctl_of
-from tests.support.tls_node import TlsNode
 from tests.support.waiting import wait_until
 
 from decube.access.state import AccessState, write_state
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.certificates import Pair
+    from tests.support.access.certificates import Pair
 
 DENIED = "permission denied: access control is on"
 

@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import grpc
 import pytest
-from tests.support.certificates import TestAuthority
-from tests.support.etcd_port_calls import (
+from tests.support.access.certificates import TestAuthority
+from tests.support.etcd.port_calls import (
     ON_KEYS,
     ON_THE_STORE,
     Call,
@@ -22,7 +22,7 @@ from tests.support.etcd_port_calls import (
     methods_in_source,
     prefixes_in_source,
 )
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.model.server_secrets import (
     JOBS_SECRET_KEY,
@@ -39,7 +39,7 @@ from decube.store.types import Delete, KeyRange, Put, Txn
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
 
-    from tests.support.certificates import Pair
+    from tests.support.access.certificates import Pair
 
     from decube.store.protocol import Store
     from decube.store.remote.options import Metadata

@@ -8,7 +8,7 @@ from contextlib import closing, contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.executor import ExecutorProcess
+from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.waiting import wait_until
 
 from decube.client.local_token import with_local_token

@@ -14,8 +14,8 @@ import httpx2
 import pytest
 from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
-from tests.support.orchestrator import Orchestrator
-from tests.support.replicas import Replicas
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.replication.replicas import Replicas
 
 from decube.client import tokens
 from decube.client.local_token import with_local_token

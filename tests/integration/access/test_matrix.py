@@ -15,9 +15,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 import grpc
 import pytest
-from tests.support.node import NodeProcess
-from tests.support.orchestrator import Orchestrator
-from tests.support.principals import (
+from tests.support.access.principals import (
     NAME,
     SOCKET,
     Http,
@@ -27,6 +25,8 @@ from tests.support.principals import (
     owner_of,
     rest_of,
 )
+from tests.support.node import NodeProcess
+from tests.support.orchestrator.server import Orchestrator
 from tools.permission_tables import calls, parts, routes
 
 import decube

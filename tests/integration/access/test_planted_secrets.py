@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.replicas import Replicas
+from tests.support.replication.replicas import Replicas
 
 from decube.access.state import KEY, AccessState, write_state
 from decube.client.routes import ACCESS

@@ -6,10 +6,10 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.authentication import authenticating
+from tests.support.access.authentication import authenticating
+from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import EtcdProcess
-from tests.support.stores import remote
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.store.backends import remote
 from tests.support.waiting import wait_until_refused
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
@@ -20,7 +20,7 @@ from decube.kit.errors import Unauthenticated, Unavailable
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.authentication import Server
+    from tests.support.access.authentication import Server
 
 
 ADA = TokenSpec(user="ada")

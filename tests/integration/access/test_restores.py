@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.cli import Cli
 from tests.support.node import NodeProcess
-from tests.support.stores import remote
+from tests.support.store.backends import remote
 
 from decube.access.state import KEPT_FILE as FILE
 from decube.kit.errors import Exhausted

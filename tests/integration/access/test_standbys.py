@@ -8,8 +8,8 @@ import urllib.request
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.replicas import Replicas, wait_until
-from tests.support.stores import remote
+from tests.support.replication.replicas import Replicas, wait_until
+from tests.support.store.backends import remote
 from tests.support.waiting import wait_until_refused
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
     from pathlib import Path
 
-    from tests.support.replicas import Replica
+    from tests.support.replication.replicas import Replica
 
 PODS = "/api/v1/pods"
 

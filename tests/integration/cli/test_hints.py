@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
-from tests.support.replicas import lone_standby
+from tests.support.replication.replicas import lone_standby
 
 from decube.kit.clock import SystemClock
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.job_logs import RUN, store_run
+from tests.support.jobs.logs import RUN, store_run
 
 from decube.cli.jobs.logs import follow_to_end
 from decube.client.rest import RestClient, Upload

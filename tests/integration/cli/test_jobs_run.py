@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.http_server import responding, send
+from tests.support.network.http_server import responding, send
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

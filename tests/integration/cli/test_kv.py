@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import InnerCli
-from tests.support.replicas import lone_standby
+from tests.support.replication.replicas import lone_standby
 
 if TYPE_CHECKING:
     from pathlib import Path

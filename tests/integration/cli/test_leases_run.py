@@ -14,7 +14,7 @@ from typing import IO, TYPE_CHECKING
 import httpx2
 import pytest
 from tests.support.cli import Cli
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.waiting import WAIT_S_MAX
 from tools.signals import restore_signals
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 from tests.support.cli import Cli
-from tests.support.stores import remote
+from tests.support.store.backends import remote
 
 from decube.store.types import Put, Txn
 

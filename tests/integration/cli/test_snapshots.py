@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 from tests.support.cli import Cli, InnerCli
+from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import NodeProcess
-from tests.support.snapshots import noise
-from tests.support.stores import remote
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.store.backends import remote
+from tests.support.store.snapshots import noise
 
 from decube.store.types import Put, Txn
 

@@ -7,7 +7,7 @@ import re
 from typing import TYPE_CHECKING
 
 from tests.support.cli import Cli
-from tests.support.stores import Scene, embedded
+from tests.support.store.backends import Scene, embedded
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -6,7 +6,15 @@ from typing import TYPE_CHECKING
 
 import grpc
 import pytest
-from tests.support.http2 import END_HEADERS, END_STREAM, Kind, RawConnection, field, frame, message
+from tests.support.network.http2 import (
+    END_HEADERS,
+    END_STREAM,
+    Kind,
+    RawConnection,
+    field,
+    frame,
+    message,
+)
 
 from decube.pb.etcd import rpc_pb2 as pb
 from decube.pb.etcd.rpc_pb2_grpc import KVStub

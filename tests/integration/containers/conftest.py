@@ -5,10 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.containerd import Containerd, private_containerd
-from tests.support.executor import ExecutorProcess
-from tests.support.job_server import JobServer, job_server
-from tests.support.simulated_runtime import SimulatedRuntime
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.fake_server import JobServer, job_server
+from tests.support.nodes.containerd import Containerd, private_containerd
+from tests.support.nodes.simulated_runtime import SimulatedRuntime
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

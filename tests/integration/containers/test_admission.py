@@ -7,8 +7,8 @@ import os
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.agent import Agent, Cluster
-from tests.support.containerd import IMAGE, Containerd
+from tests.support.nodes.agent import Agent, Cluster
+from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -9,9 +9,9 @@ import urllib.request
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.agent import Agent, Cluster
-from tests.support.containerd import IMAGE, Containerd
-from tests.support.stateful_set import keep_data_of_two_pods
+from tests.support.nodes.agent import Agent, Cluster
+from tests.support.nodes.containerd import IMAGE, Containerd
+from tests.support.orchestrator.stateful_set import keep_data_of_two_pods
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 

@@ -6,11 +6,11 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.bare_machine import BareMachine
-from tests.support.containerd import Containerd, private_containerd
-from tests.support.images import Image
 from tests.support.node import DECUBE
-from tests.support.orchestrator import Orchestrator
+from tests.support.nodes.bare_machine import BareMachine
+from tests.support.nodes.containerd import Containerd, private_containerd
+from tests.support.nodes.images import Image
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 

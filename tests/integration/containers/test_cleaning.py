@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING
 
-from tests.support.containerd import IMAGE
-from tests.support.images import Image
+from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.images import Image
 
 from decube.containers.client import ContainerRuntime
 from decube.kit.clock import SystemClock
@@ -16,7 +16,7 @@ from decube.parts.orchestrator.agent.runtime.cri_config import NodeConfig
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
 
 def test_unused_images_go_but_not_that_of_all_pods(containerd: Containerd, tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import pytest_asyncio
-from tests.support.containerd import IMAGE
+from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.containers.client import ContainerRuntime
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
 RUNTIMES = ("containerd", "simulated")
 

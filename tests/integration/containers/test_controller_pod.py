@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.agent import cluster_of_one
-from tests.support.images import Image
+from tests.support.nodes.agent import cluster_of_one
+from tests.support.nodes.images import Image
 from tests.support.peers import build_copier
 from tests.support.waiting import wait_until
 

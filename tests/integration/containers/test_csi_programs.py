@@ -12,11 +12,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 import pytest
-from tests.support.agent import Cluster, cluster_of_one
-from tests.support.containerd import IMAGE
-from tests.support.csi_pods import daemon_set, sidecar
+from tests.support.nodes.agent import Cluster, cluster_of_one
+from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.csi_pods import daemon_set, sidecar
+from tests.support.orchestrator.stateful_set import keep_data_of_two_pods
 from tests.support.peers import PEERS, peer
-from tests.support.stateful_set import keep_data_of_two_pods
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -7,16 +7,16 @@ import shutil
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from tests.support.agent import cluster_of_one
 from tests.support.cli import InnerCli
-from tests.support.containerd import IMAGE
-from tests.support.executor import ExecutorProcess
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.nodes.agent import cluster_of_one
+from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.agent import Cluster
+    from tests.support.nodes.agent import Cluster
 
 CLAIM = {
     "apiVersion": "v1",

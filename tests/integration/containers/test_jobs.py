@@ -7,16 +7,16 @@ import signal
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.containerd import IMAGE
-from tests.support.executor import is_alive
+from tests.support.jobs.executor_process import is_alive
+from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.containerd import Containerd
-    from tests.support.executor import ExecutorProcess
-    from tests.support.job_server import JobServer
+    from tests.support.jobs.executor_process import ExecutorProcess
+    from tests.support.jobs.fake_server import JobServer
+    from tests.support.nodes.containerd import Containerd
 
 READY = "echo ready; while :; do sleep 0.01; done"
 

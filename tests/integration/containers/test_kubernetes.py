@@ -5,17 +5,17 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.containerd import IMAGE
-from tests.support.executor import ExecutorProcess
-from tests.support.job_server import JobServer, job_server
-from tests.support.kubernetes import Kubernetes, kubernetes_on
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.fake_server import JobServer, job_server
+from tests.support.nodes.containerd import IMAGE
+from tests.support.orchestrator.kubernetes import Kubernetes, kubernetes_on
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
 pytestmark = pytest.mark.slow
 READY = "echo ready; while :; do sleep 0.01; done"

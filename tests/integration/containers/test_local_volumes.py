@@ -8,8 +8,8 @@ import subprocess
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
-from tests.support.agent import cluster_of_one
-from tests.support.containerd import IMAGE
+from tests.support.nodes.agent import cluster_of_one
+from tests.support.nodes.containerd import IMAGE
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.agent import Cluster
+    from tests.support.nodes.agent import Cluster
 
 RETAIN = '{"spec": {"persistentVolumeReclaimPolicy": "Retain"}}'
 

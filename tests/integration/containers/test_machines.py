@@ -7,13 +7,13 @@ import time
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.machines import cluster_of_machines, create, deployment
+from tests.support.nodes.machines import cluster_of_machines, create, deployment
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.support.agent import Cluster
+    from tests.support.nodes.agent import Cluster
 
 NAMES = ("one", "two", "three")
 

@@ -10,9 +10,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.agent import Agent, Cluster
-from tests.support.containerd import IMAGE, Containerd
-from tests.support.images import Image
+from tests.support.nodes.agent import Agent, Cluster
+from tests.support.nodes.containerd import IMAGE, Containerd
+from tests.support.nodes.images import Image
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 

@@ -9,7 +9,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 from threading import Thread
 from typing import TYPE_CHECKING
 
-from tests.support.agent import Agent, Cluster
+from tests.support.nodes.agent import Agent, Cluster
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     import pytest
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
 
 @contextmanager

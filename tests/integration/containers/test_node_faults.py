@@ -9,7 +9,7 @@ from random import Random  # noqa: TID251 - repeatable
 from typing import TYPE_CHECKING, Final
 
 import pytest
-from tests.support.machines import (
+from tests.support.nodes.machines import (
     LEAVES_AT_ONCE,
     cluster_of_machines,
     create,
@@ -22,7 +22,7 @@ from tests.support.waiting import wait_until
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.agent import Agent, Cluster
+    from tests.support.nodes.agent import Agent, Cluster
 
 ROUNDS: Final = 50
 SEED: Final = 20

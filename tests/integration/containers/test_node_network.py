@@ -9,17 +9,17 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.containerd import private_containerd
-from tests.support.faulty_nft import FaultyNft
-from tests.support.machines import cluster_of_machines, create, deployment
+from tests.support.nodes.containerd import private_containerd
+from tests.support.nodes.faulty_nft import FaultyNft
+from tests.support.nodes.machines import cluster_of_machines, create, deployment
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.support.agent import Cluster
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.agent import Cluster
+    from tests.support.nodes.containerd import Containerd
 
 TRAFFIC = {"pod to pod", "pod to Service", "pod to DNS", "pod to API"}
 DROP_FORWARDED = (

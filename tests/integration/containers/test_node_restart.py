@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.machines import cluster_of_machines, cut_power, restore_power
-from tests.support.stateful_set import keep_data_of_two_pods
+from tests.support.nodes.machines import cluster_of_machines, cut_power, restore_power
+from tests.support.orchestrator.stateful_set import keep_data_of_two_pods
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

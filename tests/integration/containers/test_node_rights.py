@@ -10,7 +10,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.agent import Agent, Cluster
+from tests.support.nodes.agent import Agent, Cluster
 
 from decube.client.kubernetes.kubeconfig import load_client_config
 from decube.kit.clock import ManualClock, SystemClock
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
 Object = dict[str, Any]
 BASE = "/api/v1/namespaces/default"

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.browser import browser, visit
 from tests.support.cli import Cli
-from tests.support.containerd import IMAGE, Containerd
-from tests.support.orchestrator import Orchestrator
+from tests.support.nodes.containerd import IMAGE, Containerd
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

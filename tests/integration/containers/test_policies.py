@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.agent import Cluster, cluster_of_one
+from tests.support.nodes.agent import Cluster, cluster_of_one
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -6,7 +6,7 @@ import json
 import subprocess
 from typing import TYPE_CHECKING
 
-from tests.support.agent import cluster_of_one
+from tests.support.nodes.agent import cluster_of_one
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

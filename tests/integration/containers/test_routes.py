@@ -8,7 +8,7 @@ import subprocess
 from typing import TYPE_CHECKING, Final
 
 import pytest
-from tests.support.switch import MachineNetwork, Switch
+from tests.support.network.switch import MachineNetwork, Switch
 
 from decube.parts.orchestrator.agent.network.routes import TUNNEL, NodeRoutes
 from decube.parts.orchestrator.agent.network.setup import BRIDGE, ensure_bridge, ensure_ports

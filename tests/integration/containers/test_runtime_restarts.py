@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.support.agent import cluster_of_one
+from tests.support.nodes.agent import cluster_of_one
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

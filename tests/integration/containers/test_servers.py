@@ -7,7 +7,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.agent import Agent, Cluster
+from tests.support.nodes.agent import Agent, Cluster
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
 HOSTS = ("10.99.1.1", "10.99.1.2")
 

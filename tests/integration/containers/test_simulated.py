@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 import pytest_asyncio
-from tests.support.containerd import IMAGE
-from tests.support.simulated_runtime import SimulatedRuntime
+from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.simulated_runtime import SimulatedRuntime
 
 from decube.containers.client import ContainerRuntime
 from decube.containers.types import ContainerConfig, SandboxConfig
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
 RUNTIMES = ("simulated",)
 

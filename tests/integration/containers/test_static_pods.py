@@ -6,8 +6,8 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.agent import Agent, Cluster
-from tests.support.containerd import IMAGE, Containerd
+from tests.support.nodes.agent import Agent, Cluster
+from tests.support.nodes.containerd import IMAGE, Containerd
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

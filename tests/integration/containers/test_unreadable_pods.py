@@ -4,15 +4,15 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.support.agent import Agent, Cluster
 from tests.support.cli import Cli
 from tests.support.node import EtcdProcess
+from tests.support.nodes.agent import Agent, Cluster
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.containerd import Containerd
+    from tests.support.nodes.containerd import Containerd
 
 
 def test_an_unreadable_pod_runs_until_it_is_deleted(containerd: Containerd, tmp_path: Path) -> None:

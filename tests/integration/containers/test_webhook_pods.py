@@ -9,16 +9,16 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support import webhook_program
-from tests.support.certificates import TestAuthority
-from tests.support.containerd import IMAGE
-from tests.support.machines import cluster_of_machines
+from tests.support.access.certificates import TestAuthority
+from tests.support.nodes.containerd import IMAGE
+from tests.support.nodes.machines import cluster_of_machines
+from tests.support.orchestrator import webhook_program
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.support.agent import Cluster
+    from tests.support.nodes.agent import Cluster
 
 Object = dict[str, Any]
 PORT, CLOSED_PORT = 443, 444

@@ -12,8 +12,8 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.acknowledged_load import AcknowledgedLoad, Follower, Ledger, read_all
 from tests.support.peers import peer
+from tests.support.store.acknowledged_load import AcknowledgedLoad, Follower, Ledger, read_all
 
 if TYPE_CHECKING:
     from pathlib import Path

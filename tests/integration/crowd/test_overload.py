@@ -12,9 +12,9 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.http2 import HELLO, RawConnection
+from tests.support.network.http2 import HELLO, RawConnection
 from tests.support.peers import peer, run_peer
-from tests.support.process_use import ProcessUse, wait_until_files_are_open
+from tests.support.processes.usage import ProcessUse, wait_until_files_are_open
 from tests.support.tools import require
 
 if TYPE_CHECKING:

@@ -7,7 +7,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 from tests.support.peers import etcdctl_of
-from tests.support.three_machines import ClusteredServer, free_peer_port, three_machines
+from tests.support.replication.three_machines import ClusteredServer, free_peer_port, three_machines
 from tests.support.waiting import wait_until
 from tools.servers import DECUBE, NodeProcess
 

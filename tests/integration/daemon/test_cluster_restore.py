@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING
 
 from tests.support.cli import InnerCli
-from tests.support.three_machines import ClusteredServer, free_peer_port
+from tests.support.replication.three_machines import ClusteredServer, free_peer_port
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import InnerCli
-from tests.support.orchestrator import Orchestrator
-from tests.support.replicas import Replicas
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.replication.replicas import Replicas
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.keyring import row as rows

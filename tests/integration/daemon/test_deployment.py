@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from tests.support.certificates import TestAuthority
+from tests.support.access.certificates import TestAuthority
 from tests.support.cli import Cli
-from tests.support.managed_cluster import managed_cluster
+from tests.support.etcd_clusters.managed_cluster import managed_cluster
 from tests.support.node import DECUBE, NodeProcess
 from tests.support.peers import etcd_of
-from tests.support.systemd_unit import command_under, unit_settings
+from tests.support.processes.systemd_unit import command_under, unit_settings
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import httpx2
 import yaml
-from tests.support.cluster_metrics import cluster_page
+from tests.support.etcd_clusters.metrics import cluster_page
 from tests.support.tools import require
 
 if TYPE_CHECKING:

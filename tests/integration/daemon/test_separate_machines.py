@@ -5,14 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.checked_load import CheckedLoad, keys_at
-from tests.support.separate_servers import separate_servers
+from tests.support.etcd_clusters.checked_load import CheckedLoad, keys_at
+from tests.support.replication.separate_servers import separate_servers
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.separate_servers import SeparateServer
+    from tests.support.replication.separate_servers import SeparateServer
 
 PODS = "/api/v1/pods"
 LEASES = "/api/v1/leases"

@@ -5,14 +5,14 @@ from __future__ import annotations
 import shutil
 from typing import TYPE_CHECKING
 
-from tests.support.managed_cluster import managed_cluster
+from tests.support.etcd_clusters.managed_cluster import managed_cluster
 from tests.support.peers import etcd_of
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.managed_cluster import ManagedMachine
+    from tests.support.etcd_clusters.managed_cluster import ManagedMachine
 
 
 def backups(machine: ManagedMachine, file: str = "manifest.json") -> list[str]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.support.managed_cluster import managed_cluster
+from tests.support.etcd_clusters.managed_cluster import managed_cluster
 from tests.support.peers import etcd_of
 from tests.support.waiting import wait_until
 

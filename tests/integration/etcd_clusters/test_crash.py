@@ -7,7 +7,7 @@ import subprocess
 import sys
 from typing import TYPE_CHECKING
 
-from tests.support.etcd_backups import backups_in, create, database, sent
+from tests.support.etcd.backups import backups_in, create, database, sent
 from tests.support.waiting import wait_until
 
 from decube.archives.index import ManifestIndex

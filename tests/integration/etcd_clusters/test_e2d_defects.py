@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.managed_cluster import ManagedCluster, managed_cluster
+from tests.support.etcd_clusters.managed_cluster import ManagedCluster, managed_cluster
 from tests.support.waiting import wait_until
 
 from decube.kit.errors import Invalid

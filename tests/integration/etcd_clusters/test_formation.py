@@ -7,7 +7,7 @@ import socket
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.managed_cluster import managed_cluster
+from tests.support.etcd_clusters.managed_cluster import managed_cluster
 from tests.support.peers import ETCD_VERSIONS
 from tests.support.waiting import pause, wait_until
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from urllib.error import HTTPError
 
 import pytest
-from tests.support.managed_cluster import ManagedMachine, managed_cluster
+from tests.support.etcd_clusters.managed_cluster import ManagedMachine, managed_cluster
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 

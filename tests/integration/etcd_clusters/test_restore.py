@@ -11,10 +11,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.etcd_backups import backups_in, e2d_file
+from tests.support.etcd.backups import backups_in, e2d_file
 from tests.support.node import EtcdProcess
 from tests.support.peers import ETCD_VERSIONS, etcd_of, peer
-from tests.support.snapshots import stream
+from tests.support.store.snapshots import stream
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import AlreadyExists, Damaged, Invalid, NotFound

@@ -6,7 +6,11 @@ import shutil
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.managed_cluster import ManagedCluster, ManagedMachine, managed_cluster
+from tests.support.etcd_clusters.managed_cluster import (
+    ManagedCluster,
+    ManagedMachine,
+    managed_cluster,
+)
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

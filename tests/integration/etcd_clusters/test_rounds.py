@@ -9,11 +9,11 @@ import os
 from typing import TYPE_CHECKING, Final
 
 import pytest
-from tests.support.complete_cluster import wait_until_complete
 from tests.support.effort import EFFORT
-from tests.support.healing_rounds import Rounds
-from tests.support.machine_faults import FAULTS
-from tests.support.separate_machines import separate_machines
+from tests.support.etcd_clusters.complete_cluster import wait_until_complete
+from tests.support.etcd_clusters.healing_rounds import Rounds
+from tests.support.etcd_clusters.machine_faults import FAULTS
+from tests.support.etcd_clusters.separate_machines import separate_machines
 
 if TYPE_CHECKING:
     from pathlib import Path

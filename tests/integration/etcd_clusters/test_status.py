@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from tests.support.managed_cluster import ManagedMachine, managed_cluster
+from tests.support.etcd_clusters.managed_cluster import ManagedMachine, managed_cluster
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 

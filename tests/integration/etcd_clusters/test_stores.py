@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.etcd_backups import CA_HASH, backups_in, create, database, e2d_file, sent
-from tests.support.s3 import BUCKET
+from tests.support.clouds.s3 import BUCKET
+from tests.support.etcd.backups import CA_HASH, backups_in, create, database, e2d_file, sent
 
 from decube.archives.location import bucket
 from decube.kit.errors import DecubeError, Invalid, Unauthenticated, Unavailable
@@ -14,7 +14,7 @@ from decube.kit.errors import DecubeError, Invalid, Unauthenticated, Unavailable
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.s3 import S3Server
+    from tests.support.clouds.s3 import S3Server
 
 DATABASE = database(2100)
 SPACES = f"https://nyc3.digitaloceanspaces.com/{BUCKET}"

@@ -6,9 +6,9 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from tests.support.cli import Cli
-from tests.support.etcd_users import check_users, enable_users, etcdctl
+from tests.support.etcd.users import check_users, enable_users, etcdctl
 from tests.support.node import NodeProcess
-from tests.support.replicas import Replicas
+from tests.support.replication.replicas import Replicas
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,11 +9,11 @@ from typing import TYPE_CHECKING
 
 import grpc
 import pytest
-from tests.support.certificates import TestAuthority
-from tests.support.etcd_users import DENIED, INVALID_TOKEN, check_users, enable_users, etcdctl
+from tests.support.access.certificates import TestAuthority
+from tests.support.access.tls_node import TlsNode
+from tests.support.etcd.users import DENIED, INVALID_TOKEN, check_users, enable_users, etcdctl
 from tests.support.node import NodeProcess
 from tests.support.peers import etcdctl_of
-from tests.support.tls_node import TlsNode
 from tests.support.waiting import wait_until
 
 from decube.pb.etcd import rpc_pb2 as pb

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.executor import ExecutorProcess
-from tests.support.job_server import JobServer, job_server
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.fake_server import JobServer, job_server
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.executor import ExecutorProcess
-from tests.support.real_job_server import RealJobServer
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.real_server import RealJobServer
 from tests.support.waiting import wait_until
 
 from decube.client.routes import ACCESS, TOKENS

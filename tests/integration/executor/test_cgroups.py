@@ -9,8 +9,8 @@ import pytest
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
-    from tests.support.executor import ExecutorProcess
-    from tests.support.job_server import JobServer
+    from tests.support.jobs.executor_process import ExecutorProcess
+    from tests.support.jobs.fake_server import JobServer
 
 ROOT = Path("/sys/fs/cgroup")
 pytestmark = pytest.mark.requires("cgroup v2")

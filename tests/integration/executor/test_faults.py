@@ -10,8 +10,8 @@ from tests.support.waiting import wait_until
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.executor import ExecutorProcess
-    from tests.support.job_server import JobServer
+    from tests.support.jobs.executor_process import ExecutorProcess
+    from tests.support.jobs.fake_server import JobServer
 
 SHORT_JOBS = 20
 

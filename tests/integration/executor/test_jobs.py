@@ -7,10 +7,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.executor import ExecutorProcess, is_alive, pid_in
-from tests.support.job_server import JobServer, job_server
+from tests.support.jobs.executor_process import ExecutorProcess, is_alive, pid_in
+from tests.support.jobs.fake_server import JobServer, job_server
+from tests.support.jobs.real_server import RealJobServer
 from tests.support.node import NodeProcess
-from tests.support.real_job_server import RealJobServer
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import signal
 from typing import TYPE_CHECKING
 
-from tests.support.executor import ExecutorProcess, is_alive, pid_in
+from tests.support.jobs.executor_process import ExecutorProcess, is_alive, pid_in
 from tests.support.waiting import wait_until
 
 from decube.parts.jobs.protocol import AttemptId
@@ -13,7 +13,7 @@ from decube.parts.jobs.protocol import AttemptId
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.job_server import JobServer
+    from tests.support.jobs.fake_server import JobServer
 
 
 def test_results_and_running_jobs_are_taken_over(

@@ -7,13 +7,13 @@ import signal
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.executor import ExecutorProcess, is_alive, pid_in
+from tests.support.jobs.executor_process import ExecutorProcess, is_alive, pid_in
 from tests.support.waiting import pause, wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.job_server import FakeRun, JobServer
+    from tests.support.jobs.fake_server import FakeRun, JobServer
 
 LEASE_S = 6
 # It ignores SIGTERM, has a child that left its session, and writes the time since the boot.

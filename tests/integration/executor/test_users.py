@@ -7,13 +7,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.executor import ExecutorProcess
+from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from tests.support.job_server import JobServer
+    from tests.support.jobs.fake_server import JobServer
 
 pytestmark = pytest.mark.requires("root")
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import grpc
 import pytest
 from tests.support.api import WAIT_S_MAX, grpc_server
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.pb.decube import decube_pb2 as pb
 from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub

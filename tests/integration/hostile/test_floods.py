@@ -6,7 +6,7 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.http2 import (
+from tests.support.network.http2 import (
     ACK,
     END_HEADERS,
     END_STREAM,
@@ -23,7 +23,7 @@ from tests.support.http2 import (
     message,
     whole_call,
 )
-from tests.support.process_use import ProcessUse
+from tests.support.processes.usage import ProcessUse
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

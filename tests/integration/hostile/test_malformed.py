@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import grpc
 import pytest
-from tests.support.http2 import (
+from tests.support.network.http2 import (
     ACK,
     END_HEADERS,
     END_STREAM,

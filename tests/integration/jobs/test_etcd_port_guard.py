@@ -16,10 +16,10 @@ from typing import TYPE_CHECKING
 import grpc
 import pytest
 from tests.support.cli import Cli
+from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import NodeProcess
-from tests.support.replicas import Replicas, wait_until
-from tests.support.stores import embedded, on_tikv, remote, serving
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.replication.replicas import Replicas, wait_until
+from tests.support.store.backends import embedded, on_tikv, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.server_secrets import has_key

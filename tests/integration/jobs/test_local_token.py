@@ -6,7 +6,7 @@ import json
 import urllib.request
 from typing import TYPE_CHECKING
 
-from tests.support.http_server import responding, send
+from tests.support.network.http_server import responding, send
 
 from decube.client.local_token import local_token, with_local_token
 from decube.client.rest import RestClient

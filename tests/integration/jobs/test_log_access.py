@@ -9,7 +9,7 @@ from http.client import IncompleteRead
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.job_logs import RUN, store_run
+from tests.support.jobs.logs import RUN, store_run
 
 if TYPE_CHECKING:
     from tests.support.node import NodeProcess

@@ -7,8 +7,8 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.job_logs import LOG, logs_in, running, text_of
-from tests.support.s3 import BUCKET, S3Server, s3_server
+from tests.support.clouds.s3 import BUCKET, S3Server, s3_server
+from tests.support.jobs.logs import LOG, logs_in, running, text_of
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.opening import open_location

@@ -6,9 +6,9 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import httpx2
-from tests.support.growth import resources
-from tests.support.job_logs import MIB, RUN, store_run
+from tests.support.jobs.logs import MIB, RUN, store_run
 from tests.support.node import NodeProcess
+from tests.support.processes.growth import resources
 from tests.support.waiting import WAIT_S_MAX
 
 if TYPE_CHECKING:

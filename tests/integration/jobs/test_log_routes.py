@@ -9,10 +9,18 @@ from typing import TYPE_CHECKING, NamedTuple
 import httpx2
 import pytest
 from tests.support.api import ANY_PORT
-from tests.support.http1 import connected
-from tests.support.job_logs import LOG, RUN, KnownRuns, logs_in, running
+from tests.support.jobs.logs import LOG, RUN, KnownRuns, logs_in, running
+from tests.support.network.http1 import connected
+from tests.support.network.websocket import (
+    ACCEPT,
+    CLOSE,
+    PING,
+    PONG,
+    TEXT,
+    WebSocketClient,
+    handshake,
+)
 from tests.support.waiting import WAIT_S_MAX
-from tests.support.websocket import ACCEPT, CLOSE, PING, PONG, TEXT, WebSocketClient, handshake
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.parts.jobs.api.rest.logs import LogRoutes

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from tests.support.job_fleet import Fleet
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.jobs.fleet import Fleet
+from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from tests.support.http_server import responding, send
+from tests.support.network.http_server import responding, send
 from tests.support.node import NodeProcess
 from tests.support.waiting import wait_until
 

@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.http1 import connected
+from tests.support.network.http1 import connected
+from tests.support.network.websocket import CLOSE, TEXT, WebSocketClient, handshake
 from tests.support.node import NodeProcess
-from tests.support.websocket import CLOSE, TEXT, WebSocketClient, handshake
 
 from decube.client.local_token import with_local_token
 from decube.client.rest import RestClient

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Any
 
 import httpx2
 import pytest
-from tests.support.executor import ExecutorProcess
-from tests.support.job_fleet import Fleet
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.fleet import Fleet
 from tests.support.node import NodeProcess
-from tests.support.replicas import Replicas
+from tests.support.replication.replicas import Replicas
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

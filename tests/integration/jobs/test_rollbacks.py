@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, Any
 
 import httpx2
 from tests.support.cli import Cli, InnerCli
-from tests.support.executor import ExecutorProcess
+from tests.support.jobs.executor_process import ExecutorProcess
 from tests.support.node import EtcdProcess, NodeProcess
-from tests.support.replicas import Replicas
+from tests.support.replication.replicas import Replicas
 from tests.support.waiting import wait_until
 
 from decube.daemon.recovery.server import PENDING_FILE

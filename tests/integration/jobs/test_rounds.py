@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.effort import EFFORT
-from tests.support.job_fleet import Fleet
-from tests.support.job_rounds import Rounds
+from tests.support.jobs.fleet import Fleet
+from tests.support.jobs.rounds import Rounds
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

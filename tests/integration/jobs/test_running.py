@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.executor import ExecutorProcess
-from tests.support.orchestrator import Orchestrator
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -5,15 +5,15 @@ from __future__ import annotations
 import signal
 from typing import TYPE_CHECKING, Any
 
-from tests.support.executor import ExecutorProcess
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.jobs.real_server import RealJobServer
 from tests.support.node import NodeProcess
-from tests.support.real_job_server import RealJobServer
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.real_job_server import RealRun
+    from tests.support.jobs.real_server import RealRun
 
 SCRIPT = "echo started; exec sleep 300"
 

@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from tests.support.leading_writer import KEY
-from tests.support.stores import remote
+from tests.support.replication.leading_writer import KEY
+from tests.support.store.backends import remote
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.election.election import Candidate
@@ -59,7 +59,14 @@ async def test_a_leader_that_was_paused_beyond_its_lease_cannot_write(
 @contextmanager
 def leading_writer(etcd_address: str, name: str) -> Iterator[subprocess.Popen[str]]:
     """Run a candidate in another process, and wait until it leads."""
-    command = [sys.executable, "-m", "tests.support.leading_writer", etcd_address, name, str(TTL_S)]
+    command = [
+        sys.executable,
+        "-m",
+        "tests.support.replication.leading_writer",
+        etcd_address,
+        name,
+        str(TTL_S),
+    ]
     with subprocess.Popen(
         command, cwd=ROOT, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True
     ) as process:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.migration import Writer, contents, fill
-from tests.support.stores import embedded, remote, serving
+from tests.support.etcd.migration import Writer, contents, fill
+from tests.support.store.backends import embedded, remote, serving
 from tools.migration_command import Migrating
 
 from decube.store.types import KeyRange, RangeRequest

@@ -6,15 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.migration import (
-    LEASE,
-    Stages,
-    Writer,
-    contents,
-    fill,
-    migrate,
-)
-from tests.support.stores import embedded, remote, serving
+from tests.support.etcd.migration import LEASE, Stages, Writer, contents, fill, migrate
+from tests.support.store.backends import embedded, remote, serving
 
 from decube.kit.errors import Conflict, Exhausted, Unavailable
 from decube.migration import comparing

@@ -6,9 +6,9 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.migration import LEASE, LEASE_TTL_S, Writer, contents, fill, migrate
+from tests.support.etcd.migration import LEASE, LEASE_TTL_S, Writer, contents, fill, migrate
 from tests.support.node import EtcdProcess
-from tests.support.stores import embedded, remote, serving
+from tests.support.store.backends import embedded, remote, serving
 
 from decube.kit.errors import Exhausted
 from decube.store.types import KeyRange, Put, Txn, WatchRequest

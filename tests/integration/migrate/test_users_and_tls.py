@@ -6,10 +6,10 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.certificates import TestAuthority
-from tests.support.migration import EVERYTHING, Stages, fill, migrate
+from tests.support.access.certificates import TestAuthority
+from tests.support.etcd.migration import EVERYTHING, Stages, fill, migrate
 from tests.support.peers import peer
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.kit.errors import Invalid
 from decube.migration.migration import Migration

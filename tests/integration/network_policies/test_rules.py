@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.faulty_nft import FaultyNft
-from tests.support.pod_network import PORT, PodNetwork, ask, datagrams
+from tests.support.nodes.faulty_nft import FaultyNft
+from tests.support.nodes.pod_network import PORT, PodNetwork, ask, datagrams
 from tests.support.tools import require
 
 from decube.parts.orchestrator.agent.network.policy_table import (
@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.pod_network import Pod as PodPlace
-    from tests.support.switch import MachineNetwork
+    from tests.support.network.switch import MachineNetwork
+    from tests.support.nodes.pod_network import Pod as PodPlace
 
 PLACES = {"web": (1, 2), "friend": (1, 3), "far": (2, 2)}
 

@@ -6,10 +6,10 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.certificates import TestAuthority
-from tests.support.orchestrator import Orchestrator
+from tests.support.access.certificates import TestAuthority
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.orchestrator.webhook_server import WebhookServer, patch
 from tests.support.waiting import wait_until
-from tests.support.webhook_server import WebhookServer, patch
 from tools.ports import free_port
 
 if TYPE_CHECKING:

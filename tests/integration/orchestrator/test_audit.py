@@ -6,10 +6,10 @@ import json
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
-from tests.support.api_servers import ADMIN_TOKEN, RealApiServer
 from tests.support.cli import Cli
-from tests.support.kubernetes_requests import response_of
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.api_servers import ADMIN_TOKEN, RealApiServer
+from tests.support.orchestrator.kubernetes_requests import response_of
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

@@ -14,8 +14,8 @@ import httpx2
 import pytest
 import yaml
 from tests.support.cli import Cli
-from tests.support.loopback_only import LoopbackOnly
-from tests.support.orchestrator import Orchestrator
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 

@@ -10,10 +10,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.loopback_only import LoopbackOnly
-from tests.support.orchestrator import Orchestrator
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.peers import build_copier
-from tests.support.terminal import terminal
+from tests.support.processes.terminal import terminal
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import httpx2
 from prometheus_client.parser import text_string_to_metric_families
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "metrics.md"

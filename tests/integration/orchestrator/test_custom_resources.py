@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

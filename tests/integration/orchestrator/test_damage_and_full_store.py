@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import httpx2
 import pytest
 from tests.support.cli import Cli
-from tests.support.orchestrator import Orchestrator
-from tests.support.stores import remote
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.store.backends import remote
 from tests.support.tools import require
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess

@@ -6,7 +6,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.controllers import Cluster, cluster
+from tests.support.orchestrator.controllers import Cluster, cluster
 
 from decube.parts.orchestrator.model.kinds import DEPLOYMENTS, PODS, REPLICA_SETS, kind_of
 from decube.parts.orchestrator.model.pods import is_active, is_ready

@@ -8,10 +8,10 @@ from contextlib import asynccontextmanager, closing
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.loopback_only import LoopbackOnly
-from tests.support.orchestrator import Orchestrator
-from tests.support.resolvers import Resolver
-from tests.support.upstream_dns import upstream_dns
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.nodes.resolvers import Resolver
+from tests.support.nodes.upstream_dns import upstream_dns
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.client.kubernetes.client import KubernetesClient
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
-    from tests.support.upstream_dns import UpstreamDns
+    from tests.support.nodes.upstream_dns import UpstreamDns
 
 SERVICES = """
 apiVersion: v1

@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 from tests.unit.parts.orchestrator.apiserver.handlers.test_node_join import KEY, request_of
 
 if TYPE_CHECKING:

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.orchestrator import Orchestrator
-from tests.support.stores import remote
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.store.backends import remote
 
 from decube.kit.errors import Denied
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, WatchRequest

@@ -7,7 +7,7 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.client.kubernetes.client import KubernetesClient

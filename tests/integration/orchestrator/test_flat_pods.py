@@ -10,7 +10,7 @@ import pytest
 from tests.compatibility.test_data import RELEASED, WRITTEN
 from tests.compatibility.write_data import decube
 from tests.support.cli import Cli
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 from tools.servers import NodeProcess
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING, Any
 import grpc
 import pytest
 from tests.support.cli import Cli
-from tests.support.kubernetes_requests import response_of
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.kubernetes_requests import response_of
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 from decube.pb.decube import decube_pb2 as pb

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.controllers import Cluster, cluster
+from tests.support.orchestrator.controllers import Cluster, cluster
 
 from decube.parts.orchestrator.model.kinds import (
     DEPLOYMENTS,

@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,7 +6,7 @@ import stat
 from pathlib import Path
 
 from tests.support.cli import Cli, InnerCli
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 from tools.servers import NodeProcess
 
 

@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:

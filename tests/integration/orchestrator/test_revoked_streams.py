@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.kubernetes_requests import response_of
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.kubernetes_requests import response_of
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 if TYPE_CHECKING:

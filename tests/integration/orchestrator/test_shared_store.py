@@ -8,7 +8,7 @@ from contextlib import ExitStack
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import wait_until
 from tools.servers import EtcdProcess
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING
 
-from tests.support.loopback_only import LoopbackOnly
-from tests.support.orchestrator import Orchestrator
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,9 +9,9 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.certificates import TestAuthority
-from tests.support.loopback_only import LoopbackOnly
-from tests.support.secured_port import SecuredPort
+from tests.support.access.certificates import TestAuthority
+from tests.support.etcd.secured_port import SecuredPort
+from tests.support.network.loopback_only import LoopbackOnly
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

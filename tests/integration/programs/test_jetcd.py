@@ -10,7 +10,7 @@ from tests.support.peers import PEERS
 from tests.support.tools import require
 
 if TYPE_CHECKING:
-    from tests.support.secured_port import SecuredPort
+    from tests.support.etcd.secured_port import SecuredPort
 
 SOURCE = PEERS.parent / "jetcd"
 EXPECTED = """\

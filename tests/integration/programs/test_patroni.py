@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from tests.support.secured_port import SecuredPort
+    from tests.support.etcd.secured_port import SecuredPort
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 PREFIX: Final = "/service/demo/"

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from tests.support.http_server import responding, send
+from tests.support.network.http_server import responding, send
 from tests.support.node import ServerProcess
 from tests.support.tools import require
 from tests.support.waiting import wait_until
@@ -17,7 +17,7 @@ from tools.ports import free_port
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.secured_port import SecuredPort
+    from tests.support.etcd.secured_port import SecuredPort
 
 pytestmark = pytest.mark.slow
 

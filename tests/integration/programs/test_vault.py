@@ -14,7 +14,7 @@ from tools.ports import free_port
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.secured_port import SecuredPort
+    from tests.support.etcd.secured_port import SecuredPort
 
 pytestmark = pytest.mark.slow
 CONFIGURATION = """

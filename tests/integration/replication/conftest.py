@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.replicas import Replicas
+from tests.support.replication.replicas import Replicas
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

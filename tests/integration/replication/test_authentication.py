@@ -6,15 +6,15 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.authentication import authenticating
-from tests.support.stores import remote
+from tests.support.access.authentication import authenticating
+from tests.support.store.backends import remote
 from tests.support.waiting import wait_until_refused
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.kit.errors import Unauthenticated, Unavailable
 
 if TYPE_CHECKING:
-    from tests.support.replicas import Replicas
+    from tests.support.replication.replicas import Replicas
 
 ADA = TokenSpec(user="ada")
 

@@ -7,11 +7,11 @@ import random  # noqa: TID251 - of a recorded seed
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.acknowledged_load import AcknowledgedLoad, Ledger, read_all
-from tests.support.replicas import wait_until
+from tests.support.replication.replicas import wait_until
+from tests.support.store.acknowledged_load import AcknowledgedLoad, Ledger, read_all
 
 if TYPE_CHECKING:
-    from tests.support.replicas import Replicas
+    from tests.support.replication.replicas import Replicas
 
 WRITES_A_ROUND = 60
 

@@ -9,14 +9,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.cli import Cli
-from tests.support.replicas import wait_until
+from tests.support.replication.replicas import wait_until
 
 from decube.kit.errors import Compacted
 from decube.store.remote import RemoteOptions, RemoteStore
 from decube.store.types import KeyRange, Revision, WatchRequest
 
 if TYPE_CHECKING:
-    from tests.support.replicas import Replicas
+    from tests.support.replication.replicas import Replicas
 
 REVISION_JUMP = 1_000_000_000
 

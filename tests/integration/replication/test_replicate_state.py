@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 import grpc
 import pytest
-from tests.support.replicas import TOKEN, wait_until
+from tests.support.replication.replicas import TOKEN, wait_until
 
 from decube.pb.decube import decube_pb2 as pb
 from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 
 if TYPE_CHECKING:
-    from tests.support.replicas import Replica, Replicas
+    from tests.support.replication.replicas import Replica, Replicas
 
 BEARER = (("authorization", f"Bearer {TOKEN}"),)
 

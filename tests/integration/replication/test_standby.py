@@ -13,7 +13,7 @@ import pytest
 from google.rpc import error_details_pb2
 from grpc_status import rpc_status
 from tests.support.cli import Cli
-from tests.support.replicas import Replica, wait_until
+from tests.support.replication.replicas import Replica, wait_until
 from tools.ports import free_port
 
 from decube.pb.decube import decube_pb2
@@ -24,7 +24,7 @@ from decube.pb.etcd.rpc_pb2_grpc import LeaseStub, MaintenanceStub
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.replicas import Replicas
+    from tests.support.replication.replicas import Replicas
 
 PODS = "/api/v1/pods"
 

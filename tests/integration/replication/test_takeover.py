@@ -10,7 +10,7 @@ import grpc
 import httpx2
 import pytest
 from tests.support.cli import Cli
-from tests.support.replicas import Replica, wait_until
+from tests.support.replication.replicas import Replica, wait_until
 from tools.ports import free_port
 
 from decube.pb.decube import decube_pb2 as pb

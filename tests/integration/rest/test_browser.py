@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from playwright.async_api import async_playwright
-from tests.support.prefix_proxy import prefix_proxy
+from tests.support.network.prefix_proxy import prefix_proxy
 from tests.support.tools import require
 
 if TYPE_CHECKING:

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.integration.rest.test_pods import PODS, create
 from tests.support.api import ANY_PORT, WAIT_S_MAX, rest_api, rest_server
-from tests.support.http1 import connected
+from tests.support.network.http1 import connected
 
 from decube.serving.rest.dependencies import RestOptions
 

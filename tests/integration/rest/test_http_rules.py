@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING
 
 from tests.integration.rest.test_pods import PODS, create
-from tests.support.http1 import connected
+from tests.support.network.http1 import connected
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.stores import take_events
+from tests.support.store.backends import take_events
 
 from decube.store.types import KeyRange, Revision, WatchRequest
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.api import ANY_PORT, WAIT_S_MAX, rest_api
-from tests.support.snapshots import noise
+from tests.support.store.snapshots import noise
 
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
 from decube.parts.snapshots.tar_archive import packed_bytes

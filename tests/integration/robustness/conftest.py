@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.robustness import Trials
+from tests.support.etcd.robustness import Trials
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -8,12 +8,12 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.robustness import Plan, faulty_target
+from tests.support.etcd.robustness import Plan, faulty_target
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.robustness import Target, Trials
+    from tests.support.etcd.robustness import Target, Trials
 
 NOT_LINEARIZABLE = ("illegal",)
 # The lost event is between two others of a watch, or it is the first one. In the second case only

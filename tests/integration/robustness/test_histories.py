@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.effort import EFFORT
-from tests.support.robustness import (
+from tests.support.etcd.robustness import (
     Plan,
     Totals,
     decube_target,
@@ -20,13 +20,13 @@ from tests.support.robustness import (
     etcd_target,
     faulty_target,
 )
-from tests.support.tikv_port import tikv_target
+from tests.support.store.tikv_port import tikv_target
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from tests.support.robustness import Target, Trials
+    from tests.support.etcd.robustness import Target, Trials
 
 MIXES = ("etcd", "kubernetes", "etcd-put", "kubernetes-create", "etcd-delete")
 PROCESS_AND_NETWORK = (

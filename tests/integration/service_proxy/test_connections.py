@@ -7,9 +7,9 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.faulty_nft import FaultyNft
-from tests.support.pod_network import Pod, PodNetwork, ask, datagrams
-from tests.support.services import ADDRESS, changes, endpoint, node, service, slice_of
+from tests.support.nodes.faulty_nft import FaultyNft
+from tests.support.nodes.pod_network import Pod, PodNetwork, ask, datagrams
+from tests.support.orchestrator.services import ADDRESS, changes, endpoint, node, service, slice_of
 from tests.support.tools import require
 
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.switch import MachineNetwork
+    from tests.support.network.switch import MachineNetwork
 
     Object = dict[str, Any]
 

@@ -7,9 +7,9 @@ import json
 from contextlib import suppress
 from typing import TYPE_CHECKING
 
-from tests.support.loopback_only import LoopbackOnly
-from tests.support.orchestrator import Orchestrator
-from tests.support.services import endpoint, node, service, slice_of
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.orchestrator.services import endpoint, node, service, slice_of
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.client.kubernetes.client import KubernetesClient

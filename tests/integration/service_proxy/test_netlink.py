@@ -8,8 +8,8 @@ import subprocess
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.loopback_only import LoopbackOnly
-from tests.support.services import changes, endpoint, node, service, slice_of
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.orchestrator.services import changes, endpoint, node, service, slice_of
 from tests.support.tools import require
 
 from decube.kit.errors import Unavailable

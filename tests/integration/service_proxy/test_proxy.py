@@ -7,9 +7,9 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.orchestrator import Orchestrator
-from tests.support.pod_network import PodNetwork, ask
-from tests.support.services import ADDRESS, endpoint, node, service, slice_of
+from tests.support.nodes.pod_network import PodNetwork, ask
+from tests.support.orchestrator.server import Orchestrator
+from tests.support.orchestrator.services import ADDRESS, endpoint, node, service, slice_of
 from tests.support.tools import require
 from tests.support.waiting import WAIT_S_MAX
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.pod_network import Pod
+    from tests.support.nodes.pod_network import Pod
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
 

@@ -6,14 +6,14 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.pod_network import PodNetwork, ask, datagrams
-from tests.support.services import ADDRESS, changes, endpoint, service, slice_of
+from tests.support.nodes.pod_network import PodNetwork, ask, datagrams
+from tests.support.orchestrator.services import ADDRESS, changes, endpoint, service, slice_of
 
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredState
 from decube.parts.orchestrator.service_proxy.userspace import UserspaceProxier
 
 if TYPE_CHECKING:
-    from tests.support.pod_network import Pod
+    from tests.support.nodes.pod_network import Pod
 
 PORTS = [{"name": "a", "port": 80}, {"name": "b", "port": 53, "protocol": "UDP"}]
 

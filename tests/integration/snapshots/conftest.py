@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.s3 import S3Server, s3_server
+from tests.support.clouds.s3 import S3Server, s3_server
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

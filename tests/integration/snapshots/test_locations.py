@@ -7,7 +7,7 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.snapshots import gathered, noise, stream
+from tests.support.store.snapshots import gathered, noise, stream
 
 from decube.kit.errors import Corrupt, NotFound
 from decube.parts.snapshots.locations import open_location

@@ -13,9 +13,9 @@ import httpx2
 import pyrage
 import pytest
 from tests.support.cli import Cli
+from tests.support.clouds.s3 import BUCKET
 from tests.support.node import READY_SECONDS_MAX, NodeProcess
-from tests.support.s3 import BUCKET
-from tests.support.stores import remote
+from tests.support.store.backends import remote
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Compacted
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from tests.support.s3 import S3Server
+    from tests.support.clouds.s3 import S3Server
 
     from decube.store.protocol import Store
 

@@ -6,9 +6,9 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.s3 import BUCKET
-from tests.support.snapshots import noise, stream
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.clouds.s3 import BUCKET
+from tests.support.network.tcp_proxy import TcpProxy
+from tests.support.store.snapshots import noise, stream
 
 from decube.archives.location import bucket
 from decube.kit.errors import Invalid, NotFound, Unauthenticated, Unavailable
@@ -17,7 +17,7 @@ from decube.parts.snapshots.locations import open_location
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
 
-    from tests.support.s3 import S3Server
+    from tests.support.clouds.s3 import S3Server
 
     from decube.archives.location.protocol import Location
 

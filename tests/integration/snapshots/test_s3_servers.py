@@ -12,10 +12,10 @@ from typing import TYPE_CHECKING
 import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
-from tests.support.s3 import BUCKET
-from tests.support.s3_faults import S3Faults, answer, error
-from tests.support.snapshots import noise, stored, stream
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.clouds.s3 import BUCKET
+from tests.support.clouds.s3_faults import S3Faults, answer, error
+from tests.support.network.tcp_proxy import TcpProxy
+from tests.support.store.snapshots import noise, stored, stream
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.archives.chunks import ChunkForm
@@ -35,8 +35,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from tests.support.s3 import S3Server
-    from tests.support.s3_faults import S3Request
+    from tests.support.clouds.s3 import S3Server
+    from tests.support.clouds.s3_faults import S3Request
 
     from decube.archives.location.protocol import Location
 

@@ -9,7 +9,7 @@ import httpx2
 import pytest
 from tests.support.cli import Cli
 from tests.support.node import READY_SECONDS_MAX, NodeProcess
-from tests.support.stores import remote
+from tests.support.store.backends import remote
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.store.types import Put, Txn

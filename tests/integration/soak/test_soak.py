@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING
 import grpc
 import httpx2
 import pytest
-from tests.support.growth import Resources, Series, resources
-from tests.support.mixed_load import PREFIX, PREFIX_END, MixedLoad
+from tests.support.processes.growth import Resources, Series, resources
+from tests.support.store.mixed_load import PREFIX, PREFIX_END, MixedLoad
 
 from decube.pb.etcd import rpc_pb2, rpc_pb2_grpc
 

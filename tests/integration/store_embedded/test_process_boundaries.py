@@ -9,7 +9,7 @@ import sys
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import Scene, embedded, take_events
+from tests.support.store.backends import Scene, embedded, take_events
 
 from decube.kit.errors import Closed, Denied, Exhausted, Invalid, Unavailable
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore, EtcdListenerOptions

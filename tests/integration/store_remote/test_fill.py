@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import embedded, remote
+from tests.support.store.backends import embedded, remote
 
 from decube.kit.errors import Conflict, Corrupt, TooLarge, Unavailable
 from decube.store.remote.fill import PROGRESS_KEY, Filling, check_sizes

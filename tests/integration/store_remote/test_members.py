@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.node import EtcdProcess
 from tests.support.peers import peer
-from tests.support.stores import Scene, remote, take_events
+from tests.support.store.backends import Scene, remote, take_events
 from tests.support.waiting import wait_until
 
 from decube.kit.errors import Unavailable

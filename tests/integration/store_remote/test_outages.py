@@ -7,9 +7,9 @@ from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 import pytest
+from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import EtcdProcess, NodeProcess
-from tests.support.stores import Scene, embedded, remote, serving, take_events
-from tests.support.tcp_proxy import TcpProxy
+from tests.support.store.backends import Scene, embedded, remote, serving, take_events
 from tests.support.waiting import WAIT_S_MAX
 from tools.ports import free_port
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.node import EtcdProcess
 from tests.support.peers import ETCD_VERSIONS
-from tests.support.stores import Scene
+from tests.support.store.backends import Scene
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.store.remote import RemoteOptions, RemoteStore

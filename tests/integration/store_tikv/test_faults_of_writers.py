@@ -12,10 +12,10 @@ from random import Random  # noqa: TID251 - seeded
 from typing import TYPE_CHECKING, Final
 
 import pytest
-from tests.support.checked_load import PREFIX, CheckedLoad, keys_at
 from tests.support.effort import EFFORT
-from tests.support.stores import remote
-from tests.support.tikv_servers import TikvServers
+from tests.support.etcd_clusters.checked_load import PREFIX, CheckedLoad, keys_at
+from tests.support.store.backends import remote
+from tests.support.store.tikv_servers import TikvServers
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.store.types import KeyRange, Revision, WatchRequest

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import asyncio
 
-from tests.support.stores import on_tikv, remote
-from tests.support.tikv import TikvStandIn
+from tests.support.store.backends import on_tikv, remote
+from tests.support.store.tikv import TikvStandIn
 
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Revision, Txn, WatchRequest
 

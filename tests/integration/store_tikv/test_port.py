@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.stores import on_tikv, remote
+from tests.support.store.backends import on_tikv, remote
 
 from decube.kit.errors import Denied, NotFound
 from decube.model.server_secrets import KUBERNETES_SECRET_KEY, SECRET_KEY

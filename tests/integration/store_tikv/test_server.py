@@ -7,11 +7,11 @@ import socket
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.checked_load import RefusedError, call
 from tests.support.cli import InnerCli
-from tests.support.migration import contents, fill
-from tests.support.stores import embedded, remote, serving
-from tests.support.tikv import TikvNode, TikvStandIn
+from tests.support.etcd.migration import contents, fill
+from tests.support.etcd_clusters.checked_load import RefusedError, call
+from tests.support.store.backends import embedded, remote, serving
+from tests.support.store.tikv import TikvNode, TikvStandIn
 from tests.support.waiting import wait_until
 from tools.migration_command import Migrating
 

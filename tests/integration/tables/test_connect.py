@@ -6,9 +6,9 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.certificates import TestAuthority
+from tests.support.access.certificates import TestAuthority
+from tests.support.access.tls_node import TlsNode
 from tests.support.peers import peer
-from tests.support.tls_node import TlsNode
 
 from decube.db import AutoIncrement, Indexed, Table, connect
 from decube.kit.errors import Denied, Unavailable

@@ -11,9 +11,9 @@ from typing import TYPE_CHECKING, Literal
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
-from tests.support.certificates import Pair, TestAuthority, replace_pair, self_signed
+from tests.support.access.certificates import Pair, TestAuthority, replace_pair, self_signed
 from tests.support.peers import etcdctl_of
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Invalid

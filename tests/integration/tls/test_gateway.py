@@ -6,8 +6,8 @@ import json
 import subprocess
 from typing import TYPE_CHECKING
 
-from tests.support.certificates import TestAuthority
-from tests.support.tls_node import TlsNode
+from tests.support.access.certificates import TestAuthority
+from tests.support.access.tls_node import TlsNode
 
 if TYPE_CHECKING:
     from pathlib import Path

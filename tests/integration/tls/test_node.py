@@ -9,10 +9,10 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.certificates import Pair, TestAuthority, replace_pair
+from tests.support.access.certificates import Pair, TestAuthority, replace_pair
+from tests.support.access.tls_node import TlsNode
 from tests.support.cli import Cli
 from tests.support.peers import peer
-from tests.support.tls_node import TlsNode
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 if TYPE_CHECKING:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import subprocess
 from typing import TYPE_CHECKING
 
-from tests.support.certificates import Pair, TestAuthority
+from tests.support.access.certificates import Pair, TestAuthority
+from tests.support.access.tls_node import TlsNode
 from tests.support.peers import etcdctl_of
-from tests.support.tls_node import TlsNode
 from tools.ports import free_port
 
 if TYPE_CHECKING:

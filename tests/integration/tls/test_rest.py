@@ -17,10 +17,10 @@ from typing import TYPE_CHECKING
 import httpx2
 import pytest
 from tests.integration.rest.test_pods import PODS
+from tests.support.access.certificates import Pair, TestAuthority, listener_tls, replace_pair
 from tests.support.api import ANY_PORT, WAIT_S_MAX, rest_server
-from tests.support.certificates import Pair, TestAuthority, listener_tls, replace_pair
-from tests.support.http1 import Connection
-from tests.support.stores import embedded
+from tests.support.network.http1 import Connection
+from tests.support.store.backends import embedded
 
 from decube.serving.certificate import ServerCertificate
 from decube.serving.rest.dependencies import RestOptions

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.executor import ExecutorProcess
+from tests.support.jobs.executor_process import ExecutorProcess
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from tests.integration.tour.test_readme import matches, steps
 from tests.support.peers import etcd_of
-from tests.support.three_machines import free_peer_port
+from tests.support.replication.three_machines import free_peer_port
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 

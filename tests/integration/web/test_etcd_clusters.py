@@ -7,9 +7,9 @@ import urllib.request
 from typing import TYPE_CHECKING, Any
 
 from tests.support.browser import browser, visit
-from tests.support.managed_cluster import managed_cluster
+from tests.support.etcd_clusters.managed_cluster import managed_cluster
 from tests.support.node import NodeProcess
-from tests.support.three_machines import ClusteredServer, free_peer_port
+from tests.support.replication.three_machines import ClusteredServer, free_peer_port
 from tests.support.waiting import wait_until
 from tools.ports import free_port
 

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 import pytest
 import yaml
 from playwright.async_api import async_playwright
+from tests.support.access.oidc_provider import CLIENT, SECRET, oidc_provider
 from tests.support.cli import Cli
+from tests.support.network.prefix_proxy import prefix_proxy
 from tests.support.node import NodeProcess
-from tests.support.oidc_provider import CLIENT, SECRET, oidc_provider
-from tests.support.prefix_proxy import prefix_proxy
 from tests.support.tools import require
 
 from decube.kit.net.addresses import parse_address
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from playwright.async_api import Page
-    from tests.support.oidc_provider import OidcProvider
+    from tests.support.access.oidc_provider import OidcProvider
 
 pytestmark = pytest.mark.requires("chromium")
 

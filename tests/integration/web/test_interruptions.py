@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.browser import browser
 from tests.support.cli import Cli
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

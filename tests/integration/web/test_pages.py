@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.browser import accessibility_problems, browser, visit
 from tests.support.cli import Cli
-from tests.support.executor import ExecutorProcess
-from tests.support.orchestrator import Orchestrator
+from tests.support.jobs.executor_process import ExecutorProcess
+from tests.support.orchestrator.server import Orchestrator
 
 from decube.kit.clock import SystemClock
 

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 from tests.support.browser import browser, visit
-from tests.support.replicas import Replicas
+from tests.support.replication.replicas import Replicas
 
 if TYPE_CHECKING:
     from pathlib import Path

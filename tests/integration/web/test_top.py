@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING
 
 from tests.support.cli import Cli
-from tests.support.orchestrator import Orchestrator
+from tests.support.orchestrator.server import Orchestrator
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 from msgspec.structs import replace
-from tests.support.access import KINDS, Access, access_over, meta, subjects, user
+from tests.support.access.policies import KINDS, Access, access_over, meta, subjects, user
 from tests.support.effort import EFFORT
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.access.authorization.rules import Rule
 from decube.access.authorization.types import (

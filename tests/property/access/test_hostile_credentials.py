@@ -13,9 +13,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from joserfc import jws
 from joserfc.jwk import ECKey, KeySet
-from tests.support.authentication import authenticating
+from tests.support.access.authentication import authenticating
 from tests.support.effort import EFFORT
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.access.authentication.issuers.configuration import (
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
-    from tests.support.authentication import Server
+    from tests.support.access.authentication import Server
 
 URL = "https://issuer.example.com"
 KEY = ECKey.generate_key("P-256", {"kid": "one"})

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from hypothesis import example, given, seed
 from hypothesis import strategies as st
-from tests.support.etcd_backups import CA_HASH, PAGE_BYTES, database, e2d_file, sent
+from tests.support.etcd.backups import CA_HASH, PAGE_BYTES, database, e2d_file, sent
 
 from decube.kit.errors import Damaged, Denied, Unimplemented
 from decube.parts.etcd_clusters.backups.e2d import decode_e2d_snapshot

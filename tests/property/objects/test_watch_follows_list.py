@@ -9,7 +9,7 @@ import msgspec
 from hypothesis import Phase, given, settings
 from hypothesis import strategies as st
 from tests.support.effort import EFFORT
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import ManualClock

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, TypeVar
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
 from decube.access.freshness import Freshness

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.bearer_tokens.types import TOKENS, TokenSpec

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import embedded, remote, serving
+from tests.support.store.backends import embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.server_secrets import ServerSecrets, has_key, wait_for_secret

@@ -8,7 +8,7 @@ import stat
 from pathlib import Path
 
 import pytest
-from tests.support.snapshots import stream
+from tests.support.store.snapshots import stream
 
 from decube.archives.location.directory import DirectoryLocation, failure
 from decube.kit.errors import Unavailable

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.snapshots import gathered, stream
+from tests.support.store.snapshots import gathered, stream
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.read_ahead import PIECES_AHEAD, read_ahead

@@ -9,7 +9,7 @@ import threading
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.s3_faults import S3Faults, answer
+from tests.support.clouds.s3_faults import S3Faults, answer
 
 from decube.archives.location import s3_requests
 from decube.archives.location.opening import open_location
@@ -18,7 +18,7 @@ from decube.kit.errors import Unavailable
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.support.s3_faults import S3Request
+    from tests.support.clouds.s3_faults import S3Request
 
     from decube.archives.location.protocol import Location
 

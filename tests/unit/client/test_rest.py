@@ -8,7 +8,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.http_server import responding
+from tests.support.network.http_server import responding
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.client.rest import RestClient

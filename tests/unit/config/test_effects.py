@@ -24,7 +24,10 @@ REMOTE_TLS = (
 )
 REMOTE_USER = "integration/store_remote/test_users.py::test_a_server_uses_the_user_of_its_settings"
 LIMITS_OF_REST = f"{SETTINGS}::test_bodies_connections_and_slow_clients_of_rest_have_limits"
-KEPT_FILES = "unit/daemon/backends/test_store_options.py::test_checkpoints_and_log_retention_follow_the_settings"
+KEPT_FILES = (
+    "unit/daemon/backends/test_store_options.py::"
+    "test_checkpoints_and_log_retention_follow_the_settings"
+)
 LOG_FILE = "integration/daemon/test_log_file.py::test_a_moved_log_file_is_created_again"
 PEER_ATTEMPTS = (
     "integration/daemon/test_replication_settings.py::"
@@ -186,11 +189,11 @@ KEY_TESTS = {
 
 # Sections with many keys, and their tests: one of them mentions the key.
 SECTION_TESTS = {
-    "node.peer_addresses": ("unit/config/test_replication.py", "support/replicas.py"),
+    "node.peer_addresses": ("unit/config/test_replication.py", "support/replication/replicas.py"),
     "replication.": (
         "unit/config/test_replication.py",
         "integration/replication",
-        "support/replicas.py",
+        "support/replication/replicas.py",
     ),
     "security.": ("unit/config/test_listener_tls.py", "integration/tls"),
     "snapshot.": (

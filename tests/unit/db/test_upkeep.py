@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, TypeVar
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
 from decube.db.locks import Lock, locked

@@ -11,7 +11,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import Scene, embedded, remote, serving
+from tests.support.store.backends import Scene, embedded, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.election.election import ELECTION_KEY, Candidate, Election

@@ -7,7 +7,7 @@ import random  # noqa: TID251 - a seeded script of faults
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import Scene, embedded, take_events
+from tests.support.store.backends import Scene, embedded, take_events
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.election.election import ELECTION_KEY, Candidate

@@ -8,8 +8,8 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.keyring import keyring_of
-from tests.support.stores import embedded
+from tests.support.access.keyring import keyring_of
+from tests.support.store.backends import embedded
 
 from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, SecretMissing, key_id

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from prometheus_client import CollectorRegistry
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds

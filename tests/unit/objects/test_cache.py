@@ -8,7 +8,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import embedded, serving
+from tests.support.store.backends import embedded, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Compacted, Corrupt, Exhausted, Internal

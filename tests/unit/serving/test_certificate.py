@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.certificates import Pair, TestAuthority, listener_tls, replace_pair
+from tests.support.access.certificates import Pair, TestAuthority, listener_tls, replace_pair
 
 from decube.kit.errors import Invalid
 from decube.serving.certificate import ServerCertificate

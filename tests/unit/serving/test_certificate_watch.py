@@ -11,7 +11,7 @@ import pytest
 from cryptography.hazmat.primitives.asymmetric import ed25519
 from prometheus_client import CollectorRegistry
 from structlog.testing import capture_logs
-from tests.support.certificates import (
+from tests.support.access.certificates import (
     Pair,
     TestAuthority,
     listener_tls,

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import Scene, embedded, take_events
+from tests.support.store.backends import Scene, embedded, take_events
 
 from decube.kit.errors import Closed, NotLeader, Unavailable
 from decube.store.delegating import DelegatingStore

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 from prometheus_client import CollectorRegistry
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Closed, Compacted, NotFound

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import Scene, embedded
+from tests.support.store.backends import Scene, embedded
 
 from decube.kit.errors import AlreadyExists, Corrupt, Invalid, Unavailable
 from decube.store.embedded import EmbeddedOptions, ReplayLog, restore_offline

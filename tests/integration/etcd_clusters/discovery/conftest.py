@@ -6,11 +6,11 @@ import contextlib
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.digitalocean import DigitalOcean, digitalocean
-from tests.support.dns import DnsServer, dns_server
-from tests.support.ec2 import Ec2
-from tests.support.loopback_only import LoopbackOnly
-from tests.support.s3 import aws_server
+from tests.support.clouds.digitalocean import DigitalOcean, digitalocean
+from tests.support.clouds.ec2 import Ec2
+from tests.support.clouds.s3 import aws_server
+from tests.support.network.dns import DnsServer, dns_server
+from tests.support.network.loopback_only import LoopbackOnly
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -4,8 +4,8 @@ from typing import TYPE_CHECKING
 from urllib.parse import parse_qs
 
 import pytest
-from tests.support.ec2 import metadata_of
-from tests.support.http_server import responding, send
+from tests.support.clouds.ec2 import metadata_of
+from tests.support.network.http_server import responding, send
 
 from decube.kit.errors import Invalid, Unavailable
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from http.server import BaseHTTPRequestHandler
 
-    from tests.support.ec2 import Ec2
+    from tests.support.clouds.ec2 import Ec2
 
 TAGS = DiscoverySettings(type="aws/tags", matches={"Name": "etcd"})
 

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
-from tests.support.digitalocean import TOKEN
-from tests.support.ec2 import metadata_of
+from tests.support.clouds.digitalocean import TOKEN
+from tests.support.clouds.ec2 import metadata_of
 
 from decube.kit.errors import Unavailable
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.digitalocean import DigitalOcean
-    from tests.support.dns import DnsServer
-    from tests.support.ec2 import Ec2, Metadata
+    from tests.support.clouds.digitalocean import DigitalOcean
+    from tests.support.clouds.ec2 import Ec2, Metadata
+    from tests.support.network.dns import DnsServer
 
     from decube.parts.etcd_clusters.discovery.discovery import Discovery
 

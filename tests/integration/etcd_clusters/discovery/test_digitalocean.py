@@ -5,8 +5,8 @@ import threading
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.digitalocean import TOKEN
-from tests.support.http_server import responding
+from tests.support.clouds.digitalocean import TOKEN
+from tests.support.network.http_server import responding
 
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Invalid, Unavailable
@@ -17,7 +17,7 @@ from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
 
-    from tests.support.digitalocean import DigitalOcean
+    from tests.support.clouds.digitalocean import DigitalOcean
 
     from decube.parts.etcd_clusters.discovery.discovery import Discovery
 

@@ -9,7 +9,7 @@ from decube.parts.etcd_clusters.discovery.discovery import open_discovery
 from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 
 if TYPE_CHECKING:
-    from tests.support.dns import DnsServer
+    from tests.support.network.dns import DnsServer
 
 SERVICE = "_etcd-server._tcp.example.com"
 

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import yaml
-from tests.support.digitalocean import TOKEN
-from tests.support.ec2 import metadata_of
+from tests.support.clouds.digitalocean import TOKEN
+from tests.support.clouds.ec2 import metadata_of
 
 from decube.parts.etcd_clusters.discovery.discovery import open_discovery
 from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
@@ -15,8 +15,8 @@ from decube.parts.etcd_clusters.discovery.settings import DiscoverySettings
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from tests.support.digitalocean import DigitalOcean
-    from tests.support.ec2 import Ec2
+    from tests.support.clouds.digitalocean import DigitalOcean
+    from tests.support.clouds.ec2 import Ec2
 
 PEERS = """
 requiredClusterSize: 3

@@ -10,7 +10,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from cryptography import x509
-from tests.support.managed_cluster import ManagedCluster, ManagedMachine, managed_cluster
+from tests.support.etcd_clusters.managed_cluster import (
+    ManagedCluster,
+    ManagedMachine,
+    managed_cluster,
+)
 from tests.support.waiting import wait_until
 
 from decube.parts.etcd_clusters.pki.certificates import (

@@ -7,7 +7,11 @@ import shutil
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.managed_cluster import ManagedCluster, ManagedMachine, managed_cluster
+from tests.support.etcd_clusters.managed_cluster import (
+    ManagedCluster,
+    ManagedMachine,
+    managed_cluster,
+)
 from tests.support.peers import etcd_of
 from tests.support.waiting import wait_until
 

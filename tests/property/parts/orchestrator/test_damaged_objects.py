@@ -13,13 +13,13 @@ from typing import TYPE_CHECKING, Any
 import msgspec
 import pytest
 from structlog.testing import capture_logs
-from tests.support.api_servers import Request
-from tests.support.control_plane import ControlPlane, new_control_plane
-from tests.support.controllers import planning_controllers, snapshot_of
 from tests.support.effort import EFFORT
-from tests.support.registries import registry_with_admission
-from tests.support.sample_objects import contents, kind_named, sample
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import Request
+from tests.support.orchestrator.control_plane import ControlPlane, new_control_plane
+from tests.support.orchestrator.controllers import planning_controllers, snapshot_of
+from tests.support.orchestrator.registries import registry_with_admission
+from tests.support.orchestrator.sample_objects import contents, kind_named, sample
+from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import built_in_kinds

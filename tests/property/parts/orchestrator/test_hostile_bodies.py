@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import pytest
 import pytest_asyncio
-from tests.support.api_servers import OwnApi
 from tests.support.cost import calls_on_loop, cpu_ratio, peak_bytes
 from tests.support.effort import EFFORT
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import OwnApi
+from tests.support.store.backends import embedded
 
 from decube.kit.documents.manifests import to_yaml
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from structlog.testing import capture_logs
-from tests.support.access import action, user
+from tests.support.access.policies import action, user
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.access.audit.entries import AuditEntry

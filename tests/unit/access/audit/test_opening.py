@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from prometheus_client import CollectorRegistry
-from tests.support.access import action, user
+from tests.support.access.policies import action, user
 from tests.support.waiting import wait_until
 
 from decube.access.audit.entries import AuditEntry

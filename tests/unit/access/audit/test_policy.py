@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access import action, user
+from tests.support.access.policies import action, user
 
 from decube.access.audit.policy import Level, default_policy, read_policy
 from decube.access.permissions import PUBLIC, Attributes

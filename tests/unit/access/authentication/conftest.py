@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.authentication import Server, authenticating
-from tests.support.stores import embedded
+from tests.support.access.authentication import Server, authenticating
+from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

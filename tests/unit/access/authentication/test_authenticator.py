@@ -8,9 +8,9 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from prometheus_client import CollectorRegistry
-from tests.support.authentication import authenticating
-from tests.support.certificates import TestAuthority
-from tests.support.stores import embedded
+from tests.support.access.authentication import authenticating
+from tests.support.access.certificates import TestAuthority
+from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.access.authentication.failures import FAILURES_MAX
@@ -22,7 +22,7 @@ from decube.store.metered import MeteredStore
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.authentication import Server
+    from tests.support.access.authentication import Server
 
 WRONG = "decube_000000000000_wrong"
 

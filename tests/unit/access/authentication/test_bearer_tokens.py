@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import msgspec
 import pytest
-from tests.support.authentication import Server, authenticating
-from tests.support.stores import embedded
+from tests.support.access.authentication import Server, authenticating
+from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.types import TOKENS, Token, TokenSpec
 from decube.access.authentication.revocation import end_all_tokens

@@ -17,7 +17,7 @@ from decube.access.users import ADMINISTRATORS, AUTHENTICATED
 from decube.kit.errors import Unauthenticated
 
 if TYPE_CHECKING:
-    from tests.support.authentication import Server
+    from tests.support.access.authentication import Server
 
 BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 KEY = ec.generate_private_key(ec.SECP256R1())

@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
-from tests.support.authentication import Server, authenticating
-from tests.support.stores import embedded
+from tests.support.access.authentication import Server, authenticating
+from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.access.authentication.jwt import read_jwt

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.certificates import TestAuthority
+from tests.support.access.certificates import TestAuthority
 
 from decube.access.authentication.issuers.configuration import read_configuration
 from decube.kit.errors import Invalid

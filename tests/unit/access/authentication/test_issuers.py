@@ -12,9 +12,9 @@ from typing import TYPE_CHECKING
 import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey, KeySet, RSAKey
-from tests.support.authentication import authenticating
-from tests.support.oidc_issuer import DISCOVERY, KEYS, oidc_issuer
-from tests.support.stores import embedded
+from tests.support.access.authentication import authenticating
+from tests.support.access.oidc_issuer import DISCOVERY, KEYS, oidc_issuer
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.access.authentication.issuers import keys
@@ -37,8 +37,8 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Iterator
     from pathlib import Path
 
-    from tests.support.authentication import Server
-    from tests.support.oidc_issuer import OidcIssuer
+    from tests.support.access.authentication import Server
+    from tests.support.access.oidc_issuer import OidcIssuer
 
 # 1024 bits.
 SHORT_RSA_KEY = {"kty": "RSA", "e": "AQAB", "n": "w" + "A" * 169 + "Q"}

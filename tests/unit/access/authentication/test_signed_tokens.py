@@ -8,8 +8,8 @@ import json
 import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey
-from tests.support.authentication import Server, authenticating
-from tests.support.stores import embedded
+from tests.support.access.authentication import Server, authenticating
+from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until_asleep
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens

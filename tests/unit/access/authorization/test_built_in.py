@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 from msgspec.structs import replace
 from structlog.testing import capture_logs
-from tests.support.access import Access, access_over, action, bind, meta, rule, user
-from tests.support.stores import embedded
+from tests.support.access.policies import Access, access_over, action, bind, meta, rule, user
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.authorization.built_in_roles import AUTO_UPDATE

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access import Access, access_over, bind, meta, rule, user
-from tests.support.stores import embedded
+from tests.support.access.policies import Access, access_over, bind, meta, rule, user
+from tests.support.store.backends import embedded
 
 from decube.access.authorization.rules import EVERYTHING, Rule
 from decube.access.authorization.types import GROUP, AggregationRule, ClusterRole, Role

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access import Access, access_over, action, bind, user
-from tests.support.stores import embedded
+from tests.support.access.policies import Access, access_over, action, bind, user
+from tests.support.store.backends import embedded
 
 from decube.access.authorization.grants import Grants
 from decube.access.authorization.types import Subject

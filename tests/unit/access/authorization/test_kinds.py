@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
-from tests.support.access import Access, access_over, bind, meta, rule, subjects
-from tests.support.stores import embedded
+from tests.support.access.policies import Access, access_over, bind, meta, rule, subjects
+from tests.support.store.backends import embedded
 
 from decube.access.authorization.kinds import (
     CLUSTER_ROLE_BINDINGS,

@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.http_server import responding, send
+from tests.support.network.http_server import responding, send
 
 from decube.cli.leases.hold import Wanted, acquire
 from decube.client.rest import RestClient

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
-from tests.support.http_server import responding
+from tests.support.network.http_server import responding
 
 from decube.cli.pods.watch import Following
 from decube.client.rest import RestClient

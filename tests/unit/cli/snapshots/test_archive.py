@@ -5,7 +5,7 @@ from __future__ import annotations
 import threading
 from typing import TYPE_CHECKING
 
-from tests.support.http_server import responding, send
+from tests.support.network.http_server import responding, send
 
 from decube.cli.options import Node
 from decube.cli.snapshots.archive import download

@@ -6,7 +6,7 @@ import json
 import threading
 from typing import TYPE_CHECKING
 
-from tests.support.http_server import responding, send
+from tests.support.network.http_server import responding, send
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.cli.options import Node

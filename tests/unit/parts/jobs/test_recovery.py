@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 import pytest
-from tests.support.jobs import FakeExecutor, dispatching
-from tests.support.queued_runs import queue
-from tests.support.stores import embedded
+from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.queued_runs import queue
+from tests.support.store.backends import embedded
 
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
 from decube.kit.clock import SystemClock

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from prometheus_client import CollectorRegistry
 from structlog.testing import capture_logs
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until_asleep
 
 from decube.kit.clock import ManualClock

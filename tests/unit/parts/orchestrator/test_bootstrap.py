@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from tests.support.registries import ADMISSION_API_VERSION, registry_with_admission
-from tests.support.stores import embedded
+from tests.support.orchestrator.registries import ADMISSION_API_VERSION, registry_with_admission
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds

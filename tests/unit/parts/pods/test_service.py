@@ -4,7 +4,7 @@ import json
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.access.guard import Open
 from decube.access.users import OWNER

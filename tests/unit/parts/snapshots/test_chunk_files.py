@@ -8,8 +8,8 @@ import hashlib
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.snapshots import CHUNK_BYTES, KIB, noise, service_with_small_chunks
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
+from tests.support.store.snapshots import CHUNK_BYTES, KIB, noise, service_with_small_chunks
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.directory import DirectoryLocation

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.snapshots import SNAPSHOT_ID
+from tests.support.store.snapshots import SNAPSHOT_ID
 
 from decube.kit.errors import Invalid
 from decube.parts.snapshots.locations import SnapshotUrl, open_location, parse_snapshot_url

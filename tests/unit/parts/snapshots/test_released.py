@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions

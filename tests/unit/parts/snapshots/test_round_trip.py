@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import msgspec
 import pyrage
 import pytest
-from tests.support.snapshots import KIB, SNAPSHOT_ID, gathered, noise, stored, stream
+from tests.support.store.snapshots import KIB, SNAPSHOT_ID, gathered, noise, stored, stream
 
 from decube.archives.chunks import ChunkForm
 from decube.archives.encryption import DecryptionKeys, Recipients

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import msgspec
 import pytest
 from prometheus_client import CollectorRegistry
-from tests.support.snapshots import stream
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
+from tests.support.store.snapshots import stream
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.directory import DirectoryLocation

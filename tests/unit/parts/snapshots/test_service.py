@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from structlog.testing import capture_logs
-from tests.support.snapshots import KIB, noise, service_with_small_chunks
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
+from tests.support.store.snapshots import KIB, noise, service_with_small_chunks
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.archives.location.directory import DirectoryLocation

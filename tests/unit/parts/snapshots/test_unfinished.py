@@ -8,8 +8,8 @@ from datetime import timedelta
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.snapshots import SNAPSHOT_ID, noise, service_with_small_chunks, stream
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
+from tests.support.store.snapshots import SNAPSHOT_ID, noise, service_with_small_chunks, stream
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.archives.unfinished import UnfinishedChunks

@@ -9,9 +9,9 @@ from urllib.parse import parse_qs, urlsplit
 
 import httpx
 import pytest
-from tests.support.authentication import authenticating
-from tests.support.oidc_provider import CLIENT, SECRET, OidcProvider, oidc_provider
-from tests.support.stores import embedded
+from tests.support.access.authentication import authenticating
+from tests.support.access.oidc_provider import CLIENT, SECRET, OidcProvider, oidc_provider
+from tests.support.store.backends import embedded
 
 from decube.access.authentication.issuers.configuration import (
     AuthenticationConfiguration,

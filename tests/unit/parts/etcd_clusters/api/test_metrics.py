@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 from prometheus_client.parser import text_string_to_metric_families
-from tests.support.cluster_metrics import cluster_page
+from tests.support.etcd_clusters.metrics import cluster_page
 
 PAGE = Path(__file__).resolve().parents[5] / "docs" / "metrics.md"
 

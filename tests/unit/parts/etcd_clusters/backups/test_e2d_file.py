@@ -6,7 +6,7 @@ import gzip
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.etcd_backups import CA_HASH, backups_in, create, database, e2d_file, sent
+from tests.support.etcd.backups import CA_HASH, backups_in, create, database, e2d_file, sent
 
 from decube.kit.errors import Damaged, Denied, Unavailable
 

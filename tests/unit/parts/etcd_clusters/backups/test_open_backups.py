@@ -7,7 +7,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.etcd_backups import backups_in
+from tests.support.etcd.backups import backups_in
 
 from decube.kit.errors import Invalid
 

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 import pyrage
 import pytest
-from tests.support.etcd_backups import CA_HASH, CLUSTER_ID, backups_in, create, database, sent
-from tests.support.snapshots import stream
+from tests.support.etcd.backups import CA_HASH, CLUSTER_ID, backups_in, create, database, sent
+from tests.support.store.snapshots import stream
 
 from decube.archives.index import ManifestIndex
 from decube.archives.location.directory import DirectoryLocation

@@ -7,7 +7,7 @@ import threading
 from typing import TYPE_CHECKING
 
 import msgspec
-from tests.support.http_server import responding, send
+from tests.support.network.http_server import responding, send
 
 from decube.parts.etcd_clusters.etcd_api.gateway import Gateway, GatewayTarget
 

@@ -6,8 +6,8 @@ import shutil
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.keyring import keyring_of
-from tests.support.stores import embedded
+from tests.support.access.keyring import keyring_of
+from tests.support.store.backends import embedded
 
 from decube.keyring.sources import SECRET_FILE
 from decube.keyring.values import values_in_store

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.certificates import TestAuthority
+from tests.support.access.certificates import TestAuthority
 
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.http.messages import encode_response_head, read_request_head

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from tests.support.job_logs import DAY_S, LOG, RUN, logs_in, text_of
+from tests.support.jobs.logs import DAY_S, LOG, RUN, logs_in, text_of
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.clock import ManualClock

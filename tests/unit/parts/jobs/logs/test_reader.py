@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.job_logs import LOG, RUN, KnownRuns, logs_in, running
+from tests.support.jobs.logs import LOG, RUN, KnownRuns, logs_in, running
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
 from decube.archives.location.directory import DirectoryLocation

@@ -6,7 +6,7 @@ import os
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.job_logs import DAY_S, LOG, KnownRuns, text_of
+from tests.support.jobs.logs import DAY_S, LOG, KnownRuns, text_of
 
 from decube.config.sections.jobs import JobsSettings
 from decube.config.settings import Settings

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.job_logs import LOG, RUN, KnownRuns, logs_in, running, text_of
+from tests.support.jobs.logs import LOG, RUN, KnownRuns, logs_in, running, text_of
 
 from decube.archives.location.directory import DirectoryLocation
 from decube.kit.errors import Conflict, Unavailable

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.smtp import mail_server
+from tests.support.network.smtp import mail_server
 from tests.unit.parts.jobs.notifications.runs import ended_run
 
 from decube.kit.errors import Invalid, Unavailable

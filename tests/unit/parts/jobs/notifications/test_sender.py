@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 from tests.unit.parts.jobs.notifications.runs import ended_run
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
-from tests.support.smtp import mail_server
+from tests.support.network.smtp import mail_server
 from tests.unit.parts.jobs.notifications.receiver import ACCEPTED, receiver
 from tests.unit.parts.jobs.notifications.runs import ended_run
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.queued_runs import IDS
-from tests.support.stores import embedded
+from tests.support.jobs.queued_runs import IDS
+from tests.support.store.backends import embedded
 
 from decube.model.metadata import ObjectMeta
 from decube.objects.codec import Codec

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 from msgspec.structs import replace
-from tests.support.jobs import FakeExecutor, dispatching
-from tests.support.keyring import keyring_of
-from tests.support.stores import embedded
+from tests.support.access.keyring import keyring_of
+from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.store.backends import embedded
 
 from decube.access.users import OWNER
 from decube.kit.clock import SystemClock

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 import httpx2
 from tests.support.api import ANY_PORT
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 

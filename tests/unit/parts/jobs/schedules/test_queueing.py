@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
-from tests.support.jobs import FakeExecutor, dispatching
-from tests.support.keyring import keyring_of
-from tests.support.stores import embedded
+from tests.support.access.keyring import keyring_of
+from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.store.backends import embedded
 from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 
 from decube.access.users import User

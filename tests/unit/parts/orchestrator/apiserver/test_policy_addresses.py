@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.apiserver.policy_addresses.publisher import PolicyAddressPublisher
 from decube.parts.orchestrator.model.kinds import NAMESPACES, NETWORK_POLICIES, PODS

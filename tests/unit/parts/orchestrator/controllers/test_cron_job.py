@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from zoneinfo import ZoneInfo
 
 import pytest
-from tests.support.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.cron_job import SCHEDULED_TIMESTAMP, CronJobController
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, Plan, Update

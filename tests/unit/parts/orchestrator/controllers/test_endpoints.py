@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
-from tests.support.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.client.destination import ServerAddress
 from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController

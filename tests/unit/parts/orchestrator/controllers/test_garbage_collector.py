@@ -6,7 +6,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds

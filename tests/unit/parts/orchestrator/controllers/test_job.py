@@ -6,7 +6,7 @@ from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from tests.support.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.job.controller import (
     JobController,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
-from tests.support.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.load_balancer import LoadBalancerController
 from decube.parts.orchestrator.controllers.runtime.plan import FIELD_MANAGER, Update

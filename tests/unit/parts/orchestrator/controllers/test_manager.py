@@ -7,8 +7,8 @@ import pkgutil
 from importlib import import_module
 from pathlib import Path
 
-from tests.support.controllers import all_controllers
-from tests.support.stores import embedded
+from tests.support.orchestrator.controllers import all_controllers
+from tests.support.store.backends import embedded
 
 from decube.parts import orchestrator
 from decube.parts.orchestrator import controllers

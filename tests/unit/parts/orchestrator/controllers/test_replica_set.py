@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime
 
-from tests.support.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.replica_set import ReplicaSetController
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Delete, Plan, Update

@@ -7,8 +7,8 @@ from contextlib import AsyncExitStack
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.cluster_names import question
-from tests.support.upstream_dns import upstream_dns
+from tests.support.nodes.upstream_dns import upstream_dns
+from tests.support.orchestrator.cluster_names import question
 
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.forwarder import Forwarder
@@ -17,7 +17,7 @@ from decube.parts.orchestrator.dns.messages import NOERROR, NXDOMAIN, SERVFAIL_R
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from tests.support.upstream_dns import UpstreamDns
+    from tests.support.nodes.upstream_dns import UpstreamDns
 
     from decube.parts.orchestrator.dns.messages import DnsResponse
 

@@ -11,8 +11,8 @@ import dns.asyncquery
 import dns.message
 import dns.rcode
 import pytest
-from tests.support.cluster_names import service, texts, zone_of
-from tests.support.upstream_dns import upstream_dns
+from tests.support.nodes.upstream_dns import upstream_dns
+from tests.support.orchestrator.cluster_names import service, texts, zone_of
 
 from decube.kit.clock import ManualClock
 from decube.parts.orchestrator.dns.forwarder import Forwarder
@@ -22,7 +22,7 @@ from decube.parts.orchestrator.dns.resolver import Resolver
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from tests.support.upstream_dns import UpstreamDns
+    from tests.support.nodes.upstream_dns import UpstreamDns
 
 WEB = "web.default.svc.cluster.local"
 

@@ -5,7 +5,14 @@ from __future__ import annotations
 from typing import Any
 
 import pytest
-from tests.support.cluster_names import ask, endpoint, endpoint_slice, service, texts, zone_of
+from tests.support.orchestrator.cluster_names import (
+    ask,
+    endpoint,
+    endpoint_slice,
+    service,
+    texts,
+    zone_of,
+)
 
 HTTP: dict[str, Any] = {"name": "http", "protocol": "TCP", "port": 80}
 WEB = (

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import dns.flags
 import pytest
-from tests.support.cluster_names import (
+from tests.support.orchestrator.cluster_names import (
     ask,
     endpoint,
     endpoint_slice,

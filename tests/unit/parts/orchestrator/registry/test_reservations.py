@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import RandomIds, SequentialIds

@@ -9,7 +9,14 @@ from typing import Any
 
 import msgspec
 import pytest
-from tests.support.slow_scheduler import HOSTNAME, PREFERRED, REQUIRED, ZONE, Object, SlowCluster
+from tests.support.orchestrator.slow_scheduler import (
+    HOSTNAME,
+    PREFERRED,
+    REQUIRED,
+    ZONE,
+    Object,
+    SlowCluster,
+)
 
 from decube.parts.orchestrator.scheduler.cache.cache import AssignedPod, SchedulerCache
 from decube.parts.orchestrator.scheduler.framework import Framework

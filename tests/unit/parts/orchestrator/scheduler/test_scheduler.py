@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.slow_scheduler import REQUIRED
-from tests.support.stores import embedded
+from tests.support.orchestrator.slow_scheduler import REQUIRED
+from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import pytest
-from tests.support.services import ADDRESS, changes, endpoint, node, service, slice_of
+from tests.support.orchestrator.services import ADDRESS, changes, endpoint, node, service, slice_of
 
 from decube.client.kubernetes.informer import Change
 from decube.parts.orchestrator.service_proxy.desired_state import DesiredState

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.jobs import dispatching
-from tests.support.stores import embedded
+from tests.support.jobs.executors import dispatching
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Invalid

@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
-from tests.support.jobs import FakeExecutor, dispatching
-from tests.support.queued_runs import queue
+from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.queued_runs import queue
 
 from decube.kit.clock import SystemClock
 from decube.objects.unreadable import UnreadableRows

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.effort import EFFORT
-from tests.support.jobs import FakeExecutor, dispatching, reports_of
-from tests.support.queued_runs import queue
+from tests.support.jobs.executors import FakeExecutor, dispatching, reports_of
+from tests.support.jobs.queued_runs import queue
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict

@@ -6,8 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.jobs import FakeExecutor, dispatching, outdated
-from tests.support.queued_runs import queue, queue_each
+from tests.support.jobs.executors import FakeExecutor, dispatching, outdated
+from tests.support.jobs.queued_runs import queue, queue_each
 
 from decube.kit.errors import Conflict, Unavailable
 from decube.model.metadata import NOT_STORED

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.jobs import FakeExecutor, dispatching
-from tests.support.queued_runs import queue
-from tests.support.stores import embedded
+from tests.support.jobs.executors import FakeExecutor, dispatching
+from tests.support.jobs.queued_runs import queue
+from tests.support.store.backends import embedded
 
 from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.runs.storage import RunStorage

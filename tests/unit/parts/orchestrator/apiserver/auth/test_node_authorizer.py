@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.support.controllers import cluster
+from tests.support.orchestrator.controllers import cluster
 
 from decube.access.users import User
 from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.api_servers import OwnApi
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import OwnApi
+from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE

@@ -8,8 +8,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from tests.support.api_servers import JsonResponse, OwnApi, Request
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import JsonResponse, OwnApi, Request
+from tests.support.store.backends import embedded
 
 from decube.kit.crypto.certificates import read_certificates
 from decube.parts.orchestrator.model.kinds import kind_of

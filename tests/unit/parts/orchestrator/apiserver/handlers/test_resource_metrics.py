@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from tests.support.api_servers import OwnApi, Request
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import OwnApi, Request
+from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.model.kinds import kind_of
 

@@ -6,8 +6,8 @@ import json
 import re
 
 import pytest
-from tests.support.api_servers import OwnApi
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import OwnApi
+from tests.support.store.backends import embedded
 
 APPLY = "application/apply-patch+yaml"
 BODY = """{"metadata": {"name": "a"}, "spec": {"unknown": 1, "replicas": 2, "replicas": 3,

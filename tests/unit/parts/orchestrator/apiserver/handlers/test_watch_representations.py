@@ -7,8 +7,8 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.api_servers import OwnApi, Request
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import OwnApi, Request
+from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator

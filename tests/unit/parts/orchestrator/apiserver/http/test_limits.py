@@ -5,8 +5,8 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from tests.support.api_servers import OwnApi, Request
-from tests.support.stores import embedded
+from tests.support.orchestrator.api_servers import OwnApi, Request
+from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.apiserver.http.limits import InFlightLimiter, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.responses import error_response

@@ -10,7 +10,7 @@ from decube.parts.orchestrator.controllers.autoscaler.behavior import (
 )
 
 if TYPE_CHECKING:
-    from tests.support.controllers import Json
+    from tests.support.orchestrator.controllers import Json
 
 SPEC: Json = {"minReplicas": 2, "maxReplicas": 20}
 

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.controllers.autoscaler.replica_calculator import 
 )
 
 if TYPE_CHECKING:
-    from tests.support.controllers import Json
+    from tests.support.orchestrator.controllers import Json
 
 NOW = datetime(2026, 1, 1, 12, tzinfo=UTC)
 HALF = ResourceTarget("cpu", 50, is_utilization=True)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.control_plane import new_control_plane
-from tests.support.sample_objects import kind_named, sample
+from tests.support.orchestrator.control_plane import new_control_plane
+from tests.support.orchestrator.sample_objects import kind_named, sample
 
 from decube.parts.orchestrator.controllers.runtime.plan import ApplyResult, Create
 from decube.parts.orchestrator.model import conditions
@@ -14,7 +14,7 @@ from decube.parts.orchestrator.registry.admission.webhooks.admission_review impo
 from decube.parts.orchestrator.registry.options import WriteOptions
 
 if TYPE_CHECKING:
-    from tests.support.control_plane import ControlPlane
+    from tests.support.orchestrator.control_plane import ControlPlane
 
     from decube.parts.orchestrator.model.metadata import Object
 

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from tests.support.controllers import cluster
-from tests.support.stores import embedded
+from tests.support.orchestrator.controllers import cluster
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
 from decube.kit.ids import SequentialIds

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.control_plane import control_plane, new_control_plane
-from tests.support.sample_objects import kind_named, sample
-from tests.support.stores import embedded
+from tests.support.orchestrator.control_plane import control_plane, new_control_plane
+from tests.support.orchestrator.sample_objects import kind_named, sample
+from tests.support.store.backends import embedded
 
 from decube.kit.errors import Corrupt
 from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSetController
@@ -20,7 +20,7 @@ from decube.parts.orchestrator.registry.storage.selection import SelectionPredic
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from tests.support.control_plane import ControlPlane
+    from tests.support.orchestrator.control_plane import ControlPlane
 
 
 async def damage(plane: ControlPlane, kind: str, name: str, namespace: str = "default") -> None:

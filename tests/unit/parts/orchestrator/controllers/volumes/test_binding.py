@@ -5,7 +5,7 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import Any
 
-from tests.support.controllers import Json, snapshot_of
+from tests.support.orchestrator.controllers import Json, snapshot_of
 
 from decube.parts.orchestrator.controllers.runtime.plan import Plan, Update
 from decube.parts.orchestrator.controllers.volumes.binding import (

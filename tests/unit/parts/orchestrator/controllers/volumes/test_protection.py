@@ -5,8 +5,8 @@ from __future__ import annotations
 from datetime import UTC, datetime
 
 import pytest
-from tests.support.controllers import Json, snapshot_of
-from tests.support.stores import embedded
+from tests.support.orchestrator.controllers import Json, snapshot_of
+from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.controllers.volumes.protection import (
     ClaimProtectionController,

@@ -7,9 +7,9 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.certificates import TestAuthority
-from tests.support.stores import embedded
-from tests.support.webhook_server import WebhookServer, patch
+from tests.support.access.certificates import TestAuthority
+from tests.support.orchestrator.webhook_server import WebhookServer, patch
+from tests.support.store.backends import embedded
 from tools.ports import free_port
 
 from decube.kit.clock import SystemClock

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.registry.cache.node_listing import open_listing

@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.stores import embedded
+from tests.support.store.backends import embedded
 
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS
 from decube.parts.orchestrator.registry.cache.watch_cache import WatchCache

@@ -7,8 +7,8 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.registries import registry_with_admission
-from tests.support.stores import embedded
+from tests.support.orchestrator.registries import registry_with_admission
+from tests.support.store.backends import embedded
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.registries import ADMISSION_API_VERSION, registry_with_admission
+from tests.support.orchestrator.registries import ADMISSION_API_VERSION, registry_with_admission
 
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, kind_of

@@ -1,0 +1,127 @@
+"""Networks of several machines on one switch. No packet leaves the test.
+
+Each machine has its own network namespace with the address 10.99.0.N, and its programs use their
+default ports. The test has the address 10.99.0.254, and reaches all machines during every cut.
+
+Cuts need only iproute2: packets are sent to a hardware address that nobody has.
+"""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.tools import require
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+_PREFIX: Final = "10.99.0"
+_TEST: Final = f"{_PREFIX}.254"
+_NOWHERE: Final = "02:00:00:00:00:01"
+
+
+class Switch:
+    """The switch, and the network of the test."""
+
+    def __init__(self) -> None:
+        require("root")
+        require("ip")
+        self._own = LoopbackOnly()
+        self._machines: list[MachineNetwork] = []
+        with self.entered():
+            _ip("link add switch type bridge", "link set switch up")
+            _ip(f"address add {_TEST}/24 dev switch")
+
+    def add(self) -> MachineNetwork:
+        """Connect a new machine."""
+        number = len(self._machines) + 1
+        network = LoopbackOnly()
+        machine = MachineNetwork(f"{_PREFIX}.{number}", network)
+        with self.entered():
+            place = f"/proc/{os.getpid()}/fd/{network.descriptor}"
+            _ip(
+                f"link add port{number} type veth peer name eth0 netns {place}",
+                f"link set port{number} master switch up",
+            )
+        with machine.entered():
+            _ip(
+                "link set eth0 up",
+                f"address add {machine.address}/24 dev eth0",
+                f"route add default via {_TEST}",
+            )
+        self._machines.append(machine)
+        return machine
+
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """Move this thread to the network of the test."""
+        with self._own.entered():
+            yield
+
+    def close(self) -> None:
+        """Let the networks end with their last processes."""
+        for machine in self._machines:
+            machine.close()
+        self._own.close()
+
+
+class MachineNetwork:
+    """The network of one machine."""
+
+    def __init__(self, address: str, network: LoopbackOnly) -> None:
+        self.address = address
+        self._network = network
+        self._identity = os.fstat(network.descriptor).st_ino
+
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """Move this thread to the machine. New processes run there."""
+        with self._network.entered():
+            yield
+
+    def processes(self) -> list[int]:
+        """Return all processes of the machine."""
+        return [int(path.name) for path in Path("/proc").glob("[0-9]*") if self._has(path)]
+
+    def _has(self, process: Path) -> bool:
+        try:
+            return (process / "ns" / "net").stat().st_ino == self._identity
+        except OSError:
+            return False
+
+    def cut_to(self, others: Iterable[str]) -> None:
+        """Lose all packets from this machine to these addresses."""
+        with self.entered():
+            _ip(*(f"neigh replace {at} lladdr {_NOWHERE} dev eth0" for at in others))
+
+    def slow_down(self) -> None:
+        """Send slowly, and lose what does not fit into a short queue."""
+        with self.entered():
+            _run("tc", "qdisc replace dev eth0 root tbf rate 400kbit burst 5kb latency 20ms")
+
+    def heal(self) -> None:
+        """Undo all cuts and limits of this machine."""
+        with self.entered():
+            _ip("neigh flush dev eth0 nud permanent")
+            _run("tc", "qdisc delete dev eth0 root", check=False)
+
+    def close(self) -> None:
+        """Let the network end with its last process."""
+        self._network.close()
+
+
+def _ip(*commands: str) -> None:
+    for command in commands:
+        _run("ip", command)
+
+
+def _run(program: str, arguments: str, *, check: bool = True) -> None:
+    done = subprocess.run(
+        [program, *arguments.split()], capture_output=True, text=True, check=False
+    )
+    assert not check or done.returncode == 0, (program, arguments, done.stderr)

@@ -1,0 +1,170 @@
+"""Agents that run pods on private container runtimes."""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from contextlib import contextmanager
+from typing import TYPE_CHECKING, Any
+
+from tests.support.nodes.containerd import IMAGE, Containerd, private_containerd
+from tests.support.orchestrator.server import Orchestrator
+from tools.servers import DECUBE
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from tests.support.network.switch import MachineNetwork
+
+
+class Agent:
+    """`decube agent` in the network of its containerd."""
+
+    def __init__(self, server: Cluster, containerd: Containerd, name: str, address: str) -> None:
+        self.containerd = containerd
+        self.directory = server.directory / name
+        self.static_pods = self.directory / "static"
+        self._server = server
+        self._options = {
+            "--server": server.kubernetes_address,
+            "--name": name,
+            "--ip": address,
+            "--containerd": containerd.socket,
+            "--data-dir": self.directory / "data",
+            "--log-dir": self.directory / "logs",
+            "--cni-dir": containerd.directory / "cni",
+            "--kubelet-dir": containerd.directory / "kubelet",
+            "--static-pods": self.static_pods,
+        }
+        self._process: subprocess.Popen[str] | None = None
+        self.machine: MachineNetwork | None = None
+        """Its machine, if it has one."""
+        self.static_pods.mkdir(parents=True)
+
+    @property
+    def kubeconfig(self) -> Path:
+        """The access that the agent has itself."""
+        return self.directory / "data" / "kubeconfig"
+
+    @property
+    def pid(self) -> int:
+        """The running process."""
+        assert self._process is not None
+        return self._process.pid
+
+    def set_option(self, name: str, value: str | None) -> None:
+        """Set an option for the next start, or leave it out."""
+        self._options.pop(name, None)
+        if value is not None:
+            self._options[name] = value
+
+    def start(self) -> None:
+        """Start it, and wait until its node is there."""
+        self.begin()
+        assert self._process is not None
+        assert self._process.stdout is not None
+        assert "ready for pods" in self._process.stdout.readline()
+
+    def begin(self) -> None:
+        """Start it. The first time, it joins."""
+        options = dict(self._options)
+        if not self.kubeconfig.exists():
+            options["--token"] = self._server.node_token()
+        command = [DECUBE, "agent", *(str(part) for pair in options.items() for part in pair)]
+        with (self.directory / "log").open("ab") as log, self.containerd.network.entered():
+            self._process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True)
+
+    def stop(self) -> None:
+        """Stop it, if it runs. Its containers continue."""
+        assert self._process is not None
+        if self._process.returncode == 0:
+            return
+        self._process.terminate()
+        self._end()
+        assert self._process.returncode == 0
+
+    def reset(self, *, is_ok: bool = True) -> str:
+        """Run `decube agent reset`, and return what it says."""
+        names = ("--containerd", "--data-dir", "--log-dir", "--cni-dir")
+        options = [str(part) for name in names for part in (name, self._options[name])]
+        command = [DECUBE, "agent", "reset", "--yes", *options]
+        with self.containerd.network.entered():
+            done = subprocess.run(command, capture_output=True, text=True, check=False)
+        assert (done.returncode == 0) is is_ok, done.stderr
+        return done.stdout + done.stderr
+
+    def kill(self) -> None:
+        """End it at once."""
+        assert self._process is not None
+        self._process.kill()
+        self._end()
+
+    def _end(self) -> None:
+        assert self._process is not None
+        assert self._process.stdout is not None
+        self._process.stdout.close()
+        self._process.wait(30)
+
+
+@contextmanager
+def cluster_of_one(directory: Path) -> Iterator[Cluster]:
+    """Run a server and its agent, which sets up the network of pods."""
+    with (
+        private_containerd() as containerd,
+        containerd.network.entered(),
+        Cluster(directory) as server,
+    ):
+        containerd.set_network(has_pods=False)
+        server.ensure_started()
+        agent = Agent(server, containerd, "one", "127.0.0.1")
+        server.agents.append(agent)
+        agent.start()
+        try:
+            yield server
+        finally:
+            agent.stop()
+
+
+class Cluster(Orchestrator):
+    """A server for agents, and what tests ask of it."""
+
+    def __init__(self, directory: Path, host: str = "127.0.0.1", **settings: str) -> None:
+        super().__init__(directory, host, **settings)
+        self.agents: list[Agent] = []
+        self.network: MachineNetwork | None = None
+        """Its machine, if it has one."""
+
+    def restart(self) -> None:
+        """Start it again on its machine."""
+        assert self.network is not None
+        with self.network.entered():
+            self.ensure_started()
+
+    def node_token(self) -> str:
+        """Return a token for a new node."""
+        command = ["nodes", "token", "create", "-o", "name", "--kubeconfig", self.kubeconfig]
+        done = subprocess.run([DECUBE, *command], check=False, capture_output=True, text=True)
+        assert not done.returncode, done.stderr
+        return done.stdout.strip()
+
+    def pod(self, name: str) -> dict[str, Any]:
+        """Return a pod."""
+        found: dict[str, Any] = json.loads(self.kubectl("get", "pod", name, "-o", "json"))
+        return found
+
+    def run_pod(self, name: str, *command: str, **spec: object) -> None:
+        """Create a pod with a container. Its name is also its label `app`."""
+        container = {"name": "main", "image": IMAGE, **({"command": command} if command else {})}
+        item = {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": name, "labels": {"app": name}},
+            "spec": {
+                "containers": [container],
+                "automountServiceAccountToken": False,
+                "terminationGracePeriodSeconds": 1,
+                **spec,
+            },
+        }
+        self.kubectl("apply", "-f", "-", given=json.dumps(item))

@@ -1,0 +1,153 @@
+"""Machines with pods: networks that answer connections with their name. No packet leaves the test.
+
+Pod M of machine N has the address 10.244.N.M. Machines have routes to each other's pods.
+"""
+
+from __future__ import annotations
+
+import selectors
+import socket
+import subprocess
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from threading import Thread
+from typing import TYPE_CHECKING, Final
+
+from tests.support.network.loopback_only import LoopbackOnly
+from tests.support.network.switch import Switch
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.network.switch import MachineNetwork
+
+PORT: Final = 8080
+"""Where pods listen, with TCP and UDP."""
+_ANSWER_S_MAX: Final = 2.0
+"""Answers take less than a millisecond. Dropped packets are never answered."""
+
+
+class Pod:
+    """The network of a pod, with a server that answers with the pod's name and the client."""
+
+    def __init__(self, machine: MachineNetwork, address: str) -> None:
+        self.address = address
+        self._network = LoopbackOnly()
+        place = f"/proc/self/fd/{self._network.descriptor}"
+        port = "p" + address.replace(".", "")
+        with machine.entered():
+            _ip(f"link add {port} type veth peer name eth0 netns {place}", self._network.descriptor)
+            _ip(f"link set {port} master pods up")
+            _ip(f"link set {port} type bridge_slave hairpin on")
+        gateway = address.rpartition(".")[0] + ".1"
+        with self.entered():
+            _ip("link set eth0 up")
+            _ip(f"address add {address}/24 dev eth0")
+            _ip(f"route add default via {gateway}")
+            self._listener = socket.create_server(("", PORT))
+            self._datagrams = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+            self._datagrams.bind(("", PORT))
+        self._wake, self._end = socket.socketpair()
+        self._thread = Thread(target=self._serve, name=f"pod {address}")
+        self._thread.start()
+
+    @contextmanager
+    def entered(self) -> Iterator[None]:
+        """Move this thread to the pod."""
+        with self._network.entered():
+            yield
+
+    def add_addresses(self, numbers: range) -> list[str]:
+        """Let the pod also answer at other addresses of its machine, and return them."""
+        added = [f"{self.address.rpartition('.')[0]}.{number}" for number in numbers]
+        with self.entered():
+            for address in added:
+                _ip(f"address add {address}/24 dev eth0")
+        return added
+
+    def _serve(self) -> None:
+        with selectors.DefaultSelector() as ready:
+            for one in (self._listener, self._datagrams, self._end):
+                ready.register(one, selectors.EVENT_READ)
+            while True:
+                for key, _ in ready.select():
+                    if key.fileobj is self._end:
+                        return
+                    if key.fileobj is self._listener:
+                        connection, (client, _) = self._listener.accept()
+                        with connection:
+                            own = connection.getsockname()[0]
+                            connection.sendall(f"{own} {client}".encode())
+                    else:
+                        _, sender = self._datagrams.recvfrom(100)
+                        self._datagrams.sendto(f"{self.address} {sender[0]}".encode(), sender)
+
+    def close(self) -> None:
+        """Stop the server and remove the network."""
+        self._wake.close()
+        self._thread.join()
+        for one in (self._listener, self._datagrams, self._end):
+            one.close()
+        self._network.close()
+
+
+class PodNetwork:
+    """Two machines with pods, and a third without any as a client from outside."""
+
+    def __init__(self) -> None:
+        self._open = ExitStack()
+        switch = Switch()
+        self._open.callback(switch.close)
+        self.machines = [switch.add(), switch.add()]
+        self.outside = switch.add()
+        for number, machine in enumerate(self.machines, 1):
+            with machine.entered():
+                Path("/proc/sys/net/ipv4/ip_forward").write_text("1")
+                _ip("link add pods type bridge")
+                _ip("link set pods up")
+                _ip(f"address add 10.244.{number}.1/24 dev pods")
+                for other, peer in enumerate(self.machines, 1):
+                    if peer is not machine:
+                        _ip(f"route add 10.244.{other}.0/24 via {peer.address}")
+
+    def add_pod(self, machine: int, number: int) -> Pod:
+        """Start a pod on machine 1 or 2."""
+        pod = Pod(self.machines[machine - 1], f"10.244.{machine}.{number}")
+        self._open.callback(pod.close)
+        return pod
+
+    def close(self) -> None:
+        """Stop all pods and remove the networks."""
+        self._open.close()
+
+
+def ask(place: Pod | MachineNetwork, address: str, port: int) -> tuple[str, str]:
+    """Connect from a network. Return the pod that answers, and the client's address as it sees it.
+
+    Raises `ConnectionRefusedError` or `TimeoutError`.
+    """
+    with place.entered(), socket.create_connection((address, port), _ANSWER_S_MAX) as connection:
+        pod, client = connection.recv(100).decode().split()
+        return pod, client
+
+
+@contextmanager
+def datagrams(place: Pod | MachineNetwork, address: str, port: int) -> Iterator[socket.socket]:
+    """Open a UDP socket that sends from one port to an address."""
+    with place.entered():
+        opened = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    with opened:
+        opened.settimeout(_ANSWER_S_MAX)
+        opened.connect((address, port))
+        yield opened
+
+
+def _ip(command: str, *descriptors: int) -> None:
+    done = subprocess.run(
+        ["ip", *command.split()],
+        capture_output=True,
+        text=True,
+        check=False,
+        pass_fds=descriptors,
+    )
+    assert done.returncode == 0, (command, done.stderr)

@@ -1,0 +1,35 @@
+"""A registry on an embedded store, with admission plugins, policies and webhooks."""
+
+from __future__ import annotations
+
+import asyncio
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING
+
+from tests.support.store.backends import embedded
+
+from decube.kit.clock import SystemClock
+from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.model.kinds import NAMESPACES
+from decube.parts.orchestrator.registry.cache.listers import Listers
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Registry
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterator
+
+ADMISSION_API_VERSION = "admissionregistration.k8s.io/v1"
+
+
+@asynccontextmanager
+async def registry_with_admission() -> AsyncIterator[Registry]:
+    """Yield a registry on a new store that has the namespace `default`."""
+    async with embedded() as store, asyncio.TaskGroup() as tasks:
+        watch_caches, clock = WatchCaches(store), SystemClock()
+        running = tasks.create_task(watch_caches.run())
+        registry = Registry(store, clock, RandomIds(), listers=Listers(store, watch_caches, clock))
+        namespace = {"metadata": {"name": "default"}}
+        await registry.create(NAMESPACES, namespace, WriteOptions())
+        yield registry
+        running.cancel()
