@@ -16,7 +16,7 @@ from permission_tables import permissions_page
 from role_tables import roles_page
 
 from decube.cli.commands import app
-from decube.cli.failures import INTERRUPTED, PIPE_CLOSED, RUN_MEANINGS
+from decube.cli.terminal.errors import INTERRUPTED, PIPE_CLOSED, RUN_MEANINGS
 from decube.config import describe
 from decube.kit.errors import ERROR_MAPPINGS
 from decube.kit.exit_codes import MEANINGS

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from prometheus_client import CollectorRegistry
 
 from decube.access.authorization.built_in_roles import BUILT_IN_ROLES
-from decube.access.authorization.own_rules import WORK
+from decube.access.authorization.resolver import WORK
 from decube.access.authorization.rules import Rule, RuleSet
 from decube.access.control import AccessControl
 from decube.access.guarded_mode import is_guarded

@@ -11,7 +11,7 @@ import timeit
 from decube.access.authentication.authenticator import Authenticator
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
-from decube.access.guard import Presented
+from decube.access.guard import RequestCredentials
 from decube.objects.unreadable import UnreadableRows
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 
@@ -35,7 +35,9 @@ async def measure() -> dict[str, float]:
 
         def authenticate(header: bytes = header) -> None:
             # Each request has its own text, whose hash is not known yet.
-            authenticator.authenticate(Presented(header.decode("latin-1"), None, "192.0.2.1"))
+            authenticator.authenticate(
+                RequestCredentials(header.decode("latin-1"), None, "192.0.2.1")
+            )
 
         times_s = timeit.repeat(authenticate, number=REQUESTS, repeat=ROUNDS)
         found[name] = min(times_s) / REQUESTS * 1e6

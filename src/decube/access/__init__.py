@@ -1,1 +1,1 @@
-"""Who may do what: authentication, authorization and the audit log, for every API."""
+"""Authentication, authorization and the audit log, for every API."""

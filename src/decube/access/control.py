@@ -1,7 +1,7 @@
-"""Access control of one server: follows the state of the store, and runs what it needs while on.
+"""The access control of one server: watches whether it is on, and runs what it then needs.
 
 While it is off, there are neither caches nor an audit log, and their modules are not imported. When
-it is turned on, requests are refused until this server knows the tokens and roles.
+it is turned on, requests are refused until this server has loaded the tokens and roles.
 """
 
 from __future__ import annotations
@@ -13,14 +13,23 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.access.followed_state import FollowedState
 from decube.access.permissions import PUBLIC
 from decube.access.server_secrets import wait_for_secret
-from decube.access.state import DAMAGE, DAMAGED, AccessState, new_secrets, write_state
+from decube.access.state import (
+    DAMAGE,
+    DAMAGED,
+    KEY,
+    AccessState,
+    new_secrets,
+    read_state,
+    write_state,
+)
 from decube.access.users import UNAUTHENTICATED, User
+from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Denied, Unauthenticated, Unavailable
+from decube.kit.errors import Closed, Compacted, DecubeError, Denied, Unauthenticated, Unavailable
 from decube.model.timestamps import rfc3339
+from decube.store.types import KeyRange, Revision, WatchRequest
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -30,24 +39,26 @@ if TYPE_CHECKING:
     from decube.access.authentication.issuers.configuration import AuthenticationConfiguration
     from decube.access.authorization.authorizer import Authorizer
     from decube.access.authorization.rules import Rule
-    from decube.access.guard import Presented
+    from decube.access.guard import RequestCredentials
     from decube.access.permissions import Attributes
     from decube.config.sections.access import AccessSettings
     from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
-    from decube.store.types import Revision
 
 _READY_S_MAX: Final = 10.0
 _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.access")
+_RECHECK_S: Final = 10.0
+_OFF_AFTER_S: Final = 1.0
+_WATCH_RETRIES: Final = BackoffPolicy(max_s=_RECHECK_S)
 
 
 class AccessControl:
     """The `Guard` of a server. `open` it before its listeners, then run its task.
 
-    `own` is the server's own copy of the store, which has the state. On a standby without data it
-    is off: its primary refuses what such a standby forwards while access control is on there.
-    While `is_standby`, each request first learns what has changed on the primary.
+    `own` is the server's local copy of the store, which has the state. On a standby without data,
+    access control is off, but a protected primary rejects what that standby forwards. While
+    `is_standby`, each request first catches up with the primary.
     """
 
     def __init__(  # noqa: PLR0913 - what a server has
@@ -66,7 +77,7 @@ class AccessControl:
         self._settings = settings
         self._make_audit_log = open_audit_log
         self.is_standby = is_standby
-        self._followed = FollowedState(own, self._apply)
+        self._watcher = _StateWatcher(own, self._apply)
         self._is_kept = False
         self._changed = asyncio.Event()
         self.state = AccessState()
@@ -82,17 +93,17 @@ class AccessControl:
         """
         if self._settings.authentication_file:
             self._configuration()
-        await self._followed.read()
+        await self._watcher.read()
 
     def problem(self) -> str:
         """Return what an administrator must repair, or ""."""
         return DAMAGE if self.state is DAMAGED else ""
 
     def keep(self) -> None:
-        """Keep tokens and roles also while access control is off. Raises `Invalid`."""
+        """Load tokens and roles even while access control is off. Raises `Invalid`."""
         self._is_kept = True
         if self.authenticator is None:
-            self._make()
+            self._create_components()
             self._changed.set()
 
     async def switch(self, *, is_on: bool, by: str) -> None:
@@ -107,7 +118,7 @@ class AccessControl:
         state = AccessState(is_on=is_on, since=rfc3339(_CLOCK.now()), by=by)
         is_standby = self.is_standby()
         secrets = () if is_standby else new_secrets(state)
-        self._followed.use(state, await write_state(self._store, state, secrets))
+        self._watcher.use(state, await write_state(self._store, state, secrets))
         with suppress(TimeoutError):
             async with asyncio.timeout(_READY_S_MAX):
                 if is_on and is_standby:
@@ -115,7 +126,7 @@ class AccessControl:
                 await self.wait_until_ready()
 
     async def wait_until_ready(self) -> None:
-        """Return when this server knows the tokens and roles, if it needs them."""
+        """Wait until the tokens and roles are loaded, if this server needs them."""
         if self.authenticator is not None and self.authorizer is not None:
             await self.authenticator.wait_until_ready()
             await self.authorizer.wait_until_ready()
@@ -134,14 +145,14 @@ class AccessControl:
 
     def pause(self) -> None:
         """Refuse requests and ignore changes of the state, while a snapshot replaces the data."""
-        self._followed.pause()
+        self._watcher.pause()
 
     def resume(self) -> None:
         """Continue after `pause`."""
-        self._followed.resume()
+        self._watcher.resume()
 
     async def wait_until_known(self, revision: Revision) -> None:
-        """Return when this server has the tokens and roles of a revision."""
+        """Wait until the caches of tokens and roles have reached a revision."""
         if self.authenticator is None or self.authorizer is None:
             return
         for cache in (*self.authenticator.caches, *self.authorizer.policies.caches):
@@ -150,7 +161,7 @@ class AccessControl:
                     await cache.wait_until(revision)
 
     def _apply(self, state: AccessState) -> None:
-        """Make what is needed, or drop it.
+        """Create or drop the authenticator, authorizer and audit log for a new state.
 
         Raises `Invalid` for wrong settings of this server. If access control is on, it then refuses
         all requests but those of its owner.
@@ -160,7 +171,7 @@ class AccessControl:
         was_on, self.state, self.is_on = self.is_on, state, state.is_on
         self._open_audit_log(is_access_controlled=self.is_on)
         if self.is_on and self.authenticator is None:
-            self._make()
+            self._create_components()
             _log.info("access control is on", since=state.since, by=state.by)
         elif was_on and not self.is_on:
             if not self._is_kept:
@@ -178,7 +189,7 @@ class AccessControl:
         file = self._settings.authentication_file
         return read_configuration(Path(file)) if file else None
 
-    def _make(self) -> None:
+    def _create_components(self) -> None:
         from decube.access.authentication.authenticator import (  # noqa: PLC0415 - see above
             Authenticator,
         )
@@ -199,24 +210,24 @@ class AccessControl:
         return Authorizer(self._store, self._unreadable, staleness_s_max=staleness_s)
 
     def _open_audit_log(self, *, is_access_controlled: bool) -> None:
-        wanted = self._settings.audit.is_on(is_access_controlled=is_access_controlled)
-        if self.audit is None and wanted:
+        is_enabled = self._settings.audit.is_on(is_access_controlled=is_access_controlled)
+        if self.audit is None and is_enabled:
             self.audit = self._make_audit_log()
 
     async def run(self) -> None:
-        """Follow the state and run what it needs, until cancelled."""
+        """Watch the state and run the authenticator and authorizer, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._followed.run(), name="access-state")
+            tasks.create_task(self._watcher.run(), name="access-state")
             while True:
                 self._changed.clear()
-                running = tasks.create_task(self._run_parts(), name="access-parts")
+                running = tasks.create_task(self._run_components(), name="access-parts")
                 served = self.authenticator
                 while self.authenticator is served:
                     await self._changed.wait()
                     self._changed.clear()
                 running.cancel()
 
-    async def _run_parts(self) -> None:
+    async def _run_components(self) -> None:
         authenticator, authorizer = self.authenticator, self.authorizer
         if authenticator is None or authorizer is None:
             return
@@ -224,51 +235,163 @@ class AccessControl:
             tasks.create_task(authenticator.run(), name="authentication")
             tasks.create_task(authorizer.run(), name="authorization")
 
-    def authenticate(self, presented: Presented) -> User | Awaitable[User]:
-        """Return who sends a request; see `Authenticator.authenticate`."""
+    def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
+        """Return the user of a request; see `Authenticator.authenticate`."""
         if self.authenticator is None:
             raise Unavailable("access control cannot start yet: the log of this server says why")
-        if self._followed.is_paused:
+        if self._watcher.is_paused:
             raise Unavailable("a snapshot is being restored: try again in a moment")
-        if self.is_standby() and (presented.authorization or presented.certificate):
-            return self._authenticate_currently(self.authenticator, presented)
-        return self.authenticator.authenticate(presented)
+        if self.is_standby() and (credentials.authorization or credentials.certificate):
+            return self._sync_and_authenticate(self.authenticator, credentials)
+        return self.authenticator.authenticate(credentials)
 
-    async def _authenticate_currently(
-        self, authenticator: Authenticator, presented: Presented
+    async def _sync_and_authenticate(
+        self, authenticator: Authenticator, credentials: RequestCredentials
     ) -> User:
-        """Return who sends a request, with the tokens and roles that the primary has now."""
-        asked = [authenticator.compare()]
+        """Catch up with the primary's tokens and roles, then authenticate."""
+        syncs = [authenticator.compare()]
         if self.authorizer is not None:
-            asked.append(self.authorizer.compare())
-        await asyncio.gather(*asked)
-        user = authenticator.authenticate(presented)
+            syncs.append(self.authorizer.compare())
+        await asyncio.gather(*syncs)
+        user = authenticator.authenticate(credentials)
         return user if isinstance(user, User) else await user
 
-    def check(self, user: User, wanted: Attributes) -> None:
-        """Raise `Denied`, or `Unauthenticated` for a user who did not log in.
+    def check(self, user: User, action: Attributes) -> None:
+        """Raise `Denied`, or `Unauthenticated` for an anonymous user, unless authorized.
 
         While access control is off, everything is allowed, also if the roles are kept.
         """
         if self.is_on:
-            self.check_always(user, wanted)
+            self.check_always(user, action)
 
-    def check_always(self, user: User, wanted: Attributes) -> None:
-        """Check like `check`, for an API that always knows its users."""
-        if wanted.permission is PUBLIC or self.authorizer is None:
+    def check_always(self, user: User, action: Attributes) -> None:
+        """Authorize like `check`, but also while access control is off."""
+        if action.permission is PUBLIC or self.authorizer is None:
             return
         try:
-            self.authorizer.check(user, wanted)
+            self.authorizer.check(user, action)
         except Denied as error:
             if UNAUTHENTICATED in user.groups:
                 raise Unauthenticated(error.message, **error.details) from error
             raise
 
     def rules_of(self, user: User, namespace: str) -> Sequence[Rule]:
-        """Return what a user may do; see `Authorizer.rules_of`."""
+        """Return a user's rules in a namespace; see `Authorizer.rules_of`."""
         return () if self.authorizer is None else self.authorizer.rules_of(user, namespace)
 
     async def close(self) -> None:
-        """Write the rest of the audit log."""
+        """Flush and close the audit log."""
         if self.audit is not None:
             await asyncio.to_thread(self.audit.close)
+
+
+class _StateWatcher:
+    """Watches the stored `AccessState`, and passes each change to `apply`."""
+
+    def __init__(self, own: Store, apply: Callable[[AccessState], None]) -> None:
+        self._own = own
+        self._apply = apply
+        self._is_on = False
+        self._seen = Revision(0)
+        self._resumed = asyncio.Event()
+        self._resumed.set()
+
+    @property
+    def is_paused(self) -> bool:
+        """Whether changes are ignored."""
+        return not self._resumed.is_set()
+
+    def pause(self) -> None:
+        """Ignore changes, while a snapshot replaces the data."""
+        self._resumed.clear()
+
+    def resume(self) -> None:
+        """Continue after `pause`."""
+        self._resumed.set()
+
+    async def read(self) -> None:
+        """Read and apply the stored state. Store errors and errors of `apply` propagate."""
+        state, revision = await read_state(self._own)
+        self.use(state, revision)
+
+    def use(self, state: AccessState, revision: Revision) -> None:
+        """Apply a state that was read or written at a revision."""
+        self._seen, self._is_on = revision, state.is_on
+        self._apply(state)
+
+    async def run(self) -> None:
+        """Watch the store until cancelled or until it is closed."""
+        backoff = Backoff(_WATCH_RETRIES)
+        while True:
+            try:
+                state, revision = await self._next()
+            except Closed:
+                return
+            except DecubeError as error:
+                _log.debug("the state of access control is unknown", error=error.message)
+                await backoff.pause()
+            else:
+                backoff.reset()
+                # An etcd member can return a state from before this server's own change.
+                is_stale, self._seen = revision < self._seen, revision
+                if not is_stale:
+                    self._try_use(state, revision)
+
+    async def _next(self) -> tuple[AccessState, Revision]:
+        """Return the state after its next change, or after the recheck interval."""
+        request = WatchRequest(range=KeyRange(KEY), start_revision=Revision(self._seen + 1))
+        with suppress(TimeoutError, Compacted):
+            async with asyncio.timeout(_RECHECK_S), self._own.watch(request) as batches:
+                await anext(batches)
+        await self._resumed.wait()
+        state, revision = await read_state(self._own)
+        if self._is_on and not state.is_on:
+            # Another server may be restoring a snapshot, and puts the state back.
+            await _CLOCK.sleep(_OFF_AFTER_S)
+            state, revision = await read_state(self._own)
+        return state, revision
+
+    def _try_use(self, state: AccessState, revision: Revision) -> None:
+        """Apply a state. If this server's settings are invalid, the next recheck retries."""
+        try:
+            self.use(state, revision)
+        except DecubeError as error:
+            _log.error("access control cannot start: requests are refused", error=error.message)
+
+
+class AlwaysOnGuard:
+    """A `Guard` for an API that authenticates its users even while access control is off."""
+
+    is_on: Final = True
+
+    def __init__(self, access: AccessControl) -> None:
+        """Make the server load tokens and roles. Raises `Invalid` for wrong settings."""
+        access.keep()
+        self._access = access
+
+    @property
+    def audit(self) -> AuditLog | None:
+        """The audit log, None if there is none."""
+        return self._access.audit
+
+    @property
+    def policy_version(self) -> int | None:
+        """Changes whenever the result of `check` can change."""
+        authorizer = self._access.authorizer
+        return None if authorizer is None else authorizer.version
+
+    async def wait_until_ready(self) -> None:
+        """Wait until the tokens and roles are loaded."""
+        await self._access.wait_until_ready()
+
+    def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
+        """Return the user of a request; see `Authenticator.authenticate`."""
+        return self._access.authenticate(credentials)
+
+    def check(self, user: User, action: Attributes) -> None:
+        """Raise `Denied`, or `Unauthenticated` for an anonymous user, unless authorized."""
+        self._access.check_always(user, action)
+
+    def rules_of(self, user: User, namespace: str) -> Sequence[Rule]:
+        """Return a user's rules in a namespace."""
+        return self._access.rules_of(user, namespace)

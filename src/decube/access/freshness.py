@@ -1,11 +1,11 @@
-"""Whether the caches of access control are still up to date.
+"""Verifies that the caches of tokens and roles are not stale.
 
 Twice a second, one read-only transaction shows that no key of a cache was written after the cache's
-revision, and that as many keys are left as the cache knows. On a standby, the primary answers it,
+revision, and that as many keys are left as the cache knows. On a standby, the primary serves it,
 also before each request of a user: so the state of the primary decides.
 
 A server that lost the store does not see revoked tokens and bindings. It uses its last state for a
-limited time and then refuses. If the store answers, but the caches do not receive its changes, the
+limited time and then refuses. If the store responds, but the caches do not receive its changes, the
 server refuses at once: the copy of a standby can be old, and a watch can be silent.
 """
 
@@ -42,16 +42,16 @@ INTERVAL_S: Final = 0.5
 _CATCH_UP_S_MAX: Final = 0.3
 """The time in which a change has to arrive. With the interval, it is less than a second."""
 _EARLY_S_MAX: Final = 0.05
-"""How much too early a timer can be."""
-_ANSWER_S_MAX: Final = 1.0
-"""The time that requests wait for a primary that does not answer."""
+"""How early a timer may fire."""
+_RESPONSE_S_MAX: Final = 1.0
+"""How long requests wait for an unresponsive primary."""
 _RETRIES: Final = BackoffPolicy(initial_s=0.1, max_s=INTERVAL_S)
 _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.access")
 
 
-class Freshness:
-    """Compares caches with the store, from time to time and on request.
+class FreshnessChecker:
+    """Compares caches with the store, periodically and on request.
 
     `check` is for each request, and `compare` before it for those of a standby.
     """
@@ -72,28 +72,28 @@ class Freshness:
         self._last = Revision(0)
         self._is_quiet = False
         self._is_confirmed = asyncio.Event()
-        self._is_answering = False
-        self._asked = asyncio.Event()
+        self._is_responsive = False
+        self._requested = asyncio.Event()
         self._next: asyncio.Future[None] | None = None
 
     async def compare(self) -> None:
-        """Return after a comparison that began later than this call, which other requests share.
+        """Wait for a comparison that starts after this call. Concurrent requests share it.
 
-        If the store does not answer, the last state counts.
+        If the store does not respond, the last result stands.
         """
-        if not self._is_answering:
+        if not self._is_responsive:
             return
         if self._next is None:
             self._next = asyncio.get_running_loop().create_future()
-        self._asked.set()
+        self._requested.set()
         try:
-            async with asyncio.timeout(_ANSWER_S_MAX):
+            async with asyncio.timeout(_RESPONSE_S_MAX):
                 await asyncio.shield(self._next)
         except TimeoutError:
-            self._is_answering = False
+            self._is_responsive = False
 
     def check(self) -> None:
-        """Raise `Unavailable` if the state is known to be old, or was not confirmed in time."""
+        """Raise `Unavailable` if the caches are stale, or were not confirmed in time."""
         if self._is_behind:
             raise Unavailable(
                 "this server cannot check permissions, because its copy of tokens and roles is old",
@@ -119,7 +119,7 @@ class Freshness:
             await cache.wait_until_loaded()
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
-            self._asked.clear()
+            self._requested.clear()
             waiting, self._next = self._next, None
             try:
                 await self._confirm()
@@ -127,13 +127,13 @@ class Freshness:
                 return
             except DecubeError as error:
                 _log.debug("the state of access control is not confirmed", error=error.message)
-                self._is_answering = False
+                self._is_responsive = False
             else:
-                self._is_answering = True
+                self._is_responsive = True
             finally:
                 if waiting is not None:
                     waiting.set_result(None)
-            if self._is_behind or not self._is_answering:
+            if self._is_behind or not self._is_responsive:
                 await backoff.pause()
             else:
                 backoff.reset()
@@ -141,32 +141,32 @@ class Freshness:
 
     async def _confirm(self) -> None:
         """Compare once, and keep the result for `check`."""
-        began_s = self._clock.monotonic_s()
+        started_s = self._clock.monotonic_s()
         is_current = await self._becomes_current()
         if is_current == self._is_behind:
             _log.warning("the copy of tokens and roles changed", is_current=is_current)
         self._is_behind = not is_current
         if is_current:
-            self._valid_until_s = began_s + self._staleness_s_max
+            self._valid_until_s = started_s + self._staleness_s_max
             self._is_confirmed.set()
 
     async def _pause(self) -> None:
         """Wait until the next comparison is due, or a request asks for it.
 
-        Those of a server are due at the same moment, so that it wakes up only once.
+        All instances of a server are due at the same instant, so that it wakes up only once.
         """
-        left_s = INTERVAL_S - self._clock.monotonic_s() % INTERVAL_S
-        if left_s < _EARLY_S_MAX:
-            left_s += INTERVAL_S
-        ends = (
-            asyncio.ensure_future(self._clock.sleep(left_s)),
-            asyncio.ensure_future(self._asked.wait()),
+        remaining_s = INTERVAL_S - self._clock.monotonic_s() % INTERVAL_S
+        if remaining_s < _EARLY_S_MAX:
+            remaining_s += INTERVAL_S
+        wakeups = (
+            asyncio.ensure_future(self._clock.sleep(remaining_s)),
+            asyncio.ensure_future(self._requested.wait()),
         )
         try:
-            await asyncio.wait(ends, return_when=asyncio.FIRST_COMPLETED)
+            await asyncio.wait(wakeups, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for end in ends:
-                end.cancel()
+            for wakeup in wakeups:
+                wakeup.cancel()
 
     async def _becomes_current(self) -> bool:
         """Compare the caches with the store, and again after the time that changes may take."""
@@ -184,7 +184,7 @@ class Freshness:
         """Return whether the caches have all changes, and the revision of the store."""
         if self._is_quiet and (await self._revision()) == self._last:
             return True, self._last
-        known = [cache.row_count for cache in self._caches]
+        cached_counts = [cache.row_count for cache in self._caches]
         result = await self._store.txn(
             Txn(
                 compares=tuple(
@@ -201,8 +201,8 @@ class Freshness:
                 ),
             )
         )
-        counts = [each.count for each in result.results if isinstance(each, RangeResult)]
-        is_current = result.succeeded and counts == known
+        counts = [part.count for part in result.results if isinstance(part, RangeResult)]
+        is_current = result.succeeded and counts == cached_counts
         # Without writes, a small read shows the next time that this result is still right.
         self._is_quiet = is_current and result.revision == self._last
         self._last = result.revision

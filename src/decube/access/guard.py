@@ -1,4 +1,4 @@
-"""What the servers of the APIs ask for each request.
+"""The interface through which the API servers authenticate and authorize each request.
 
 `is_on` is false until an administrator turns access control on. Until then, only `guarded_mode`
 refuses requests.
@@ -19,8 +19,8 @@ ABSENT: Final = "it did not exist"
 """The reason in the audit log of a deletion that changed nothing."""
 
 
-class Presented(NamedTuple):
-    """What a request brought.
+class RequestCredentials(NamedTuple):
+    """The credentials and source address of a request.
 
     `authorization` is the header or metadata of that name, "" without it. `certificate` is the
     client's leaf in DER, which the listener has verified. `address` has no port.
@@ -31,11 +31,11 @@ class Presented(NamedTuple):
     address: str
 
     def __repr__(self) -> str:
-        return f"Presented(address={self.address!r})"
+        return f"RequestCredentials(address={self.address!r})"
 
 
 class Guard(Protocol):
-    """Identifies users and decides about their requests."""
+    """Authenticates users and authorizes their requests."""
 
     @property
     def is_on(self) -> bool:
@@ -47,24 +47,24 @@ class Guard(Protocol):
         """The audit log, None if there is none."""
         ...
 
-    def authenticate(self, presented: Presented) -> User | Awaitable[User]:
-        """Return who sends a request, see `Authenticator.authenticate`."""
+    def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
+        """Return the user of a request; see `Authenticator.authenticate`."""
         ...
 
-    def check(self, user: User, wanted: Attributes) -> None:
-        """Raise `Denied`, or `Unauthenticated` for a user who did not log in."""
+    def check(self, user: User, action: Attributes) -> None:
+        """Raise `Denied`, or `Unauthenticated` for an anonymous user, unless authorized."""
         ...
 
 
-class Open:
-    """No access control: everybody may do everything."""
+class OpenGuard:
+    """A `Guard` without access control, which allows everything."""
 
     is_on = False
     audit = None
 
-    def authenticate(self, presented: Presented) -> User:
-        """Return nobody in particular."""
+    def authenticate(self, credentials: RequestCredentials) -> User:
+        """Never called, because `is_on` is false."""
         raise NotImplementedError
 
-    def check(self, user: User, wanted: Attributes) -> None:
+    def check(self, user: User, action: Attributes) -> None:
         """Allow everything."""

@@ -1,4 +1,4 @@
-"""Guarded mode: what REST and gRPC refuse to strangers although access control is off.
+"""Guarded mode: the routes that reject anonymous clients even while access control is off.
 
 The Kubernetes API and jobs always identify their users. That would be useless if another route gave
 out tokens, changed roles, or downloaded and restored the store. So while the orchestrator is on, or
@@ -8,7 +8,7 @@ the store has Kubernetes objects or jobs, the declared permission of a route dec
     identified    anybody, but a known user may see more
     guarded       the owner, or a user whose roles allow it; every resource that is not listed here
 
-The owner shows the token in the data directory, or uses the socket there. The mode is read from the
+The owner presents the token in the data directory, or uses its socket. The mode is read from the
 store for each guarded request, so it begins with the first job on all servers at once.
 """
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.access.control import AccessControl
-    from decube.access.guard import Presented
+    from decube.access.guard import RequestCredentials
     from decube.access.permissions import Attributes
     from decube.config.settings import Settings
     from decube.store.protocol import Store
@@ -41,7 +41,7 @@ _OPEN_RESOURCES: Final = frozenset(
         *((GROUP, name) for name in ("clusters", "leases", "metrics", "nodeinfo")),
         # They only respond that access control is off, which executors wait for.
         *((GROUP, name) for name in ("signedtokens", "signedtokens/verify")),
-        # In every mode these are only for the owner; see `parts.jobs.local_access`.
+        # In every mode these are only for the owner; see `parts.jobs.api.local_access`.
         *((GROUP, name) for name in ("jobs", "jobs/secrets", "runs", "runs/log", "schedules")),
         *((GROUP, name) for name in ("executors", "executors/work")),
     }
@@ -103,12 +103,12 @@ def is_open(permission: Permission) -> bool:
 
 
 def is_guarded(permission: Permission) -> bool:
-    """Return whether guarded mode refuses a permission to strangers."""
+    """Return whether guarded mode denies a permission to anonymous clients."""
     return not is_open(permission) and (permission.group, permission.resource) not in _IDENTIFIED
 
 
 class GuardedMode:
-    """Decides about requests while access control is off.
+    """Authenticates and authorizes guarded requests while access control is off.
 
     `own` is the server's own copy of the data. `store` differs on a standby, where it asks the
     primary.
@@ -130,7 +130,7 @@ class GuardedMode:
         self.owner = owner
 
     async def is_active(self) -> bool:
-        """Return whether the mode holds now. Raises `Unavailable` if the store cannot say."""
+        """Return whether guarded mode applies now. Raises `Unavailable` if the store fails."""
         if self._is_disabled:
             return False
         if self._has_orchestrator:
@@ -146,38 +146,38 @@ class GuardedMode:
             error.details = {**error.details, "accepts": _ACCEPTS}
             raise
 
-    async def admit(self, presented: Presented, wanted: Attributes) -> User:
+    async def admit(self, credentials: RequestCredentials, action: Attributes) -> User:
         """Return the user of a request that is not open; anonymous if none is needed.
 
         Raises `Unauthenticated`, and `Unavailable` if that cannot be decided now. Pass the result
         to `check`.
         """
-        if self.owner.is_in(presented.authorization):
+        if self.owner.is_in(credentials.authorization):
             return OWNER
-        has_credentials = bool(presented.authorization or presented.certificate)
-        if not is_guarded(wanted.permission):
+        has_credentials = bool(credentials.authorization or credentials.certificate)
+        if not is_guarded(action.permission):
             with suppress(DecubeError):
                 if has_credentials and await self.is_active():
-                    return await self._authenticate(presented)
+                    return await self._authenticate(credentials)
             return ANONYMOUS
         if not await self.is_active():
             return ANONYMOUS
-        if not has_credentials and wanted.permission in _GRANTABLE:
-            self._control.check_always(ANONYMOUS, wanted)
+        if not has_credentials and action.permission in _GRANTABLE:
+            self._control.check_always(ANONYMOUS, action)
             return ANONYMOUS
         if not has_credentials:
-            raise self._refusal(wanted, "the request has no token")
+            raise self._rejection(action, "the request has no token")
         try:
-            return await self._authenticate(presented)
+            return await self._authenticate(credentials)
         except (Unauthenticated, Exhausted) as error:
-            raise self._refusal(wanted, error.message) from error
+            raise self._rejection(action, error.message) from error
 
-    def check(self, user: User, wanted: Attributes) -> None:
+    def check(self, user: User, action: Attributes) -> None:
         """Raise `Denied` if the roles of an admitted user do not allow a request."""
-        if user is ANONYMOUS or not is_guarded(wanted.permission):
+        if user is ANONYMOUS or not is_guarded(action.permission):
             return
         try:
-            self._control.check_always(user, wanted)
+            self._control.check_always(user, action)
         except DecubeError as error:
             # A certificate that the listener requires does not choose a user, as a token does.
             if user.method == "certificate":
@@ -192,23 +192,23 @@ class GuardedMode:
         except (TimeoutError, NotLeader):
             return False
 
-    async def _authenticate(self, presented: Presented) -> User:
+    async def _authenticate(self, credentials: RequestCredentials) -> User:
         # A server that has only jobs needs no tokens and roles until now.
         self._control.keep()
         with suppress(TimeoutError):
             async with asyncio.timeout(_ROLES_S_MAX):
                 await self._control.wait_until_ready()
         try:
-            user = self._control.authenticate(presented)
+            user = self._control.authenticate(credentials)
             return user if isinstance(user, User) else await user
         except Unavailable as error:
             error.details = {**error.details, "accepts": _ACCEPTS}
             raise
 
-    def _refusal(self, wanted: Attributes, reason: str) -> Unauthenticated:
+    def _rejection(self, action: Attributes, reason: str) -> Unauthenticated:
         return Unauthenticated(
             f"on a server with Kubernetes objects or jobs, only its owner or an administrator may "
-            f"{wanted}: {reason}",
+            f"{action}: {reason}",
             reason="guarded",
             accepts=_ACCEPTS,
             hint=_HINT,

@@ -1,4 +1,4 @@
-"""What a request needs: a verb on a resource, in the terms of Kubernetes' RBAC.
+"""Permissions and request attributes: a verb on a resource, as in Kubernetes' RBAC.
 
 Every route and every RPC declares its permission; a test refuses one without. The attributes of a
 request add the namespace and the name.
@@ -40,7 +40,7 @@ class Permission(msgspec.Struct, frozen=True):
 
 
 class Attributes(msgspec.Struct, frozen=True):
-    """One action. An empty namespace means all, or a resource without namespaces.
+    """The action to authorize, like `authorizer.Attributes`. No namespace means cluster-wide.
 
     `path` is set for a URL that is not a resource, such as `/version`; then only the verb counts.
     """
@@ -52,17 +52,17 @@ class Attributes(msgspec.Struct, frozen=True):
 
     def __str__(self) -> str:
         """Name the action in a message."""
-        wanted = self.permission
+        permission = self.permission
         if self.path:
-            return f"{wanted.verb} {self.path}"
-        group = f".{wanted.group}" if wanted.group else ""
+            return f"{permission.verb} {self.path}"
+        group = f".{permission.group}" if permission.group else ""
         name = f" {self.name}" if self.name else ""
         where = f" in namespace {self.namespace}" if self.namespace else ""
-        return f"{wanted.verb} {wanted.resource}{group}{name}{where}"
+        return f"{permission.verb} {permission.resource}{group}{name}{where}"
 
 
-def namespace_wanted(given: str) -> str:
-    """Return the namespace for `Attributes` that a request names, as all APIs understand it."""
+def requested_namespace(given: str) -> str:
+    """Normalize a request's namespace for `Attributes`: "" for all, `default` if it is empty."""
     return "" if given == ALL_NAMESPACES else given or NAMESPACE_DEFAULT
 
 

@@ -39,7 +39,7 @@ _log = structlog.get_logger("decube.access")
 
 
 async def remove_planted_grants(store: Store) -> None:
-    """Remove them, unless the orchestrator has used this store. Raises what the store raises."""
+    """Remove grants to everybody, unless the orchestrator has already used this store."""
     if await has_namespaces(store):
         return
     for kind in (CLUSTER_ROLE_BINDINGS, ROLE_BINDINGS):

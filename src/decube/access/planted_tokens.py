@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 async def mark_planted_tokens(store: Store, write: Callable[[Txn], Awaitable[TxnResult]]) -> None:
-    """Record an anonymous creator in each token without one. Raises what the store raises."""
+    """Record an anonymous creator in each token that has none."""
     if await has_namespaces(store):
         return
     async for row in read_all(store, TOKENS.scope()):

@@ -63,20 +63,20 @@ def describe(key: bytes) -> tuple[str, str]:
 
 
 def _narrowed(value: bytes, later: bytes | None) -> bytes | None:
-    """Return a role or binding with only what its later version allows too; None for nothing."""
+    """Intersect a role or binding with its later version. None means that nothing is left."""
     if later is None or later == value:
         return later
     try:
-        item, newer = _read(value), _read(later)
+        restored, newer = _read(value), _read(later)
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None  # an unreadable version allows nothing
-    if item.get("roleRef") != newer.get("roleRef"):
+    if restored.get("roleRef") != newer.get("roleRef"):
         return None
-    narrowed: dict[str, Any] = dict(item)
+    narrowed: dict[str, Any] = dict(restored)
     for field in ("subjects", "rules"):
-        if item.get(field):
-            narrowed[field] = _common(field, item[field], newer.get(field) or [])
-    return value if narrowed == item else msgspec.json.encode(narrowed)
+        if restored.get(field):
+            narrowed[field] = _common(field, restored[field], newer.get(field) or [])
+    return value if narrowed == restored else msgspec.json.encode(narrowed)
 
 
 def _read(value: bytes) -> dict[str, Any]:
@@ -90,17 +90,19 @@ def _common(field: str, entries: list[Any], later: list[Any]) -> list[Any]:
     """Return the subjects that both versions have, or the rules that both allow."""
     if field == "subjects":
         return [subject for subject in entries if subject in later]
-    common = [rule for rule in entries if any(_covers(other, rule) for other in later)]
-    narrower = [rule for rule in later if any(_covers(other, rule) for other in entries)]
+    common = [rule for rule in entries if any(_covers(candidate, rule) for candidate in later)]
+    narrower = [rule for rule in later if any(_covers(candidate, rule) for candidate in entries)]
     return common + [rule for rule in narrower if rule not in common]
 
 
-def _covers(rule: dict[str, Any], other: dict[str, Any]) -> bool:
-    """Return whether a rule allows everything that another one allows."""
-    names, other_names = (set(item.get("resourceNames") or ()) for item in (rule, other))
-    if names and not (other_names and other_names <= names):
+def _covers(rule: dict[str, Any], candidate: dict[str, Any]) -> bool:
+    """Return whether `rule` allows everything that `candidate` allows."""
+    names, candidate_names = (
+        set(restored.get("resourceNames") or ()) for restored in (rule, candidate)
+    )
+    if names and not (candidate_names and candidate_names <= names):
         return False
     return all(
-        "*" in (allowed := rule.get(field) or ()) or set(other.get(field) or ()) <= set(allowed)
+        "*" in (allowed := rule.get(field) or ()) or set(candidate.get(field) or ()) <= set(allowed)
         for field in ("verbs", "apiGroups", "resources", "nonResourceURLs")
     )

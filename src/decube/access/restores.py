@@ -53,8 +53,8 @@ _log = structlog.get_logger("decube.access")
 _Rows = dict[bytes, bytes]
 
 
-class KeptAccess:
-    """Restores snapshots without their access control. One restore runs at a time.
+class AccessPreserver:
+    """Preserves tokens, roles and the access state across an in-place restore, one at a time.
 
     `write` works also if the restored data exhausts the quota: otherwise nobody could free space.
     """
@@ -67,24 +67,24 @@ class KeptAccess:
         self._finishing: asyncio.Task[None] | None = None
 
     def around(self, restore: Restore) -> Restore:
-        """Return a restore that keeps access control."""
+        """Wrap a restore function so that it preserves access control."""
 
-        async def run(pieces: AsyncIterator[DumpPiece]) -> Revision:
-            kept: list[_Rows] = []
+        async def run(chunks: AsyncIterator[DumpPiece]) -> Revision:
+            saved: list[_Rows] = []
 
             async def until_installed() -> AsyncIterator[DumpPiece]:
-                async for piece in pieces:
-                    yield piece
-                # The store replaces its data after the last piece.
+                async for chunk in chunks:
+                    yield chunk
+                # The store replaces its data after the last chunk.
                 self._control.pause()
-                kept.append(await self._keep())
+                saved.append(await self._save())
 
             try:
                 return await restore(until_installed())
             finally:
                 # Also after a failure or a cancellation: the data may have been replaced.
-                if kept:
-                    work = self._put_back(kept[0])
+                if saved:
+                    work = self._put_back(saved[0])
                     self._finishing = asyncio.create_task(work, name="keep-access")
                     await asyncio.shield(self._finishing)
                 else:
@@ -92,7 +92,7 @@ class KeptAccess:
 
         return run
 
-    async def _keep(self) -> _Rows:
+    async def _save(self) -> _Rows:
         rows = await _read_rows(self._store)
         content = msgspec.json.encode(list(rows.items()))
         try:
@@ -101,12 +101,12 @@ class KeptAccess:
             raise Unavailable(f"cannot write {self._file}: {system_reason(error)}") from error
         return rows
 
-    async def _put_back(self, kept: _Rows) -> None:
+    async def _put_back(self, saved: _Rows) -> None:
         """Put the rows back, however long it takes: until then the server refuses requests."""
         backoff = Backoff(_RETRIES)
         while True:
             try:
-                await _write_back(kept, self._store, self._write)
+                await _write_back(saved, self._store, self._write)
                 await self._control.wait_until_known((await self._store.status()).revision)
             except Closed:
                 return  # the next start continues
@@ -130,39 +130,39 @@ async def finish_restore(store: EmbeddedStore, directory: Path) -> None:
         file.unlink()
         return
     try:
-        kept = msgspec.json.decode(file.read_bytes(), type=list[tuple[bytes, bytes]])
+        saved = msgspec.json.decode(file.read_bytes(), type=list[tuple[bytes, bytes]])
     except (msgspec.DecodeError, OSError) as error:
         raise Corrupt(
             f"{file} cannot be read: {error}",
             hint="it has the tokens and roles from before a restore; without it, those of the "
             "snapshot are valid",
         ) from error
-    await _write_back(dict(kept), store, partial(store.txn, beyond_quota=True))
+    await _write_back(dict(saved), store, partial(store.txn, beyond_quota=True))
     file.unlink()
 
 
 async def _read_rows(store: Store) -> _Rows:
-    found = [await store.range(RangeRequest(range=keys)) for keys in _RANGES]
-    return {row.key: row.value for result in found for row in result.kvs}
+    results = [await store.range(RangeRequest(range=keys)) for keys in _RANGES]
+    return {row.key: row.value for result in results for row in result.kvs}
 
 
-async def _write_back(kept: _Rows, store: Store, write: Write) -> None:
-    """Make the stored rows equal to the kept ones, with new secrets of the servers."""
-    state = decode_state(kept.get(KEY))
-    has_objects = KUBERNETES_SECRET_KEY in kept or await has_key(store, KUBERNETES_SECRET_KEY)
-    first = Put(KEY, kept[KEY]) if KEY in kept else Delete(KeyRange(KEY))
+async def _write_back(saved: _Rows, store: Store, write: Write) -> None:
+    """Make the stored rows equal to the saved ones, with new server secrets."""
+    state = decode_state(saved.get(KEY))
+    has_objects = KUBERNETES_SECRET_KEY in saved or await has_key(store, KUBERNETES_SECRET_KEY)
+    first = Put(KEY, saved[KEY]) if KEY in saved else Delete(KeyRange(KEY))
     has_jobs = await has_key(store, JOBS_SECRET_KEY)
     secrets = new_secrets(state, has_objects=has_objects, has_jobs=has_jobs)
     await write(Txn(success=(first, *secrets)))
-    present = await _read_rows(store)
+    stored = await _read_rows(store)
     operations: list[Operation] = [
-        Delete(KeyRange(key)) for key in present.keys() - kept.keys() - SERVER_SECRETS
+        Delete(KeyRange(key)) for key in stored.keys() - saved.keys() - SERVER_SECRETS
     ]
-    changed = {key for key, value in kept.items() if present.get(key) != value}
-    operations += [Put(key, kept[key]) for key in changed - SERVER_SECRETS]
+    changed = {key for key, value in saved.items() if stored.get(key) != value}
+    operations += [Put(key, saved[key]) for key in changed - SERVER_SECRETS]
     for start in range(0, len(operations), _OPERATIONS_MAX):
-        part = operations[start : start + _OPERATIONS_MAX]
-        await write(Txn(success=tuple(part)))
+        batch = operations[start : start + _OPERATIONS_MAX]
+        await write(Txn(success=tuple(batch)))
 
 
 def _write(file: Path, content: bytes) -> None:

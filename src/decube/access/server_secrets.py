@@ -1,9 +1,9 @@
-"""Chooses the secrets by which the servers of an embedded store know each other.
+"""Manages the secrets with which the servers of an embedded store authenticate to each other.
 
-A standby shows them to the etcd port of its primary, which accepts them as proof. Only the process
-of the primary writes them: the port refuses that to everybody. But the data can be from a place
-where clients wrote them: an older version, another etcd, or a primary with an older version. So the
-secrets are replaced before the port opens, after a promotion, and together with restored data.
+A standby presents them to the etcd port of its primary. Only the primary's process writes them: the
+port denies that to every client. But the data can come from a source where clients could: an older
+version, another etcd, or an older primary. So the secrets are replaced before the port opens, after
+a promotion, and together with restored data.
 
 On TiKV the servers have another secret, and only the existence of these keys protects the port.
 """
@@ -54,7 +54,7 @@ async def _has_any(store: Store, *prefixes: bytes) -> bool:
 
 
 async def wait_for_secret(own: Store) -> None:
-    """Return when a standby has the secret, so when its primary protects the etcd port."""
+    """Wait until a standby has the secret, which means that its primary protects the etcd port."""
     revision = (await own.status()).revision
     if not await has_key(own, SECRET_KEY):
         after = WatchRequest(range=KeyRange(SECRET_KEY), start_revision=Revision(revision + 1))
@@ -78,21 +78,21 @@ class ServerSecrets:
 
     @classmethod
     def of(cls, store: EmbeddedStore) -> ServerSecrets:
-        """Return those of an embedded store, which are written even if it is full."""
+        """Return the secrets of an embedded store, which are written even beyond its quota."""
         write = partial(store.txn, beyond_quota=True)
         return cls(store, write, lambda: bool(store.statistics()["standby"]))
 
     async def renew(self) -> None:
-        """Replace all secrets. Raises what the store raises."""
-        await self._choose(renews=True)
-        await self._choose_for_jobs(renews=True)
+        """Replace all secrets. Store errors propagate."""
+        await self._reconcile(renew=True)
+        await self._reconcile_jobs(renew=True)
 
     async def follow_state(self) -> None:
         """Create or delete the secret when another server or a client writes the state.
 
         Runs until cancelled or until the store is closed.
         """
-        await self._follow(KeyRange(KEY), self._choose, lambda _: True)
+        await self._watch(KeyRange(KEY), self._reconcile, lambda _: True)
 
     async def follow_jobs(self) -> None:
         """Keep a secret while the store has jobs, with which standbys reach them.
@@ -103,59 +103,59 @@ class ServerSecrets:
         def may_change(batch: WatchBatch) -> bool:
             return not self._has_jobs or any(event.deleted for event in batch.events)
 
-        await self._follow(_JOB_EVENTS, self._choose_for_jobs, may_change)
+        await self._watch(_JOB_EVENTS, self._reconcile_jobs, may_change)
 
-    async def _follow(
+    async def _watch(
         self,
         keys: KeyRange,
-        choose: Callable[[], Awaitable[None]],
+        reconcile: Callable[[], Awaitable[None]],
         may_change: Callable[[WatchBatch], bool],
     ) -> None:
         backoff = Backoff(_RETRIES)
         while True:
             try:
                 revision = (await self._store.status()).revision
-                await choose()
+                await reconcile()
                 backoff.reset()
                 request = WatchRequest(range=keys, start_revision=Revision(revision + 1))
                 async with self._store.watch(request) as batches:
                     async for batch in batches:
                         if may_change(batch):
-                            await choose()
+                            await reconcile()
             except Closed:
                 return
             except DecubeError:
                 # Also while a snapshot replaces the data. Other parts report a broken store.
                 await backoff.pause()
 
-    async def _choose_for_jobs(self, *, renews: bool = False) -> None:
-        """Make the secret for jobs fit their rows."""
+    async def _reconcile_jobs(self, *, renew: bool = False) -> None:
+        """Create or delete the jobs secret, depending on whether the store has jobs."""
         self._has_jobs = False
         if self._is_standby():
             return
         has_secret = await has_key(self._store, JOBS_SECRET_KEY)
         # Finished runs alone begin nothing, or a migration that copies them would lock itself out.
-        finished = (FINISHED_RUNS_PREFIX,) if has_secret or renews else ()
+        finished = (FINISHED_RUNS_PREFIX,) if has_secret or renew else ()
         has_jobs = await _has_any(self._store, *JOB_PREFIXES, *finished)
-        if has_jobs and (renews or not has_secret):
+        if has_jobs and (renew or not has_secret):
             await self._write(Txn(success=(new_secret(JOBS_SECRET_KEY),)))
         elif has_secret and not has_jobs:
             await self._write(Txn(success=(Delete(KeyRange(JOBS_SECRET_KEY)),)))
         self._has_jobs = has_jobs
 
-    async def _choose(self, *, renews: bool = False) -> None:
-        """Make the secrets fit the state."""
+    async def _reconcile(self, *, renew: bool = False) -> None:
+        """Create or delete the server secret, depending on whether access control is on."""
         while not self._is_standby():
             state, revision = await read_state(self._store)
             has_secret = await has_key(self._store, SECRET_KEY)
-            has_objects = renews and await _has_any(
+            has_objects = renew and await _has_any(
                 self._store, KUBERNETES_SECRET_KEY, NAMESPACES_PREFIX
             )
-            if has_secret == state.is_on and not (renews and (has_secret or has_objects)):
+            if has_secret == state.is_on and not (renew and (has_secret or has_objects)):
                 return
             unchanged = Compare(
                 KeyRange(KEY), CompareTarget.MOD_REVISION, CompareOperator.LESS, revision + 1
             )
-            wanted = Txn(compares=(unchanged,), success=new_secrets(state, has_objects=has_objects))
-            if (await self._write(wanted)).succeeded:
+            txn = Txn(compares=(unchanged,), success=new_secrets(state, has_objects=has_objects))
+            if (await self._write(txn)).succeeded:
                 return

@@ -1,4 +1,4 @@
-"""Whether access control is on: two keys for all servers of a store.
+"""The stored on/off state of access control, shared by all servers of a store.
 
 /decube/access/control          {"is_on":true,"since":"2026-01-31T12:00:00Z","by":"ada"}
 /decube/access/server-secret    random, only while it is on
@@ -41,7 +41,7 @@ _IDS: Final = RandomIds()
 
 
 class AccessState(msgspec.Struct, frozen=True, kw_only=True):
-    """The state, with who changed it last."""
+    """Whether access control is on, and who changed that when."""
 
     is_on: bool = False
     since: str = ""
@@ -66,8 +66,8 @@ def decode_state(value: bytes | None) -> AccessState:
 
 async def read_state(store: Store) -> tuple[AccessState, Revision]:
     """Return the state, and the revision at which it was read."""
-    found = await store.range(READ)
-    return decode_state(found.kvs[0].value if found.kvs else None), found.revision
+    result = await store.range(READ)
+    return decode_state(result.kvs[0].value if result.kvs else None), result.revision
 
 
 async def write_state(
@@ -84,22 +84,22 @@ async def write_state(
 def new_secrets(
     state: AccessState, *, has_objects: bool = False, has_jobs: bool = False
 ) -> tuple[Operation, ...]:
-    """Return what writes the secrets for a state, on the primary.
+    """Return the operations with which the primary writes the secrets for a state.
 
-    `has_objects` also replaces the one for objects of the Kubernetes API, `has_jobs` that for jobs.
+    `has_objects` also replaces the secret for Kubernetes objects, `has_jobs` the secret for jobs.
     """
     secret = new_secret(SECRET_KEY) if state.is_on else Delete(KeyRange(SECRET_KEY))
     others = {KUBERNETES_SECRET_KEY: has_objects, JOBS_SECRET_KEY: has_jobs}
-    return (secret, *(new_secret(key) for key, is_wanted in others.items() if is_wanted))
+    return (secret, *(new_secret(key) for key, is_needed in others.items() if is_needed))
 
 
 def new_secret(key: bytes) -> Put:
-    """Return what gives the key of a secret a random value."""
+    """Return a `Put` of a random secret."""
     return Put(key, _IDS.token().encode())
 
 
 async def server_metadata(own: Store, proof: str | None = None) -> tuple[tuple[str, str], ...]:
-    """Return what a standby adds to each call to its primary: the secret in its own copy.
+    """Return the gRPC metadata of a standby's calls to its primary: its copy of the secret.
 
     `proof` is the one for a store with etcd's users, who may have written the secret.
     """

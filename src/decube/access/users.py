@@ -1,4 +1,4 @@
-"""The user of a request, however it was identified."""
+"""The authenticated user of a request, and the well-known users and groups."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ ADMINISTRATORS: Final = "system:masters"
 """The group that may do everything, as in Kubernetes. No binding can take that away."""
 EXECUTORS: Final = "system:executors"
 EXECUTOR_PREFIX: Final = "system:executor:"
-"""Begins the user names of executors, before the executor's own name."""
+"""The prefix of an executor's user name."""
 
 
 class User(msgspec.Struct, frozen=True, kw_only=True):
-    """A user with its groups. `credential` identifies what it presented, without a secret.
+    """A user and its groups, like `user.Info`. `credential` is the non-secret id of a credential.
 
-    `uid` is set by issuers that have permanent ids for users. `extra` has more facts about the
-    credential by their names, such as the pod of a service account.
+    `uid` is set by issuers with permanent user ids. `extra` has more attributes of the credential,
+    such as the pod of a service account.
     """
 
     name: str
@@ -32,7 +32,7 @@ class User(msgspec.Struct, frozen=True, kw_only=True):
     uid: str = ""
     method: Method
     credential: str = ""
-    # When the credential ends, in seconds since 1970; 0: never. Long requests end with it.
+    # When the credential expires, in seconds since 1970; 0: never. Long requests end with it.
     expires_at_s: float = 0.0
     extra: tuple[tuple[str, tuple[str, ...]], ...] = ()
 
@@ -45,8 +45,8 @@ _RESERVED: Final = frozenset({ANONYMOUS.name, AUTHENTICATED, UNAUTHENTICATED})
 NAME_LENGTH_MAX: Final = 1024
 
 
-def name_fault(text: str) -> str:
-    """Return why a user or a group cannot have this name; "" if it can."""
+def name_error(text: str) -> str:
+    """Return why a user or group name is invalid; "" if it is valid."""
     if not text:
         return "is empty"
     if len(text) > NAME_LENGTH_MAX:
@@ -57,5 +57,5 @@ def name_fault(text: str) -> str:
 
 
 def groups_of_user(groups: Iterable[str]) -> tuple[str, ...]:
-    """Return the groups of an identified user, each once, with the one that all users have."""
+    """Return the groups without duplicates, plus `system:authenticated`."""
     return tuple(dict.fromkeys((*groups, AUTHENTICATED)))

@@ -28,13 +28,13 @@ _ALPHABET: Final = "BCDFGHJKLMNPQRSTVWXZ23456789"
 """Without vowels and digits that look like letters, so codes are neither words nor misread."""
 _CODE_LENGTH: Final = 8
 SESSION_START: Final = b"Bearer dcw_"
-"""Begins the `Authorization` of a session, and of nothing else."""
+"""The prefix of a session's `Authorization` header."""
 _CODES_MAX, _SESSIONS_MAX = 100, 1_000
-_WRONG_MAX: Final = 20
+_FAILURES_MAX: Final = 20
 
 
 class Credential(NamedTuple):
-    """What a request presented: its `Authorization`, and what its connection knows about it."""
+    """The `Authorization` header of a request, and the identity data of its connection."""
 
     authorization: bytes
     facts: Mapping[str, Any]
@@ -47,9 +47,9 @@ class WebSession(NamedTuple):
     expires_in_s: int
 
 
-class _Held(NamedTuple):
+class _Entry(NamedTuple):
     credential: Credential
-    ends_at_s: float
+    expires_at_s: float
     renew: Callable[[], Awaitable[Credential]] | None = None
 
 
@@ -59,56 +59,61 @@ class WebSessions:
     def __init__(self, clock: Clock, ids: Ids) -> None:
         self._clock = clock
         self._ids = ids
-        self._codes: dict[str, _Held] = {}
-        self._sessions: dict[str, _Held] = {}
-        self._wrong = 0
+        self._codes: dict[str, _Entry] = {}
+        self._sessions: dict[str, _Entry] = {}
+        self._failures = 0
 
     def new_code(self, credential: Credential) -> str:
         """Return a code that opens one session. Raises `Exhausted`."""
-        self._forget_old(self._codes)
+        self._drop_expired(self._codes)
         if len(self._codes) >= _CODES_MAX:
             raise Exhausted("too many codes for the web page are open: try again in two minutes")
         secret = int.from_bytes(self._ids.token().encode())
         letters = []
         for _ in range(_CODE_LENGTH):
-            secret, place = divmod(secret, len(_ALPHABET))
-            letters.append(_ALPHABET[place])
+            secret, index = divmod(secret, len(_ALPHABET))
+            letters.append(_ALPHABET[index])
         code = "".join(letters)
-        self._codes[code] = _Held(credential, self._clock.monotonic_s() + CODE_S_MAX)
+        self._codes[code] = _Entry(credential, self._clock.monotonic_s() + CODE_S_MAX)
         return f"{code[:4]}-{code[4:]}"
 
     def open(self, code: str) -> WebSession:
-        """Return the session for a code, which then is used up. Raises `Unauthenticated`.
+        """Exchange a one-time code for a session. Raises `Unauthenticated`.
 
-        After a number of wrong codes, all codes end, so that none can be guessed.
+        After too many wrong codes, all codes are dropped, so that none can be guessed.
         """
-        self._forget_old(self._codes)
-        typed = code.upper().replace("-", "").replace(" ", "")
-        held = next(
-            (self._codes.pop(one) for one in list(self._codes) if _is_equal(one, typed)), None
+        self._drop_expired(self._codes)
+        entered = code.upper().replace("-", "").replace(" ", "")
+        entry = next(
+            (
+                self._codes.pop(candidate)
+                for candidate in list(self._codes)
+                if _is_equal(candidate, entered)
+            ),
+            None,
         )
-        if held is None:
-            self._wrong += 1
-            if self._wrong >= _WRONG_MAX:
+        if entry is None:
+            self._failures += 1
+            if self._failures >= _FAILURES_MAX:
                 self._codes.clear()
-                self._wrong = 0
+                self._failures = 0
             raise Unauthenticated(
                 "this code is not valid, or older than two minutes",
                 hint="`decube login --web` prints a new one",
             )
-        self._wrong = 0
-        return self.start(held.credential)
+        self._failures = 0
+        return self.start(entry.credential)
 
     def start(
         self, credential: Credential, renew: Callable[[], Awaitable[Credential]] | None = None
     ) -> WebSession:
         """Return a new session. `renew` returns its credential each time that it is needed."""
-        self._forget_old(self._sessions)
+        self._drop_expired(self._sessions)
         if len(self._sessions) >= _SESSIONS_MAX:
             self._sessions.pop(next(iter(self._sessions)))
         token = _token_in(SESSION_START) + self._ids.token()
-        ends_at_s = self._clock.monotonic_s() + SESSION_S_MAX
-        self._sessions[token] = _Held(credential, ends_at_s, renew)
+        expires_at_s = self._clock.monotonic_s() + SESSION_S_MAX
+        self._sessions[token] = _Entry(credential, expires_at_s, renew)
         return WebSession(token, SESSION_S_MAX)
 
     async def find(self, authorization: bytes) -> Credential:
@@ -116,13 +121,13 @@ class WebSessions:
 
         Raises `Unavailable` if a credential cannot be renewed now.
         """
-        held = self._sessions.get(_token_in(authorization))
-        if held is None or held.ends_at_s <= self._clock.monotonic_s():
+        entry = self._sessions.get(_token_in(authorization))
+        if entry is None or entry.expires_at_s <= self._clock.monotonic_s():
             raise Unauthenticated("the session of this page has ended", hint="sign in again")
-        if held.renew is None:
-            return held.credential
+        if entry.renew is None:
+            return entry.credential
         try:
-            return await held.renew()
+            return await entry.renew()
         except Unauthenticated:
             self.close(authorization)
             raise
@@ -131,14 +136,14 @@ class WebSessions:
         """End a session."""
         self._sessions.pop(_token_in(authorization), None)
 
-    def _forget_old(self, all_held: dict[str, _Held]) -> None:
+    def _drop_expired(self, entries: dict[str, _Entry]) -> None:
         now_s = self._clock.monotonic_s()
-        for name in [name for name, held in all_held.items() if held.ends_at_s <= now_s]:
-            del all_held[name]
+        for name in [name for name, entry in entries.items() if entry.expires_at_s <= now_s]:
+            del entries[name]
 
 
-def _is_equal(code: str, typed: str) -> bool:
-    return hmac.compare_digest(code.encode(), typed.encode(errors="replace"))
+def _is_equal(code: str, entered: str) -> bool:
+    return hmac.compare_digest(code.encode(), entered.encode(errors="replace"))
 
 
 def _token_in(authorization: bytes) -> str:

@@ -10,14 +10,14 @@ from typing import Final
 
 from cyclopts import App, CycloptsError, MissingArgumentError, Parameter, UnusedCliTokensError
 
-from decube.cli.arguments import check_text
-from decube.cli.failures import BAD_USAGE, report
+from decube.cli.arguments import validate_utf8
+from decube.cli.terminal.errors import BAD_USAGE, report
 from decube.kit.errors import Invalid
 
 _COMMANDS: Final = {
-    "up": "up",
-    "status": "status",
-    "health": "health",
+    "up": "server.up",
+    "status": "server.status",
+    "health": "server.health",
     "pods": "pods.commands",
     "jobs": "jobs.commands",
     "leases": "leases.commands",
@@ -37,25 +37,25 @@ _COMMANDS: Final = {
     "rollout": "orchestrator.rollout",
     "wait": "orchestrator.wait",
     "drain": "orchestrator.drain",
-    "diff": "orchestrator.diff",
+    "diff": "orchestrator.apply:diff_app",
     "top": "orchestrator.top",
     "snapshots": "snapshots.commands",
     "kv": "kv.commands",
-    "replication": "replication",
-    "login": "login",
-    "logout": "logout",
-    "whoami": "whoami",
+    "replication": "server.replication",
+    "login": "access.login:login_app",
+    "logout": "access.login:logout_app",
+    "whoami": "access.login:whoami_app",
     "access": "access.commands",
     "store": "store.commands",
     "migrate": "migrate.commands",
     "cluster": "cluster.commands",
-    "cluster-secret": "cluster_secret",
-    "certs": "certs.commands",
-    "config": "configuration",
-    "completion": "completion",
-    "version": "version",
+    "cluster-secret": "server.cluster_secret",
+    "certs": "server.certs",
+    "config": "server.config",
+    "completion": "completion.commands",
+    "version": "server.version",
 }
-"""The module of each command."""
+"""The module of each command, and the name of its `App` there unless that is `app`."""
 _VARIABLES: Final = (
     "DECUBE_ADDRESS",
     "DECUBE_CACERT",
@@ -64,7 +64,7 @@ _VARIABLES: Final = (
     "DECUBE_ENDPOINTS",
     "DECUBE_KEY",
 )
-"""The variables of options. A test compares this list with the options."""
+"""The environment variables that set options. A test compares this list with the options."""
 LEADING_OPTIONS: Final = (
     "--address",
     "--timeout",
@@ -81,14 +81,14 @@ LEADING_OPTIONS: Final = (
 """Options with one value that can be written before the command, as in kubectl."""
 
 
-def _shown_default(value: object) -> str | None:
+def _format_default(value: object) -> str | None:
     """Return a default as help shows it; an empty one is not shown."""
     return None if value in (None, "", b"", ()) else str(value)
 
 
 app = App(
     name="decube",
-    default_parameter=Parameter(show_default=_shown_default, validator=check_text),
+    default_parameter=Parameter(show_default=_format_default, validator=validate_utf8),
     help="""A control plane in one process: an etcd-compatible store with REST and gRPC APIs.
 
 For example:
@@ -99,8 +99,8 @@ For example:
     decube leases run --name x -- ./script.sh  run a script on one machine at a time
     decube snapshots create                    back up the whole store
     decube kv put greeting hello               write to the store itself
-    decube access init                         let only known users in
-    decube --address HOST:8080 pods list       ask another server
+    decube access init                         require authentication
+    decube --address HOST:8080 pods list       call another server
     decube completion install                  complete commands with Tab
 
 `decube --config FILE` is short for `decube up --config FILE`.
@@ -111,7 +111,7 @@ For example:
 )
 # The docstring of each command is its help, so no help text is given here.
 for _name, _module in _COMMANDS.items():
-    app.command(f"decube.cli.{_module}:app", name=_name)
+    app.command(f"decube.cli.{_module}{'' if ':' in _module else ':app'}", name=_name)
 
 
 def run_command(arguments: Sequence[str]) -> int:
@@ -119,7 +119,7 @@ def run_command(arguments: Sequence[str]) -> int:
     for name in _VARIABLES:
         if os.environ.get(name) == "":
             del os.environ[name]  # scripts write an empty variable for one that is not set
-    _import_listed(arguments)
+    _import_for_help(arguments)
     try:
         result = app(
             command_first(arguments),
@@ -129,12 +129,12 @@ def run_command(arguments: Sequence[str]) -> int:
         )
     except CycloptsError as error:
         command = " ".join(["decube", *(error.command_chain or ())])
-        report(_describe(error), f"`{command} --help` lists what it accepts")
+        report(_usage_error(error), f"`{command} --help` lists what it accepts")
         return BAD_USAGE
     return result if isinstance(result, int) else 0
 
 
-def _import_listed(arguments: Sequence[str]) -> None:
+def _import_for_help(arguments: Sequence[str]) -> None:
     """Import the commands that help is going to list, because their docstrings are their help."""
     group, rest = app, list(arguments)
     while rest and not rest[0].startswith("-") and rest[0] in group:
@@ -155,7 +155,7 @@ def command_first(arguments: Sequence[str]) -> list[str]:
         if rest[0] in group and not rest[0].startswith("-"):
             command.append(rest.pop(0))
             group = group[command[-1]]
-        elif rest[0].partition("=")[0] in LEADING_OPTIONS and _has_commands(group):
+        elif rest[0].partition("=")[0] in LEADING_OPTIONS and _has_subcommands(group):
             option = rest.pop(0)
             options.append(option)
             if "=" not in option:
@@ -171,11 +171,11 @@ def command_first(arguments: Sequence[str]) -> list[str]:
     return [*command, *options, *rest] if command else [*rest, *options]
 
 
-def _has_commands(group: App) -> bool:
+def _has_subcommands(group: App) -> bool:
     return any(not name.startswith("-") for name in group)
 
 
-def _describe(error: CycloptsError) -> str:
+def _usage_error(error: CycloptsError) -> str:
     if isinstance(error, UnusedCliTokensError) and error.unused_tokens:
         return f'unexpected argument "{error.unused_tokens[0]}"'
     # An option has a keyword; without one, the argument itself is missing.

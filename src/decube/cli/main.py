@@ -1,4 +1,4 @@
-"""The entry point of the command `decube`, and the end of every command."""
+"""The entry point of `decube`: dispatches a command and turns errors into exit codes."""
 
 import contextlib
 import errno
@@ -7,14 +7,14 @@ import sys
 from collections.abc import Sequence
 from typing import Final, NoReturn
 
-from decube.cli.failures import INTERRUPTED, PIPE_CLOSED, report_error
+from decube.cli.terminal.errors import INTERRUPTED, PIPE_CLOSED, report_error
 from decube.kit.errors import DecubeError, Exhausted, Invalid
 from decube.kit.imports import absent
 from decube.kit.text import accept_all_characters
 
 _OUTPUT_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 # Commands that users of kubectl try, with the one to use instead if there is one.
-_OF_KUBECTL: Final = {
+_KUBECTL_COMMANDS: Final = {
     **dict.fromkeys(("logs", "exec", "port-forward", "cp", "expose", "edit", "patch", "label"), ""),
     "uncordon": "use `decube drain --undo NODE`",
 }
@@ -36,7 +36,7 @@ def run(arguments: Sequence[str]) -> int:
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
     accept_all_characters()
     try:
-        code = _dispatch(_usual(arguments))
+        code = _dispatch(_expand_aliases(arguments))
         if sys.stdout is not None:
             sys.stdout.flush()
     except DecubeError as error:
@@ -78,8 +78,8 @@ def _discard_output() -> None:
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
-def _usual(arguments: Sequence[str]) -> Sequence[str]:
-    """Translate spellings that other commands have."""
+def _expand_aliases(arguments: Sequence[str]) -> Sequence[str]:
+    """Rewrite `help`, `--version` and `--config` to commands, and reject kubectl-only ones."""
     if not arguments:
         return arguments
     first, rest = arguments[0], arguments[1:]
@@ -87,8 +87,8 @@ def _usual(arguments: Sequence[str]) -> Sequence[str]:
         return ["up", *arguments]
     if first == "help":
         return [*rest, "--help"]
-    if first in _OF_KUBECTL:
-        hint = _OF_KUBECTL[first] or f'use kubectl {first}, after eval "$(decube kubeconfig)"'
+    if first in _KUBECTL_COMMANDS:
+        hint = _KUBECTL_COMMANDS[first] or f'use kubectl {first}, after eval "$(decube kubeconfig)"'
         raise Invalid(f'unknown command "{first}"', hint=hint)
     if first == "--version":
         return ["version", *rest]
@@ -98,27 +98,27 @@ def _usual(arguments: Sequence[str]) -> Sequence[str]:
 def _dispatch(arguments: Sequence[str]) -> int:
     if arguments and arguments[0] == "up":
         _import_msgspec()
-        from decube.cli.start import read_plainly, start
+        from decube.cli.server.start import parse_simple_options, start
 
-        given = read_plainly(arguments[1:])
-        if given is not None:
-            return start(given)
+        startup = parse_simple_options(arguments[1:])
+        if startup is not None:
+            return start(startup)
     if list(arguments[:2]) == ["cluster", "run"]:
         _import_msgspec()
         from decube.cli.cluster import start as manager
 
-        found = manager.read_plainly(arguments[2:])
-        if found is not None:
-            return manager.start(found)
+        manager_options = manager.read_plainly(arguments[2:])
+        if manager_options is not None:
+            return manager.start(manager_options)
     if list(arguments[:2]) == ["executor", "start"]:
         _import_msgspec()
         from decube.cli.executor import start as executor
 
-        typed = executor.parse_simple_options(arguments[2:])
-        if typed is not None:
-            return executor.start(typed)
+        executor_options = executor.parse_simple_options(arguments[2:])
+        if executor_options is not None:
+            return executor.start(executor_options)
     if arguments and arguments[0] == "__complete":
-        from decube.cli.candidates import print_candidates
+        from decube.cli.completion.candidates import print_candidates
 
         return print_candidates(arguments[1:])
     from decube.cli.commands import run_command

@@ -1,4 +1,4 @@
-"""Options of several commands."""
+"""Options that several commands share."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from cyclopts import Parameter
 
-from decube.cli.output import OutputFormat
+from decube.cli.terminal.output import OutputFormat
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tls import ClientTls
 from decube.client.tokens import with_token
@@ -17,7 +17,7 @@ TIMEOUT_DEFAULT = Duration.of_seconds(10)
 
 
 def timeout_option(_hint: object, tokens: object) -> Duration:
-    """Parse a timeout; the signature of a converter is given by cyclopts."""
+    """Parse a positive timeout, as a cyclopts converter."""
     timeout = parse_duration(tokens[0].value)  # type: ignore[index]
     if timeout.nanoseconds <= 0:
         raise ValueError("it must be more than 0")
@@ -26,6 +26,7 @@ def timeout_option(_hint: object, tokens: object) -> Duration:
 
 OUTPUT = Parameter(name=["--output", "-o"], help="The output format.")
 Output = Annotated[OutputFormat, OUTPUT]
+ObjectOutput = Annotated[Literal["table", "json", "yaml"], OUTPUT]
 Timeout = Annotated[
     Duration,
     Parameter(
@@ -50,7 +51,7 @@ Consistency = Annotated[
     Literal["strong", "local"],
     Parameter(
         help="local reads the copy of this server. It works on a standby without a primary, and "
-        "can be slightly old."
+        "can be slightly stale."
     ),
 ]
 Metadata = Annotated[
@@ -59,20 +60,20 @@ Metadata = Annotated[
 ]
 
 
-def metadata_of(texts: tuple[str, ...]) -> dict[str, str]:
+def metadata_of(arguments: tuple[str, ...]) -> dict[str, str]:
     """Parse the values of `--metadata`. Raises `Invalid`."""
     pairs = {}
-    for text in texts:
-        key, equals, value = text.partition("=")
+    for argument in arguments:
+        key, equals, value = argument.partition("=")
         if not equals:
-            raise Invalid(f'--metadata "{text}" is not KEY=VALUE', field="metadata")
+            raise Invalid(f'--metadata "{argument}" is not KEY=VALUE', field="metadata")
         pairs[key] = value
     return pairs
 
 
 @dataclass(frozen=True, kw_only=True)
 class Credentials(ClientTls):
-    """The certificates of a client and its token, as options and variables."""
+    """The TLS files and token of a client, from options or environment variables."""
 
     cacert: Annotated[
         Path | None,
@@ -106,13 +107,13 @@ class Credentials(ClientTls):
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class Node(Credentials):
+class Server(Credentials):
     """The server to call, the user's credentials, and the timeout."""
 
     address: Address = DEFAULT_ADDRESS
     timeout: Annotated[Timeout, Parameter(group="Connection")] = TIMEOUT_DEFAULT
 
     def client(self, timeout_s: float = 0.0) -> RestClient:
-        """Return a client of the server, with another timeout if one is given."""
+        """Return a REST client of the server. `timeout_s` overrides `--timeout`."""
         client = RestClient(self.address, timeout_s or self.timeout.seconds, self)
         return with_token(client, self.token_file)

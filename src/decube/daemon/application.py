@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from decube.access.control import AccessControl
 from decube.access.guarded_mode import GuardedMode, OwnerToken
 from decube.access.planted_tokens import mark_planted_tokens
-from decube.access.restores import KeptAccess
+from decube.access.restores import AccessPreserver
 from decube.access.web_sessions import WebSessions
 from decube.client.local_token import ensure_token
 from decube.daemon.api.part import NodePart
@@ -119,7 +119,7 @@ async def open_application(
         lambda: _open_audit_log(settings.access.audit, data_directory, metrics),
         is_standby=backend.is_standby,
     )
-    kept_access = KeptAccess(store, backend.write_anyway or store.txn, access, data_directory)
+    kept_access = AccessPreserver(store, backend.write_anyway or store.txn, access, data_directory)
     await _open_access(access, node, backend)
     keys = await open_keyring(node, backend, data_directory)
     mode = GuardedMode(
@@ -208,7 +208,7 @@ class _PartDependencies(NamedTuple):
     unreadable: UnreadableRows
     data_directory: Path
     metrics: CollectorRegistry
-    access: KeptAccess
+    access: AccessPreserver
     guard: AccessControl
     keyring: Keyring
     recovery: ServerRecovery
@@ -327,7 +327,7 @@ async def _create_orchestrator(node: NodeState, dependencies: _PartDependencies)
 def _open_audit_log(
     config: AuditSettings, data_directory: Path, metrics: CollectorRegistry
 ) -> AuditLog:
-    from decube.access.audit.opening import open_audit_log  # noqa: PLC0415 - only if it is on
+    from decube.access.audit.log import open_audit_log  # noqa: PLC0415 - only if it is on
 
     return open_audit_log(config, data_directory, metrics)
 

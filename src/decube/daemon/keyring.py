@@ -16,7 +16,7 @@ import structlog
 from decube.keyring import row as rows
 from decube.keyring.keys import SecretMissing
 from decube.keyring.service import Keyring, KeyringOptions
-from decube.keyring.sources import Sources
+from decube.keyring.sources import SecretSources
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Exhausted, Invalid, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
@@ -58,7 +58,7 @@ class ServerKeyring:
     def __init__(self, settings: Settings, backend: Backend, data_directory: Path) -> None:
         self._settings = settings
         self._backend = backend
-        self._sources = Sources(settings, data_directory)
+        self._sources = SecretSources(settings, data_directory)
         self._problem = ""
         options = KeyringOptions(
             needs_identity=settings.orchestrator.enabled,
@@ -124,7 +124,7 @@ class ServerKeyring:
         """Wait for the next watch event, or until a secret file has changed."""
         try:
             while not (await asyncio.wait([event], timeout=_INTERVAL_S))[0]:
-                if self._problem or self.keyring.has_news:
+                if self._problem or self.keyring.has_pending_changes:
                     return
             event.result()
         finally:

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 import structlog
 
-from decube.access.always_on import AlwaysOn
+from decube.access.control import AlwaysOnGuard
 from decube.client.destination import ServerAddress
 from decube.election.election import NO_TERM
 from decube.election.fenced import FencedStore
@@ -79,7 +79,7 @@ class Orchestrator:
             self.part = OrchestratorPart(
                 store,
                 self._files.identity(),
-                AlwaysOn(access),
+                AlwaysOnGuard(access),
                 self._drain,
                 encryption=keyring.kubernetes,
                 server=node,

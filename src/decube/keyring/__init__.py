@@ -1,1 +1,1 @@
-"""The keys of a cluster, which the store holds encrypted by the one cluster secret."""
+"""The encryption keys of a cluster, stored encrypted with the cluster secret."""

@@ -27,7 +27,7 @@ class SecretMissing(Denied):
 
 
 class Keys(msgspec.Struct, frozen=True):
-    """Keys by purpose. The first one of each encrypts, and all decrypt.
+    """Encryption keys by purpose. The first key of each encrypts, and all decrypt.
 
     The first one of `kubernetes` is also the orchestrator's identity secret: its CA and the key of
     service account tokens are derived from it.
@@ -43,7 +43,7 @@ class Keys(msgspec.Struct, frozen=True):
         return bool(self.kubernetes or self.jobs)
 
     def merged(self, other: Keys) -> Keys:
-        """Return these keys, followed by those that only `other` has."""
+        """Return these keys, followed by the additional keys of `other`."""
         return Keys(
             tuple(dict.fromkeys((*self.kubernetes, *other.kubernetes))),
             tuple(dict.fromkeys((*self.jobs, *other.jobs))),

@@ -42,7 +42,7 @@ class KeyringIds(msgspec.Struct, frozen=True):
     key_ids: tuple[str, ...] = ()
 
 
-class Row(msgspec.Struct, frozen=True):
+class KeyringRow(msgspec.Struct, frozen=True):
     """A keyring as it is stored."""
 
     secret_id: str
@@ -57,13 +57,13 @@ class Row(msgspec.Struct, frozen=True):
 def encode(keys: Keys, secret: str) -> bytes:
     """Return the value of the row."""
     encrypted = _encryption(secret).encrypt(msgspec.json.encode(keys), _FIELD, KEY)
-    return msgspec.json.encode(Row(secret_id(secret), keys.ids(), encrypted))
+    return msgspec.json.encode(KeyringRow(secret_id(secret), keys.ids(), encrypted))
 
 
-def decode(value: bytes) -> Row:
+def decode(value: bytes) -> KeyringRow:
     """Parse the value of the row. Raises `Corrupt`."""
     try:
-        return msgspec.json.decode(value, type=Row)
+        return msgspec.json.decode(value, type=KeyringRow)
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt("it is not a keyring") from error
 
@@ -82,12 +82,12 @@ async def read_row(
 ) -> KeyValue | None:
     """Return the row, if the store has one."""
     request = RangeRequest(range=KeyRange(KEY), serializable=serializable, revision=revision)
-    found = await store.range(request)
-    return found.kvs[0] if found.kvs else None
+    result = await store.range(request)
+    return result.kvs[0] if result.kvs else None
 
 
 def unchanged(key: bytes, row: KeyValue | None) -> Compare:
-    """Return the condition that a key still has this row, or none."""
+    """Return the transaction guard that a key is still at this row's revision, or absent."""
     revision = row.mod_revision if row else 0
     return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
 

@@ -1,12 +1,12 @@
-"""The keyring of one server: keeps the stored row and the keys in memory in agreement.
+"""The keyring of one server: reconciles the stored row with the keys in memory.
 
 The row exists only once something must be encrypted, so a plain store needs no secret. Keys are
 only added, by a conditional write: servers that start together agree, and every snapshot of the
 store stays readable.
 
-A server imposes its own files (the current secret, the first key of jobs) only when they are news:
-at its start, its promotion, a restore, or a change of a file. Servers whose files differ during a
-rotation therefore do not overwrite each other in a loop.
+A server imposes its own files (the current secret, the first key of jobs) only at its start, its
+promotion, a restore, or a change of a file. So servers whose files differ during a rotation do not
+overwrite each other in a loop.
 """
 
 from __future__ import annotations
@@ -22,14 +22,14 @@ from decube.keyring import row as rows
 from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing
 from decube.keyring.sources import IDENTITY_FILE, new_secret, write_secrets
 from decube.keyring.unlocking import (
-    Unlocked,
-    Wording,
+    ErrorHints,
+    UnlockedKeys,
     keys_missing,
     keys_of_files,
     unlock,
     unreadable,
 )
-from decube.keyring.values import discard, encrypt_secrets_again, values_in_store
+from decube.keyring.values import discard, reencrypt_secrets, values_in_store
 from decube.kit.crypto.encryption import Encryption
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
@@ -38,7 +38,7 @@ from decube.store.types import Delete, KeyRange, Put, Txn
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable
 
-    from decube.keyring.sources import Sources, Supplied
+    from decube.keyring.sources import SecretSources, SuppliedSecrets
     from decube.keyring.values import EncryptedValue, Write
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
@@ -51,10 +51,10 @@ _log = structlog.get_logger("decube.keyring")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyringOptions:
-    """The role of a server.
+    """The role of a server in managing the keyring.
 
     `is_shared`: other servers of the store may have key files that they have not imported yet.
-    `lost_ids` are secrets and keys that the operator gave up. `with_first_identity` is written
+    `lost_ids` are secrets and keys declared lost. `with_first_identity` is written
     together with the first identity secret.
     """
 
@@ -69,10 +69,12 @@ class Keyring:
     """The keys of a store. `own` is the server's own copy of it; `write` reaches the primary.
 
     `kubernetes` and `jobs` always have the current keys. Methods that read the store raise
-    `SecretMissing`, `Invalid` for an unusable file, and what the store raises.
+    `SecretMissing`, `Invalid` for an unusable file, and store errors.
     """
 
-    def __init__(self, own: Store, write: Write, sources: Sources, options: KeyringOptions) -> None:
+    def __init__(
+        self, own: Store, write: Write, sources: SecretSources, options: KeyringOptions
+    ) -> None:
         self.own = own
         self.sources = sources
         self.options = options
@@ -81,15 +83,15 @@ class Keyring:
         self.stored = Keys()
         """The keys that this server has seen in the store."""
         self._write = write
-        self._of_files = Keys()
-        self._of_snapshot = Keys()
+        self._file_keys = Keys()
+        self._snapshot_keys = Keys()
         self._identity = self._secret = ""
         self._stamp: object = None
         self._jobs_error = ""
         self._kept_file = sources.data_directory / KEPT_FILE
         self._lock = asyncio.Lock()
         setting = "" if sources.is_configured else ", or set cluster.secret or cluster.secret_file"
-        self._wording = Wording(
+        self._hints = ErrorHints(
             subject="the store",
             supply_secret=f"put it in {sources.origin}{setting}; `decube cluster-secret show` "
             "prints it on a server that has it",
@@ -102,7 +104,7 @@ class Keyring:
     @property
     def keys(self) -> Keys:
         """All keys that this server can decrypt with."""
-        return self.stored.merged(self._of_files).merged(self._of_snapshot)
+        return self.stored.merged(self._file_keys).merged(self._snapshot_keys)
 
     def identity(self) -> str:
         """Return the orchestrator's identity secret, which stays for the life of the process.
@@ -118,31 +120,31 @@ class Keyring:
         return bool(self._identity) and self.stored.kubernetes[:1] not in ((), (self._identity,))
 
     @property
-    def has_news(self) -> bool:
-        """Whether a file has changed, or `apply` has not succeeded since it had to run."""
+    def has_pending_changes(self) -> bool:
+        """Whether a file has changed, or a required `apply` has not succeeded yet."""
         return self._stamp != self.sources.stamp()
 
     async def apply(self) -> None:
-        """Check that the secrets and files fit the store, and store what it lacks."""
+        """Verify that the secrets and key files match the store, and store any new keys."""
         async with self._lock:
-            await self._reconcile(is_news=True)
+            await self._reconcile(applies_files=True)
 
     async def refresh(self) -> None:
-        """Learn the keys that other servers have stored."""
+        """Load the keys that other servers have stored."""
         async with self._lock:
-            await self._reconcile(is_news=self.has_news)
+            await self._reconcile(applies_files=self.has_pending_changes)
 
     async def ensure_jobs_key(self) -> None:
-        """Return when `jobs` encrypts with a key that the store has."""
-        if self.has_news or not self.stored.jobs:
+        """Ensure that `jobs` encrypts with a key that is in the store."""
+        if self.has_pending_changes or not self.stored.jobs:
             async with self._lock:
-                await self._reconcile(is_news=self.has_news, needs_jobs=True)
+                await self._reconcile(applies_files=self.has_pending_changes, needs_jobs=True)
         if self._jobs_error:
             raise Invalid(self._jobs_error)
 
     def expect(self, keys: Keys) -> None:
         """Decrypt with the keys of a snapshot too, before its values arrive."""
-        self._of_snapshot = keys
+        self._snapshot_keys = keys
         self._publish()
 
     @asynccontextmanager
@@ -164,18 +166,18 @@ class Keyring:
             finally:
                 self._stamp = None
 
-    async def _reconcile(self, *, is_news: bool, needs_jobs: bool = False) -> None:
-        if is_news:
+    async def _reconcile(self, *, applies_files: bool, needs_jobs: bool = False) -> None:
+        if applies_files:
             self._stamp = None
         for _ in range(_TRIES_MAX):
             stamp = self.sources.stamp()
-            if await self._try(is_news=is_news, needs_jobs=needs_jobs):
-                self._stamp = stamp if is_news else self._stamp
+            if await self._reconcile_once(applies_files=applies_files, needs_jobs=needs_jobs):
+                self._stamp = stamp if applies_files else self._stamp
                 self._kept_file.unlink(missing_ok=True)
                 return
         raise Unavailable("other servers are changing the keyring: try again")
 
-    async def _try(self, *, is_news: bool, needs_jobs: bool) -> bool:
+    async def _reconcile_once(self, *, applies_files: bool, needs_jobs: bool) -> bool:
         """Read, plan and write once. Return False if another server wrote in between."""
         is_standby = self.options.is_standby()
         supplied = self.sources.read()
@@ -183,121 +185,127 @@ class Keyring:
             supplied = replace(supplied, others=(self._secret, *supplied.others))
         self._jobs_error = supplied.jobs_error
         row = await rows.read_row(self.own, serializable=is_standby)
-        kept = self._kept(supplied)
-        found, is_lost = self._unlock(row, supplied, kept)
-        known = kept.merged(found.keys).merged(self.stored)
+        saved = self._saved_keys(supplied)
+        unlocked, is_lost = self._unlock(row, supplied, saved)
+        known = saved.merged(unlocked.keys).merged(self.stored)
         is_used = False
-        if is_news:
+        if applies_files:
             is_used = await self._check_values(supplied, known, is_lost=is_lost)
         self.stored = known
         self._publish()
-        secret = self._ensure_secret(supplied, found.secret, needs_jobs=needs_jobs)
+        secret = self._ensure_secret(supplied, unlocked.secret, needs_jobs=needs_jobs)
         self._secret = secret
         if is_standby and (known.jobs or not needs_jobs):
             return True
-        wanted = self._plan(known, supplied, is_news=is_news, is_needed=is_used or needs_jobs)
-        if not is_news:
-            secret = found.secret or secret
-        if wanted == found.keys and not is_lost and (not wanted or secret == found.secret):
+        desired = self._plan(
+            known, supplied, applies_files=applies_files, is_needed=is_used or needs_jobs
+        )
+        if not applies_files:
+            secret = unlocked.secret or secret
+        if desired == unlocked.keys and not is_lost and (not desired or secret == unlocked.secret):
             return True
-        if not await self._store(row, wanted, secret):
+        if not await self._store(row, desired, secret):
             return False
-        if known.kubernetes and wanted.kubernetes != known.kubernetes:
+        if known.kubernetes and desired.kubernetes != known.kubernetes:
             # Running servers have cached the Secrets of the imported key as unreadable.
-            await encrypt_secrets_again(self.own, self._write, self.kubernetes)
+            await reencrypt_secrets(self.own, self._write, self.kubernetes)
         return True
 
-    def _kept(self, supplied: Supplied) -> Keys:
+    def _saved_keys(self, supplied: SuppliedSecrets) -> Keys:
         if not self._kept_file.exists():
             return Keys()
-        return self.stored or unlock(self._kept_file.read_bytes(), supplied, self._wording).keys
+        return self.stored or unlock(self._kept_file.read_bytes(), supplied, self._hints).keys
 
     def _unlock(
-        self, row: KeyValue | None, supplied: Supplied, kept: Keys
-    ) -> tuple[Unlocked, bool]:
-        """Return the keys of the row, and whether the operator gave them up."""
+        self, row: KeyValue | None, supplied: SuppliedSecrets, saved: Keys
+    ) -> tuple[UnlockedKeys, bool]:
+        """Return the keys of the row, and whether they were declared lost."""
         try:
-            return unlock(row.value if row else None, supplied, self._wording), False
+            return unlock(row.value if row else None, supplied, self._hints), False
         except SecretMissing as error:
             ids = rows.ids_of(row.value if row else None)
-            if ids is None and (kept or self.stored):
-                return Unlocked(), False  # this server can repair the row
-            if ids is not None and kept and set(ids.key_ids) <= set(kept.ids()):
-                return Unlocked(), False  # a snapshot from before a rotation
+            if ids is None and (saved or self.stored):
+                return UnlockedKeys(), False  # this server can repair the row
+            if ids is not None and saved and set(ids.key_ids) <= set(saved.ids()):
+                return UnlockedKeys(), False  # a snapshot from before a rotation
             if error.needed not in self.options.lost_ids:
                 raise
-            return Unlocked(), True
+            return UnlockedKeys(), True
 
-    async def _check_values(self, supplied: Supplied, known: Keys, *, is_lost: bool) -> bool:
+    async def _check_values(self, supplied: SuppliedSecrets, known: Keys, *, is_lost: bool) -> bool:
         """Compare the stored values with the keys, unless the keyring already covers them.
 
-        Removes the values that the operator gave up. Returns whether any remain.
+        Removes the values whose key was declared lost. Returns whether any values remain.
         """
         options = self.options
         was_used = (self.sources.data_directory / IDENTITY_FILE).with_name("ca.crt").exists()
-        self._of_files = keys_of_files(supplied, known.ids(), was_used=was_used)
+        self._file_keys = keys_of_files(supplied, known.ids(), was_used=was_used)
         lacks_identity = options.needs_identity and not known.kubernetes
         if lacks_identity and supplied.identity_error:
             raise Invalid(supplied.identity_error, field="orchestrator.secret_key_file")
-        is_complete = known and known.merged(self._of_files) == known and not lacks_identity
+        is_complete = known and known.merged(self._file_keys) == known and not lacks_identity
         if is_complete and not options.lost_ids:
             return True
         values = await values_in_store(self.own, serializable=options.is_standby())
         used_ids = {*known.ids(), *(value.key_id for value in values)}
-        self._of_files = keys_of_files(supplied, used_ids, was_used=was_used)
-        missing = unreadable(values, known.merged(self._of_files))
+        self._file_keys = keys_of_files(supplied, used_ids, was_used=was_used)
+        missing = unreadable(values, known.merged(self._file_keys))
         lost = [value for value in missing if is_lost or value.key_id in options.lost_ids]
         if not is_lost:
-            self._require([v for v in missing if v.key_id not in options.lost_ids], known)
+            self._require_keys(
+                [value for value in missing if value.key_id not in options.lost_ids], known
+            )
         if lost and not options.is_standby():
             for value in lost:
                 _log.warning("deleting a value whose key is lost", value=value.title)
             await discard(self.own, self._write, lost)
         return len(values) > len(lost)
 
-    def _require(self, missing: list[EncryptedValue], known: Keys) -> None:
+    def _require_keys(self, missing: list[EncryptedValue], known: Keys) -> None:
         """Raise `SecretMissing` for unreadable values, unless another server may import their key.
 
         Servers that each created their own key files are upgraded one after the other.
         """
-        have = known.merged(self._of_files if self.options.is_shared else Keys())
-        has_key = {KUBERNETES: bool(have.kubernetes), JOBS: bool(have.jobs)}
+        available = known.merged(self._file_keys if self.options.is_shared else Keys())
+        has_key = {KUBERNETES: bool(available.kubernetes), JOBS: bool(available.jobs)}
         if fatal := [value for value in missing if not has_key[value.location.purpose]]:
-            raise keys_missing(fatal, self._wording)
+            raise keys_missing(fatal, self._hints)
         if missing:
-            error = keys_missing(missing, self._wording)
+            error = keys_missing(missing, self._hints)
             _log.warning(f"{error.message}: a server that has the file imports it when it starts")
 
-    def _plan(self, known: Keys, supplied: Supplied, *, is_news: bool, is_needed: bool) -> Keys:
+    def _plan(
+        self, known: Keys, supplied: SuppliedSecrets, *, applies_files: bool, is_needed: bool
+    ) -> Keys:
         """Return the keys that the store should have."""
         if not (known or is_needed or self.options.needs_identity):
             return known
-        wanted = known.merged(self._of_files)
-        if is_news:
-            wanted = Keys(jobs=supplied.keys.jobs[:1]).merged(wanted)
-        if self.options.needs_identity and not wanted.kubernetes:
-            wanted = Keys(kubernetes=(self._identity or new_secret(),)).merged(wanted)
-        return wanted if wanted.jobs else wanted.merged(Keys(jobs=(new_secret(),)))
+        desired = known.merged(self._file_keys)
+        if applies_files:
+            desired = Keys(jobs=supplied.keys.jobs[:1]).merged(desired)
+        if self.options.needs_identity and not desired.kubernetes:
+            desired = Keys(kubernetes=(self._identity or new_secret(),)).merged(desired)
+        return desired if desired.jobs else desired.merged(Keys(jobs=(new_secret(),)))
 
-    def _ensure_secret(self, supplied: Supplied, fitting: str, *, needs_jobs: bool) -> str:
-        """Return the current cluster secret, which the default file gets if it lacks it.
+    def _ensure_secret(self, supplied: SuppliedSecrets, matching: str, *, needs_jobs: bool) -> str:
+        """Return the current cluster secret, and write it to the default file if that lacks it.
 
         A standby creates none: its primary would not have it.
         """
         sources = self.sources
-        if supplied.secrets and (not fitting or fitting in supplied.secrets):
+        if supplied.secrets and (not matching or matching in supplied.secrets):
             return supplied.secrets[0]
-        if not fitting and self.options.is_standby() and not sources.names_key_file:
+        if not matching and self.options.is_standby() and not sources.names_key_file:
             if needs_jobs:
-                raise Invalid(f"this standby has no cluster secret: {self._wording.supply_secret}")
+                raise Invalid(f"this standby has no cluster secret: {self._hints.supply_secret}")
             return ""
-        secret = fitting or next(iter(supplied.others), "") or new_secret()
+        secret = matching or next(iter(supplied.others), "") or new_secret()
         try:
             write_secrets(sources.secret_file, (secret, *supplied.secrets))
         except OSError as error:
             reason = system_reason(error)
             _log.error("cannot write the cluster secret", file=sources.origin, error=reason)
-            return fitting
+            return matching
         _log.info(
             "created the cluster secret: keep a copy, because restores and other servers need it "
             "once the store has Secrets or secrets of jobs",

@@ -15,7 +15,7 @@ from decube.keyring import row as rows
 from decube.keyring.keys import Keys
 from decube.keyring.sources import IDENTITY_FILE
 from decube.keyring.unlocking import (
-    Wording,
+    ErrorHints,
     find_secret,
     keys_missing,
     keys_of_files,
@@ -37,7 +37,7 @@ if TYPE_CHECKING:
 
 
 class SnapshotKeys:
-    """What the snapshots of a server need from its keyring."""
+    """Checks snapshots against a server's keyring, and preserves its keys in a restore."""
 
     def __init__(self, keyring: Keyring) -> None:
         self._keyring = keyring
@@ -60,18 +60,18 @@ class SnapshotKeys:
         keyring = self._keyring
         if ids is not None and set(ids.key_ids) <= set(keyring.stored.ids()):
             return Keys()
-        supplied, wording = keyring.sources.read(), self._wording(name)
+        supplied, hints = keyring.sources.read(), self._error_hints(name)
         if ids is not None:
-            find_secret(ids.secret_id, supplied, wording)
-        async with aclosing(open_dump()) as pieces:
-            contents = await read_dump(pieces)
+            find_secret(ids.secret_id, supplied, hints)
+        async with aclosing(open_dump()) as chunks:
+            contents = await read_dump(chunks)
         ids = rows.ids_of(contents.row)
         is_known = ids is not None and set(ids.key_ids) <= set(keyring.stored.ids())
-        keys = Keys() if is_known else unlock(contents.row, supplied, wording).keys
+        keys = Keys() if is_known else unlock(contents.row, supplied, hints).keys
         keys = keys.merged(keys_of_files(supplied, {value.key_id for value in contents.values}))
         missing = unreadable(contents.values, keyring.stored.merged(keys))
         if missing and contents.row is None:
-            raise keys_missing(missing, wording)
+            raise keys_missing(missing, hints)
         return keys
 
     def earlier_secret(self, ids: rows.KeyringIds | None) -> str:
@@ -81,12 +81,12 @@ class SnapshotKeys:
         return "" if not needed or needed in map(rows.secret_id, current) else needed
 
     def around(self, restore: Restore) -> Restore:
-        """Return a restore that keeps the keys of this server."""
+        """Wrap a restore function so that it preserves this server's keys."""
 
-        async def run(pieces: AsyncIterator[DumpPiece]) -> Revision:
+        async def run(chunks: AsyncIterator[DumpPiece]) -> Revision:
             try:
                 async with self._keyring.replacing_data():
-                    return await restore(pieces)
+                    return await restore(chunks)
             finally:
                 # After an error or a cancellation, the server's task repeats and reports it.
                 task = asyncio.current_task()
@@ -96,12 +96,12 @@ class SnapshotKeys:
 
         return run
 
-    def _wording(self, name: str) -> Wording:
+    def _error_hints(self, name: str) -> ErrorHints:
         sources = self._keyring.sources
         where = f"add it as a further line to {sources.origin}"
         if sources.origin != str(sources.secret_file):
             where = "set it as cluster.previous_secret"
-        return Wording(
+        return ErrorHints(
             subject=f"snapshot {name}",
             supply_secret=f"{where}, or restore into a new data directory with --secret-file",
             supply_key=f"copy the file to {sources.data_directory}: an identity secret as "

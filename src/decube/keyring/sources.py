@@ -1,4 +1,4 @@
-"""Reads what an operator supplies: the cluster secret, and key files to import.
+"""Reads the cluster secret, and key files to import, from settings and the data directory.
 
     cluster.secret, cluster.secret_file   the cluster secret; without both:
     DATA/cluster-secret.key               one secret on each line, the current one first
@@ -45,8 +45,8 @@ _IDS: Final = RandomIds()
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class Supplied:
-    """The secrets and keys that were supplied.
+class SuppliedSecrets:
+    """The secrets and keys that the operator supplied.
 
     `secrets` has the current cluster secret first; `others` are also tried. `literal` has, for an
     identity secret from a file with a byte-order mark, the key that earlier versions read there.
@@ -61,8 +61,8 @@ class Supplied:
     jobs_error: str = ""
 
 
-class Sources:
-    """The settings and files of one server."""
+class SecretSources:
+    """Locates and reads the cluster secret and key files of one server."""
 
     def __init__(self, settings: Settings, data_directory: Path) -> None:
         cluster = settings.cluster
@@ -82,7 +82,7 @@ class Sources:
         files = (self.secret_file, self.jobs_file, *self._identity_files())
         return tuple(map(_stamp, files))
 
-    def read(self) -> Supplied:
+    def read(self) -> SuppliedSecrets:
         """Read all files. Raises `Invalid` for an unusable file with the cluster secret."""
         others: tuple[str, ...] = ()
         if self.is_configured:
@@ -109,7 +109,7 @@ class Sources:
             ordered = (*jobs, *identities) if is_jobs_first else (*identities, *jobs)
             others = (*others, *map(derived_secret, ordered))
         literal = {key: text for key, text in identities.items() if text != key}
-        return Supplied(secrets, others, keys, literal, identity_error, jobs_error)
+        return SuppliedSecrets(secrets, others, keys, literal, identity_error, jobs_error)
 
     def create_jobs_file(self) -> None:
         """Create the file that `jobs.secret_key_file` names, if it is missing. Raises `OSError`."""
@@ -119,11 +119,11 @@ class Sources:
 
     def _identity_files(self) -> list[Path]:
         default = self.data_directory / IDENTITY_FILE
-        found: list[Path] = []
+        files: list[Path] = []
         with suppress(OSError):
             named = default.parent.glob(f"{default.name}*")
-            found = sorted(file for file in named if file.suffix != PARTIAL)
-        return [self._identity_setting, *found] if self._identity_setting else found
+            files = sorted(file for file in named if file.suffix != PARTIAL)
+        return [self._identity_setting, *files] if self._identity_setting else files
 
 
 def configured_secrets(cluster: ClusterSettings) -> tuple[str, ...]:
@@ -145,7 +145,7 @@ def new_secret() -> str:
 
 
 def derived_secret(key: str) -> str:
-    """Return the cluster secret that belongs to the key of a key file."""
+    """Derive a cluster secret from the key in a key file."""
     digest = hashlib.sha256(b"decube cluster secret " + key.encode()).digest()
     return digest.hex()
 
@@ -233,7 +233,7 @@ def _exists(file: Path) -> bool:
 
 def _stamp(file: Path) -> tuple[int, ...] | None:
     try:
-        found = file.stat()
+        stat = file.stat()
     except OSError:
         return None
-    return (found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns)
+    return (stat.st_ino, stat.st_size, stat.st_mtime_ns, stat.st_ctime_ns)

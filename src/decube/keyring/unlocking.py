@@ -1,4 +1,4 @@
-"""Decides whether the supplied secrets and keys fit the data of a store. Pure.
+"""Decrypts the keyring with the supplied secrets, and reports missing secrets and keys. Pure.
 
 A server's start, a promotion, a restore and a verification all use these rules, and so name the
 same missing secret.
@@ -16,19 +16,19 @@ from decube.kit.errors import Corrupt
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from decube.keyring.sources import Supplied
+    from decube.keyring.sources import SuppliedSecrets
     from decube.keyring.values import EncryptedValue
 
 DAMAGED: Final = "keyring"
-"""What `--lost-secret` takes for a damaged keyring, whose secret has no known id."""
+"""The `--lost-secret` value for a damaged keyring, whose secret has no known id."""
 _FILES: Final = {KUBERNETES: IDENTITY_FILE, JOBS: JOBS_FILE}
 
 
-class Wording(NamedTuple):
-    """The parts of an error that depend on the caller.
+class ErrorHints(NamedTuple):
+    """The caller-specific phrases of a `SecretMissing` error.
 
-    `subject` has the data. `supply_secret` and `supply_key` say how to supply what is missing;
-    `command` is the one that takes `--lost-secret`.
+    `subject` names the store or snapshot. `supply_secret` and `supply_key` say how to supply what
+    is missing; `command` is the command that takes `--lost-secret`.
     """
 
     subject: str
@@ -37,21 +37,21 @@ class Wording(NamedTuple):
     command: str
 
     def hint(self, supply: str, needed: str) -> str:
-        """Return the next steps: to supply something, or to give it up."""
+        """Return the hint: supply the secret, or declare it lost."""
         return (
             f"{supply}. If it is lost for good, `{self.command} --lost-secret {needed}` deletes "
             "the values that it encrypts, and lists them"
         )
 
 
-class Unlocked(NamedTuple):
+class UnlockedKeys(NamedTuple):
     """The keys of a keyring and the secret that decrypted them; empty without a keyring."""
 
     keys: Keys = Keys()
     secret: str = ""
 
 
-def find_secret(secret_id: str, supplied: Supplied, wording: Wording) -> str:
+def find_secret(secret_id: str, supplied: SuppliedSecrets, hints: ErrorHints) -> str:
     """Return the supplied secret with an id. Raises `SecretMissing`."""
     for secret in (*supplied.secrets, *supplied.others):
         if rows.secret_id(secret) == secret_id:
@@ -59,42 +59,44 @@ def find_secret(secret_id: str, supplied: Supplied, wording: Wording) -> str:
     known = ", ".join(map(rows.secret_id, supplied.secrets))
     instead = f"not {known}" if known else "and none was supplied"
     raise SecretMissing(
-        f"{wording.subject} needs the cluster secret with the id {secret_id}, {instead}",
+        f"{hints.subject} needs the cluster secret with the id {secret_id}, {instead}",
         needed=secret_id,
-        hint=wording.hint(wording.supply_secret, secret_id),
+        hint=hints.hint(hints.supply_secret, secret_id),
     )
 
 
-def unlock(value: bytes | None, supplied: Supplied, wording: Wording) -> Unlocked:
+def unlock(value: bytes | None, supplied: SuppliedSecrets, hints: ErrorHints) -> UnlockedKeys:
     """Decrypt the value of the keyring's row. Raises `SecretMissing`, also if it is damaged."""
     if value is None:
-        return Unlocked()
+        return UnlockedKeys()
     try:
         row = rows.decode(value)
-        secret = find_secret(row.secret_id, supplied, wording)
-        return Unlocked(row.decrypt(secret), secret)
+        secret = find_secret(row.secret_id, supplied, hints)
+        return UnlockedKeys(row.decrypt(secret), secret)
     except Corrupt as error:
         raise SecretMissing(
-            f"{rows.KEY.decode()} in {wording.subject} is damaged: {error.message}",
+            f"{rows.KEY.decode()} in {hints.subject} is damaged: {error.message}",
             needed=DAMAGED,
-            hint=wording.hint("restore a snapshot that has the keyring", DAMAGED),
+            hint=hints.hint("restore a snapshot that has the keyring", DAMAGED),
         ) from error
 
 
-def keys_of_files(supplied: Supplied, used_ids: Collection[str], *, was_used: bool = False) -> Keys:
-    """Return the keys of the key files, as the data that they encrypted needs them.
+def keys_of_files(
+    supplied: SuppliedSecrets, used_ids: Collection[str], *, was_used: bool = False
+) -> Keys:
+    """Return the keys of the key files, decoded the way that the existing data needs.
 
     Earlier versions took a byte-order mark as a part of the identity secret. That reading stays if
     the data uses it, or if the data uses neither and `was_used` says that this server did.
     """
 
-    def reading(key: str) -> str:
+    def decoded(key: str) -> str:
         literal = supplied.literal.get(key)
         if literal is None or key_id(key, KUBERNETES) in used_ids:
             return key
         return literal if was_used or key_id(literal, KUBERNETES) in used_ids else key
 
-    return Keys(tuple(map(reading, supplied.keys.kubernetes)), supplied.keys.jobs)
+    return Keys(tuple(map(decoded, supplied.keys.kubernetes)), supplied.keys.jobs)
 
 
 def unreadable(values: Sequence[EncryptedValue], keys: Keys) -> list[EncryptedValue]:
@@ -103,14 +105,14 @@ def unreadable(values: Sequence[EncryptedValue], keys: Keys) -> list[EncryptedVa
     return [value for value in values if value.key_id not in ids]
 
 
-def keys_missing(values: Sequence[EncryptedValue], wording: Wording) -> SecretMissing:
+def keys_missing(values: Sequence[EncryptedValue], hints: ErrorHints) -> SecretMissing:
     """Return the error for unreadable values, which names the key files that they need."""
     files = {value.key_id: _FILES[value.location.purpose] for value in values}
-    named = " and ".join(f"{file} with the key {found}" for found, file in files.items())
+    named = " and ".join(f"{file} with the key {needed_id}" for needed_id, file in files.items())
     more = f" and {len(values) - 1} more" if len(values) > 1 else ""
     needed = ",".join(files)
     return SecretMissing(
-        f"{wording.subject} has encrypted values ({values[0].title}{more}) that need {named}",
+        f"{hints.subject} has encrypted values ({values[0].title}{more}) that need {named}",
         needed=needed,
-        hint=wording.hint(wording.supply_key, needed),
+        hint=hints.hint(hints.supply_key, needed),
     )

@@ -1,6 +1,6 @@
 """Finds the encrypted values of a store or a dump, and removes those whose key is lost.
 
-`LOCATIONS` lists every place where a part stores a value that a key of the keyring encrypts.
+`LOCATIONS` lists all rows in which a part stores a value that a key of the keyring encrypts.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ _PAGE_BYTES: Final = 1 << 20
 
 
 class Location(NamedTuple):
-    """Rows with encrypted text at a JSON path, or with a map of such texts there.
+    """A key prefix whose rows have an encrypted string, or a map of them, at a JSON path.
 
-    With `is_essential`, a row is useless without it.
+    With `is_essential`, a row is useless without the value.
     """
 
     prefix: bytes
@@ -73,7 +73,7 @@ class EncryptedValue(NamedTuple):
 
     @property
     def title(self) -> str:
-        """Its name for people, such as `Secret default/password`."""
+        """Its display name, such as `Secret default/password`."""
         entry = f"secret {self.entry} " if self.entry else ""
         return (
             f"{entry}{self.location.title} {escaped(self.key.removeprefix(self.location.prefix))}"
@@ -105,20 +105,22 @@ async def values_in_store(store: Store, *, serializable: bool = False) -> list[E
     return values
 
 
-async def read_dump(pieces: AsyncIterable[bytes]) -> DumpContents:
+async def read_dump(chunks: AsyncIterable[bytes]) -> DumpContents:
     """Return the keyring and the encrypted values of a dump. Raises `Damaged`."""
     from decube.store.dump_items import dump_items  # noqa: PLC0415 - loads the extension module
 
     row: bytes | None = None
     values: list[EncryptedValue] = []
     try:
-        async with aclosing(dump_items(pieces)) as items:
+        async with aclosing(dump_items(chunks)) as items:
             async for item in items:
                 match item:
                     case ("put", (key, value, *_)) if key == KEY:
                         row = value
                     case ("put", (key, value, *_)) if key.startswith(_PREFIXES):
-                        location = next(each for each in LOCATIONS if key.startswith(each.prefix))
+                        location = next(
+                            known for known in LOCATIONS if key.startswith(known.prefix)
+                        )
                         values += _values_in(location, key, value)
     except Damaged:
         raise
@@ -130,24 +132,24 @@ async def read_dump(pieces: AsyncIterable[bytes]) -> DumpContents:
 async def discard(store: Store, write: Write, values: Iterable[EncryptedValue]) -> None:
     """Remove values from their rows. It can be interrupted and repeated."""
     for key, group in groupby(values, key=lambda value: value.key):
-        of_row = list(group)
-        while found := (await store.range(RangeRequest(range=KeyRange(key)))).kvs:
-            removal = _removal(found[0].value, of_row)
+        row_values = list(group)
+        while rows := (await store.range(RangeRequest(range=KeyRange(key)))).kvs:
+            removal = _removal(rows[0].value, row_values)
             if (
-                await write(Txn(compares=(unchanged(key, found[0]),), success=(removal,)))
+                await write(Txn(compares=(unchanged(key, rows[0]),), success=(removal,)))
             ).succeeded:
                 break
 
 
-async def encrypt_secrets_again(store: Store, write: Write, encryption: Encryption) -> None:
-    """Encrypt each Secret that one of the other keys can read with the first key."""
+async def reencrypt_secrets(store: Store, write: Write, encryption: Encryption) -> None:
+    """Re-encrypt with the first key each Secret that an older key encrypted."""
     others = encryption.ids[1:]
     for value in await values_in_store(store):
         if value.location.purpose != KUBERNETES or value.key_id not in others:
             continue
         for row in (await store.range(RangeRequest(range=KeyRange(value.key)))).kvs:
             with suppress(UnknownSecret, UnreadableValue):  # the orchestrator names such a row
-                text = _at(msgspec.json.decode(row.value), value.location.path)
+                text = _lookup(msgspec.json.decode(row.value), value.location.path)
                 plain = encryption.decrypt(text, _SECRET_FIELD, row.key)
                 renewed = {"encrypted": encryption.encrypt(plain, _SECRET_FIELD, row.key)}
                 put = Put(row.key, msgspec.json.encode(renewed))
@@ -161,18 +163,18 @@ def _removal(content: bytes, values: list[EncryptedValue]) -> Operation:
     document = msgspec.json.decode(content)
     for value in values:
         *path, name = (*location.path, value.entry) if value.entry else location.path
-        if isinstance(parent := _at(document, path), dict):
+        if isinstance(parent := _lookup(document, path), dict):
             parent.pop(name, None)
     return Put(key, msgspec.json.encode(document))
 
 
 def _values_in(location: Location, key: bytes, content: bytes) -> list[EncryptedValue]:
-    found = None
+    node = None
     # Most runs have no secret parameters, and need not be decoded.
     if b'"%b"' % location.path[-1].encode() in content:
         with suppress(msgspec.DecodeError, UnicodeDecodeError, RecursionError):
-            found = _at(msgspec.json.decode(content), location.path)
-    texts = found if isinstance(found, dict) else {"": found}
+            node = _lookup(msgspec.json.decode(content), location.path)
+    texts = node if isinstance(node, dict) else {"": node}
     return [
         EncryptedValue(key, location, entry, key_id)
         for entry, text in texts.items()
@@ -180,7 +182,7 @@ def _values_in(location: Location, key: bytes, content: bytes) -> list[Encrypted
     ]
 
 
-def _at(document: Any, path: Iterable[str]) -> Any:  # noqa: ANN401 - JSON
+def _lookup(document: Any, path: Iterable[str]) -> Any:  # noqa: ANN401 - JSON
     for name in path:
         document = document.get(name) if isinstance(document, dict) else None
     return document

@@ -10,7 +10,7 @@ from tests.support.cli import Cli
 from tests.support.node import NodeProcess
 from tests.support.peers import etcdctl_of
 
-from decube.access.exposure import is_open
+from decube.access.external_etcd import is_open
 from decube.store.remote import Credentials, RemoteOptions, RemoteStore
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from google.protobuf.descriptor_pool import Default
 from tests.support.waiting import wait_until
 from tools.permission_tables import COMMANDS, calls, least_role, permission_in, routes
 
-from decube.access.authorization.own_rules import WORK
+from decube.access.authorization.resolver import WORK
 from decube.access.permissions import PUBLIC, Attributes
 from decube.cli.main import run
 

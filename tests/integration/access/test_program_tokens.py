@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
-from decube.access.authentication.failures import FAILURES_MAX
+from decube.access.authentication.rate_limit import FAILURES_MAX
 from decube.client.local_token import local_token
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS, TOKENS, USER

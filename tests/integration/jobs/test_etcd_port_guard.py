@@ -23,7 +23,7 @@ from tests.support.store.backends import embedded, on_tikv, remote, serving
 from tests.support.waiting import WAIT_S_MAX
 
 from decube.access.server_secrets import has_key
-from decube.cli.etcd_owner import as_owner
+from decube.cli.kv.owner import as_owner
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
 from decube.kit.errors import Denied, Unavailable

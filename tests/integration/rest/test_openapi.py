@@ -10,7 +10,7 @@ import pytest
 from prometheus_client import CollectorRegistry
 from tests.support.api import ANY_PORT, NODE, parts_over
 
-from decube.access.guard import Open
+from decube.access.guard import OpenGuard
 from decube.serving.rest.access import RestAccess
 from decube.serving.rest.app import create_app
 from decube.serving.rest.dependencies import RestOptions
@@ -34,7 +34,7 @@ async def test_exactly_the_existing_routes_are_described(api: RestApi) -> None:
     async with parts_over(api.store, CollectorRegistry()) as parts:
         routes = [found for part in parts if (found := part.rest(streams))]
         app = create_app(
-            routes, RestOptions(listen=ANY_PORT), NODE.info.version, RestAccess(Open())
+            routes, RestOptions(listen=ANY_PORT), NODE.info.version, RestAccess(OpenGuard())
         )
     routed = {
         (re.sub(r":str}", "}", route.path), method.lower())

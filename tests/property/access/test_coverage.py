@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given, seed
 from hypothesis import strategies as st
 
-from decube.access.authorization.coverage import missing_actions
+from decube.access.authorization.escalation import missing_actions
 from decube.access.authorization.rules import Rule, RuleSet, actions
 from decube.kit.errors import Denied
 

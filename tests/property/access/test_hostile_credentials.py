@@ -26,7 +26,7 @@ from decube.access.authentication.issuers.configuration import (
     PrefixedClaim,
 )
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
-from decube.access.guard import Presented
+from decube.access.guard import RequestCredentials
 from decube.access.users import User
 from decube.kit.errors import Exhausted, Unauthenticated
 
@@ -74,7 +74,7 @@ class Requests:
         """Return the user, or the reason of a refusal."""
 
         async def authenticate() -> User:
-            presented = Presented(authorization, None, "192.0.2.1")
+            presented = RequestCredentials(authorization, None, "192.0.2.1")
             found = self._server.authenticator.authenticate(presented)
             return found if isinstance(found, User) else await found
 

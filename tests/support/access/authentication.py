@@ -12,7 +12,7 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.access.authentication.authenticator import Authenticator
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.freshness import INTERVAL_S
-from decube.access.guard import Presented
+from decube.access.guard import RequestCredentials
 from decube.access.users import User
 from decube.kit.clock import ManualClock
 from decube.objects.unreadable import UnreadableRows
@@ -59,7 +59,9 @@ class Server:
     ) -> User:
         """Authenticate a request."""
         authorization = f"Bearer {token}" if token else ""
-        found = self.authenticator.authenticate(Presented(authorization, certificate, address))
+        found = self.authenticator.authenticate(
+            RequestCredentials(authorization, certificate, address)
+        )
         return found if isinstance(found, User) else await found
 
     async def pass_time(self, duration_s: float) -> None:

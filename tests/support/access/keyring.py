@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.config.load import load
 from decube.keyring.service import Keyring, KeyringOptions
-from decube.keyring.sources import Sources
+from decube.keyring.sources import SecretSources
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -19,5 +19,5 @@ def keyring_of(
 ) -> Keyring:
     """Return the keyring of a server with this data directory and these environment variables."""
     directory.mkdir(exist_ok=True)
-    sources = Sources(load(environment=variables).settings, directory)
+    sources = SecretSources(load(environment=variables).settings, directory)
     return Keyring(store, store.txn, sources, options or KeyringOptions())

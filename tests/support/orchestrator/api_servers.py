@@ -18,7 +18,7 @@ from tests.support.tools import require
 from tools.ports import free_port
 from tools.servers import READY_SECONDS_MAX, ServerProcess
 
-from decube.access.guard import Open
+from decube.access.guard import OpenGuard
 from decube.access.users import OWNER
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Denied
@@ -47,7 +47,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Mapping
     from pathlib import Path
 
-    from decube.access.guard import Presented
+    from decube.access.guard import RequestCredentials
     from decube.access.permissions import Attributes
     from decube.access.users import User
     from decube.store.protocol import Store
@@ -157,7 +157,7 @@ class RealApiServer(ServerProcess):
             return JsonResponse(error.code, json.load(error))
 
 
-class Owners(Open):
+class Owners(OpenGuard):
     """Treats each client as the owner of the server, who may do all but some verbs."""
 
     policy_version = 0
@@ -168,7 +168,7 @@ class Owners(Open):
     async def wait_until_ready(self) -> None:
         """Return at once: there are no roles to load."""
 
-    def authenticate(self, presented: Presented) -> User:  # noqa: ARG002 - nothing is needed
+    def authenticate(self, presented: RequestCredentials) -> User:  # noqa: ARG002 - nothing is needed
         """Return the owner."""
         return OWNER
 

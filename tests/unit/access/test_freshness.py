@@ -10,7 +10,7 @@ import pytest
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
 
-from decube.access.freshness import Freshness
+from decube.access.freshness import FreshnessChecker
 from decube.config.load import load
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
@@ -46,7 +46,7 @@ class Scene:
         self.store = Reachable(own)
         self.clock = ManualClock()
         self.cache = Cache(self.store, KEYS, view=lambda row: row.value)
-        self.freshness = Freshness(self.store, [self.cache], staleness_s_max, self.clock)
+        self.freshness = FreshnessChecker(self.store, [self.cache], staleness_s_max, self.clock)
         self.following = asyncio.create_task(self.cache.run())
 
     async def write(self, *writes: Put | Delete) -> None:
@@ -94,7 +94,7 @@ async def test_a_server_that_lost_the_store_refuses_after_the_set_time() -> None
 async def test_before_the_first_confirmation_the_state_is_unknown() -> None:
     async with embedded() as store:
         with pytest.raises(Unavailable, match="does not know"):
-            Freshness(store, [], 60).check()
+            FreshnessChecker(store, [], 60).check()
 
 
 @pytest.mark.parametrize(

@@ -8,8 +8,8 @@ import pytest
 from tests.support.store.backends import embedded
 
 from decube.access.control import AccessControl
-from decube.access.guard import Presented
-from decube.access.restores import KeptAccess, finish_restore
+from decube.access.guard import RequestCredentials
+from decube.access.restores import AccessPreserver, finish_restore
 from decube.access.server_secrets import has_key
 from decube.access.state import KEPT_FILE as FILE
 from decube.access.state import KEY, AccessState, new_secrets, read_state, write_state
@@ -62,7 +62,7 @@ async def turn_on(store: Store) -> None:
 
 async def test_the_rows_of_a_snapshot_are_replaced(tmp_path: Path) -> None:
     async with embedded() as store:
-        kept = KeptAccess(store, store.txn, control_of(store), tmp_path)
+        kept = AccessPreserver(store, store.txn, control_of(store), tmp_path)
         await turn_on(store)
         before = await value(store, SECRET_KEY)
 
@@ -91,11 +91,11 @@ async def test_requests_continue_after_a_failed_restore(tmp_path: Path) -> None:
                 pass
             control.is_on, control.authenticator = True, object()  # type: ignore[assignment]
             with pytest.raises(Unavailable, match="restored"):
-                control.authenticate(Presented("", None, ""))
+                control.authenticate(RequestCredentials("", None, ""))
             raise Damaged("the dump is damaged")
 
         with pytest.raises(Damaged):
-            await KeptAccess(store, store.txn, control, tmp_path).around(fail)(pieces())
+            await AccessPreserver(store, store.txn, control, tmp_path).around(fail)(pieces())
         control.authenticator = None
         assert await has_key(store, TOKEN)
         assert files(tmp_path) == {}
@@ -103,7 +103,7 @@ async def test_requests_continue_after_a_failed_restore(tmp_path: Path) -> None:
 
 async def test_the_next_start_completes_an_interrupted_restore(tmp_path: Path) -> None:
     async with embedded() as store:
-        kept = KeptAccess(store, store.txn, control_of(store), tmp_path)
+        kept = AccessPreserver(store, store.txn, control_of(store), tmp_path)
         await turn_on(store)
 
         async def interrupted(given: AsyncIterator[DumpPiece]) -> Revision:

@@ -13,25 +13,25 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from decube.access.audit.policy import Level, Stage
-from decube.access.audit.secrets import safe_body, safe_text, safe_uri
+from decube.access.audit.redaction import safe_body, safe_text, safe_uri
 from decube.access.permissions import Attributes
 from decube.access.users import User
 
 
 class AuditEntry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
-    """One request. `reason` is why it was refused or changed nothing, in the words of the error.
+    """One audited request. `reason` says why it was rejected or changed nothing.
 
     `status` is the HTTP status, for gRPC that of the same error. `request_body` and `response_body`
     are JSON. Pass them only if the log's level for the request has them.
 
     `user` is the authenticated one, also if the request ran as `impersonated`. `forwarded_for` is
-    what the client or a proxy claims as the origin.
+    the origin that the client or a proxy claims.
     """
 
     request_id: str
     user: User
     address: str
-    wanted: Attributes
+    action: Attributes
     is_allowed: bool
     status: int
     reason: str = ""
@@ -47,7 +47,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
 
 
 class _Line(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
-    """The JSON of an entry. Fields with a default are left out if they have it."""
+    """The JSON form of an entry. Fields at their default are omitted."""
 
     timestamp: datetime
     level: str
@@ -90,22 +90,24 @@ _HEADER_LENGTH_MAX, _URI_LENGTH_MAX = 1024, 8192
 _EVENTS: Final = {"response-started": "stream started", "response-complete": "request"}
 
 
-def encode_entry(moment: datetime, entry: AuditEntry, level: Level) -> bytes:
-    """Return the line of an entry, without secrets. `moment` is when it was recorded."""
-    line = _line_of(moment, entry, level)
+def encode_entry(timestamp: datetime, entry: AuditEntry, level: Level) -> bytes:
+    """Encode an entry as one line of JSON, with secrets redacted."""
+    line = _line_of(timestamp, entry, level)
     try:
         return _ENCODER.encode(line)
     except UnicodeEncodeError:
-        # Bytes of a client that are not UTF-8, in a text.
-        texts = {name: _valid(getattr(line, name)) for name in _Line.__struct_fields__}
-        return _ENCODER.encode(replace(line, **texts))
+        # A client sent bytes that are not UTF-8.
+        escaped = {
+            name: _escape_surrogates(getattr(line, name)) for name in _Line.__struct_fields__
+        }
+        return _ENCODER.encode(replace(line, **escaped))
 
 
-def _line_of(moment: datetime, entry: AuditEntry, level: Level) -> _Line:
-    user, wanted = entry.user, entry.wanted
-    permission, impersonated = wanted.permission, entry.impersonated or _NOBODY
+def _line_of(timestamp: datetime, entry: AuditEntry, level: Level) -> _Line:
+    user, action = entry.user, entry.action
+    permission, impersonated = action.permission, entry.impersonated or _NOBODY
     return _Line(
-        moment,
+        timestamp,
         "info",
         "decube.audit",
         _EVENTS[entry.stage],
@@ -121,9 +123,9 @@ def _line_of(moment: datetime, entry: AuditEntry, level: Level) -> _Line:
         user.credential,
         permission.group,
         permission.resource,
-        wanted.namespace,
-        wanted.name,
-        safe_text(wanted.path) if wanted.path else "",
+        action.namespace,
+        action.name,
+        safe_text(action.path) if action.path else "",
         safe_text(entry.reason) if entry.reason else "",
         safe_body(entry.request_body) if level >= Level.REQUEST else UNSET,
         safe_body(entry.response_body) if level >= Level.REQUEST_RESPONSE else UNSET,
@@ -141,18 +143,18 @@ def _line_of(moment: datetime, entry: AuditEntry, level: Level) -> _Line:
     )
 
 
-def _valid(value: Any) -> Any:  # noqa: ANN401 - the value of any field
+def _escape_surrogates(value: Any) -> Any:  # noqa: ANN401 - the value of any field
     if isinstance(value, tuple):
-        return tuple(map(_valid, value))
+        return tuple(map(_escape_surrogates, value))
     return value.encode(errors="backslashreplace").decode() if isinstance(value, str) else value
 
 
-def encode_notice(moment: datetime, event: str, **facts: object) -> bytes:
+def encode_notice(timestamp: datetime, event: str, **fields: object) -> bytes:
     """Return a line about the log itself."""
-    head = {"timestamp": moment, "level": "warning", "logger": "decube.audit", "event": event}
-    return _ENCODER.encode({**head, **facts})
+    head = {"timestamp": timestamp, "level": "warning", "logger": "decube.audit", "event": event}
+    return _ENCODER.encode({**head, **fields})
 
 
 def encode_size(body: bytes) -> bytes:
-    """Return what is logged in place of a body that is too large."""
+    """Return the placeholder for a body that is too large to log."""
     return b'{"bytes":%d}' % len(body) if body else b""

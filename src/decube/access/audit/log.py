@@ -1,7 +1,7 @@
 """Writes the audit log in its own thread.
 
-`record` only queues an entry. The thread encodes and writes what was queued in the last moments
-together, because waking it for each entry would cost the requests more than the entry itself:
+`record` only queues an entry. The thread encodes and writes entries in batches, because waking it
+for each entry would cost the requests more than the entry itself:
 
     record, record, record ...  ->  queue  ->  thread: wait a moment, encode, one write
 
@@ -17,38 +17,48 @@ import threading
 from collections import deque
 from contextlib import suppress
 from errno import EBADF
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, Protocol
 
 import structlog
 from msgspec.structs import replace
+from prometheus_client.core import CounterMetricFamily
+from prometheus_client.registry import Collector
 
 from decube.access.audit.entries import AuditEntry, encode_entry, encode_notice, encode_size
-from decube.access.audit.policy import Level
+from decube.access.audit.policy import Level, default_policy, read_policy
 from decube.kit.clock import SystemClock
-from decube.kit.errors import system_reason
+from decube.kit.errors import Invalid, system_reason
+from decube.kit.log_file import RotatedFile, Rotation, other_logs
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
     from datetime import datetime
+
+    from prometheus_client import CollectorRegistry, Metric
 
     from decube.access.audit.policy import AuditPolicy
     from decube.access.permissions import Attributes
     from decube.access.users import User
+    from decube.config.sections.access import AuditSettings
     from decube.kit.clock import Clock
 
 ENTRIES_WAITING_MAX: Final = 20_000
 BODY_BYTES_MAX: Final = 16 << 10
 BODY_BYTES_WAITING_MAX: Final = 64 << 20
-ENTRIES_WRITTEN_TOGETHER_MAX: Final = 200
-"""Encoding more would keep the interpreter from the event loop for too long."""
+BATCH_ENTRIES_MAX: Final = 200
+"""The batch size. Encoding more would hold the GIL for too long."""
 BATCH_S: Final = 0.05
 RETRY_S: Final = 1.0
 CLOSE_S_MAX: Final = 10.0
 _SYSTEM_CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.access")
+FILE_NAME: Final = "audit.log"
+_DAY_S: Final = 24 * 60 * 60
 
 
 class AuditOutput(Protocol):
-    """Where lines go. `kit.log_file.RotatedFile` is one."""
+    """The destination of audit lines, such as `kit.log_file.RotatedFile`."""
 
     def write(self, lines: bytes) -> None:
         """Append whole lines. Raises `OSError`, and can then be repeated."""
@@ -82,7 +92,7 @@ class StandardOutput:
 
 
 class AuditLog:
-    """The log. `close` blocks, all other methods are for the event loop."""
+    """The audit log. `close` blocks; all other methods are for the event loop."""
 
     Entry = AuditEntry
     """For callers that import this module only while there is a log."""
@@ -99,12 +109,12 @@ class AuditLog:
         self._policy = policy
         self.body_bytes_max = body_bytes_max
         self._clock = clock
-        self._waiting: deque[tuple[datetime, AuditEntry]] = deque()
-        # The bytes of bodies that came and went. Each number has one thread that changes it.
+        self._queue: deque[tuple[datetime, AuditEntry]] = deque()
+        # The bytes of bodies queued and dequeued. Only one thread changes each counter.
         self._bytes_queued = self._bytes_taken = 0
         self._is_awake = False
         self._wake = threading.Event()
-        self._ending = threading.Event()
+        self._closing = threading.Event()
         self._reopens = False
         self._not_queued = self._not_written = self._lost_reported = 0
         self.has_bodies = policy.has_bodies
@@ -118,24 +128,24 @@ class AuditLog:
         """The number of lost entries."""
         return self._not_queued + self._not_written
 
-    def has_request_body(self, user: User, wanted: Attributes) -> bool:
-        """Return whether the body of a request is logged, so that others are not kept."""
-        return self.has_bodies and self._policy.level_of(user, wanted) >= Level.REQUEST
+    def has_request_body(self, user: User, action: Attributes) -> bool:
+        """Return whether a request's body is logged. Other bodies need not be buffered."""
+        return self.has_bodies and self._policy.level_of(user, action) >= Level.REQUEST
 
-    def has_response_body(self, user: User, wanted: Attributes) -> bool:
+    def has_response_body(self, user: User, action: Attributes) -> bool:
         """Return whether the body of a response is logged."""
-        return self.has_bodies and self._policy.level_of(user, wanted) >= Level.REQUEST_RESPONSE
+        return self.has_bodies and self._policy.level_of(user, action) >= Level.REQUEST_RESPONSE
 
     def record(self, entry: AuditEntry) -> None:
-        """Queue an entry. If there is no room, it is counted as lost."""
-        if len(self._waiting) >= ENTRIES_WAITING_MAX or self._ending.is_set():
+        """Queue an entry. If the queue is full, count it as lost."""
+        if len(self._queue) >= ENTRIES_WAITING_MAX or self._closing.is_set():
             if self.entries_lost == self._lost_reported:
                 _log.warning("the audit log cannot be written in time: entries are lost")
             self._not_queued += 1
             return
         if entry.request_body or entry.response_body:
-            entry = self._within_limits(entry)
-        self._waiting.append((self._clock.now(), entry))
+            entry = self._limit_bodies(entry)
+        self._queue.append((self._clock.now(), entry))
         if not self._is_awake:
             self._is_awake = True
             self._wake.set()
@@ -147,13 +157,13 @@ class AuditLog:
 
     def close(self) -> None:
         """Write the waiting entries, for a limited time, and close the file."""
-        self._ending.set()
+        self._closing.set()
         self._wake.set()
         self._thread.join(CLOSE_S_MAX)
-        if lost := self.entries_lost - self._lost_reported + len(self._waiting):
+        if lost := self.entries_lost - self._lost_reported + len(self._queue):
             _log.error("audit entries were lost at the end", entries=lost)
 
-    def _within_limits(self, entry: AuditEntry) -> AuditEntry:
+    def _limit_bodies(self, entry: AuditEntry) -> AuditEntry:
         """Replace bodies by their sizes if they are too large, or if too much is waiting."""
         bodies = (entry.request_body, entry.response_body)
         has_room = self._bytes_queued - self._bytes_taken < BODY_BYTES_WAITING_MAX
@@ -166,11 +176,11 @@ class AuditLog:
 
     def _work(self) -> None:
         """Write entries in order until `close`. Runs in the thread."""
-        is_ending = False
-        while not is_ending:
+        is_closing = False
+        while not is_closing:
             self._wake.wait()
-            # Further entries come in the same moment.
-            is_ending = self._ending.wait(BATCH_S)
+            # Let a batch accumulate.
+            is_closing = self._closing.wait(BATCH_S)
             self._wake.clear()
             self._is_awake = False
             if self._reopens:
@@ -178,13 +188,13 @@ class AuditLog:
                 # The next write reports an error.
                 with suppress(OSError):
                     self._output.reopen()
-            self._write_waiting()
+            self._drain()
         self._output.close()
 
-    def _write_waiting(self) -> None:
-        for _ in range(-(-len(self._waiting) // ENTRIES_WRITTEN_TOGETHER_MAX)):
-            taken = min(len(self._waiting), ENTRIES_WRITTEN_TOGETHER_MAX)
-            lines = [self._line(*self._waiting.popleft()) for _ in range(taken)]
+    def _drain(self) -> None:
+        for _ in range(-(-len(self._queue) // BATCH_ENTRIES_MAX)):
+            taken = min(len(self._queue), BATCH_ENTRIES_MAX)
+            lines = [self._encode(*self._queue.popleft()) for _ in range(taken)]
             lines = [line for line in lines if line]
             if self._write(lines):
                 self.entries_written += len(lines)
@@ -196,22 +206,22 @@ class AuditLog:
                 self._lost_reported += lost
                 _log.warning("audit entries were lost", entries=lost)
 
-    def _line(self, moment: datetime, entry: AuditEntry) -> bytes:
+    def _encode(self, timestamp: datetime, entry: AuditEntry) -> bytes:
         self._bytes_taken += len(entry.request_body) + len(entry.response_body)
         try:
-            level = self._policy.level_of(entry.user, entry.wanted, entry.stage)
-            return b"" if level is Level.NONE else encode_entry(moment, entry, level)
+            level = self._policy.level_of(entry.user, entry.action, entry.stage)
+            return b"" if level is Level.NONE else encode_entry(timestamp, entry, level)
         except Exception:  # noqa: BLE001 - one entry must not end the log
             self._not_written += 1
             _log.exception("an audit entry cannot be written", request_id=entry.request_id)
             return b""
 
     def _write(self, lines: list[bytes]) -> bool:
-        """Write lines; repeat it until it succeeds, or only once if the log is closing."""
+        """Write lines, retrying until it succeeds or the log is closing."""
         text = b"".join(line + b"\n" for line in lines)
         is_failing = False
         while text:
-            is_last = self._ending.is_set()
+            is_last = self._closing.is_set()
             try:
                 self._output.write(text)
                 break
@@ -221,5 +231,56 @@ class AuditLog:
                 if is_last:
                     return False
             is_failing = True
-            self._ending.wait(RETRY_S)
+            self._closing.wait(RETRY_S)
         return True
+
+
+def open_audit_log(
+    settings: AuditSettings, data_directory: Path, metrics: CollectorRegistry
+) -> AuditLog:
+    """Open the log and start its thread. Raises `Invalid` for a wrong file or policy."""
+    policy = (
+        read_policy(Path(settings.policy_file))
+        if settings.policy_file
+        else default_policy(settings.level)
+    )
+    log = AuditLog(
+        _open_output(settings, data_directory), policy, body_bytes_max=settings.max_body_bytes
+    )
+    metrics.register(_AuditCollector(log))
+    other_logs.add(log)
+    return log
+
+
+def _open_output(settings: AuditSettings, data_directory: Path) -> AuditOutput:
+    if settings.output == "stdout":
+        return StandardOutput()
+    is_default = settings.output == "auto"
+    path = data_directory / FILE_NAME if is_default else Path(settings.output)
+    rotation = Rotation(
+        max_size_bytes=settings.max_size << 20,
+        backups_max=settings.max_backups,
+        age_s_max=settings.max_age * _DAY_S,
+    )
+    try:
+        return RotatedFile(path, rotation)
+    except OSError as error:
+        raise Invalid(
+            f"cannot write the audit log {path}: {system_reason(error)}",
+            field="access.audit.output",
+            hint="create its directory, or select another file or stdout with access.audit.output",
+        ) from error
+
+
+class _AuditCollector(Collector):
+    """Exports the counts of written and lost entries to Prometheus."""
+
+    def __init__(self, log: AuditLog) -> None:
+        self._log = log
+
+    def collect(self) -> Iterator[Metric]:
+        """Yield the counters."""
+        help_ = "Entries of the audit log that were written"
+        yield CounterMetricFamily("decube_audit_entries", help_, value=self._log.entries_written)
+        help_ = "Entries of the audit log that were lost"
+        yield CounterMetricFamily("decube_audit_entries_lost", help_, value=self._log.entries_lost)

@@ -1,4 +1,4 @@
-"""Which requests are logged, and how much of them.
+"""The audit policy: selects the level at which each request is logged.
 
 A policy has the shape of Kubernetes' audit Policy: the first rule that matches decides the level,
 and requests without one are not logged.
@@ -38,7 +38,7 @@ _API_VERSION: Final = "audit.k8s.io/v1"
 
 
 class Level(IntEnum):
-    """How much is logged: nothing, the facts, the request's body, both bodies."""
+    """The audit level: nothing, metadata, also the request body, or both bodies."""
 
     NONE = 0
     METADATA = 1
@@ -80,23 +80,23 @@ _SECRET_CONTENT: Final = frozenset(
 """Group and resource of requests whose bodies are secrets. They are never logged."""
 
 
-class _File(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """The base of all parts of the file."""
+class _PolicyStruct(msgspec.Struct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """The base of all structs of a policy file."""
 
 
-class AuditResources(_File, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """Resources of an API group, all without `resources`; only some objects with names."""
+class AuditResources(_PolicyStruct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """Selects resources of an API group, like `GroupResources`. Empty lists match everything."""
 
     group: str = ""
     resources: tuple[str, ...] = ()
     resource_names: tuple[str, ...] = ()
 
-    def matches(self, wanted: Attributes) -> bool:
+    def matches(self, action: Attributes) -> bool:
         """Return whether a request is about such a resource."""
-        permission = wanted.permission
+        permission = action.permission
         if permission.group != self.group:
             return False
-        if self.resource_names and wanted.name not in self.resource_names:
+        if self.resource_names and action.name not in self.resource_names:
             return False
         resource, _, subresource = permission.resource.partition("/")
         names = {_ALL, permission.resource, f"{resource}/{_ALL}"}
@@ -106,7 +106,7 @@ class AuditResources(_File, frozen=True, rename="camel", forbid_unknown_fields=T
 
 
 class AuditRule(
-    _File,
+    _PolicyStruct,
     frozen=True,
     forbid_unknown_fields=True,
     rename={
@@ -116,7 +116,7 @@ class AuditRule(
         "omit_managed_fields": "omitManagedFields",
     },
 ):
-    """A level and the requests that it is for. An empty list matches all requests.
+    """A level and the requests that get it, like the audit `PolicyRule`. Empty lists match all.
 
     `managedFields` of objects are never logged, whatever `omitManagedFields` says.
     """
@@ -131,22 +131,22 @@ class AuditRule(
     omit_stages: tuple[_StageName, ...] = ()
     omit_managed_fields: bool = True
 
-    def matches(self, user: User, wanted: Attributes) -> bool:
-        """Return whether the rule is for a request."""
+    def matches(self, user: User, action: Attributes) -> bool:
+        """Return whether the rule matches a request."""
         if self.users and user.name not in self.users:
             return False
         if self.user_groups and not any(group in self.user_groups for group in user.groups):
             return False
-        if self.verbs and wanted.permission.verb not in self.verbs:
+        if self.verbs and action.permission.verb not in self.verbs:
             return False
         if self.namespaces or self.resources:
-            return not wanted.path and self._has_resource(wanted)
-        return not self.non_resource_urls or self._has_url(wanted.path)
+            return not action.path and self._has_resource(action)
+        return not self.non_resource_urls or self._has_url(action.path)
 
-    def _has_resource(self, wanted: Attributes) -> bool:
-        if self.namespaces and wanted.namespace not in self.namespaces:
+    def _has_resource(self, action: Attributes) -> bool:
+        if self.namespaces and action.namespace not in self.namespaces:
             return False
-        return not self.resources or any(each.matches(wanted) for each in self.resources)
+        return not self.resources or any(selector.matches(action) for selector in self.resources)
 
     def _has_url(self, path: str) -> bool:
         return bool(path) and any(
@@ -155,8 +155,8 @@ class AuditRule(
         )
 
 
-class AuditPolicy(_File, frozen=True, rename="camel", forbid_unknown_fields=True):
-    """A list of rules. `omitStages` are left out for all of them."""
+class AuditPolicy(_PolicyStruct, frozen=True, rename="camel", forbid_unknown_fields=True):
+    """Kubernetes' audit `Policy`: an ordered list of rules."""
 
     rules: tuple[AuditRule, ...]
     omit_stages: tuple[_StageName, ...] = ()
@@ -165,15 +165,15 @@ class AuditPolicy(_File, frozen=True, rename="camel", forbid_unknown_fields=True
     kind: Literal["Policy"] = "Policy"
     metadata: dict[str, object] = {}
 
-    def level_of(self, user: User, wanted: Attributes, stage: Stage = "response-complete") -> Level:
-        """Return how much of a request is logged."""
+    def level_of(self, user: User, action: Attributes, stage: Stage = "response-complete") -> Level:
+        """Return the audit level of a request."""
         for rule in self.rules:
-            if rule.matches(user, wanted):
+            if rule.matches(user, action):
                 name = _STAGES[stage]
                 if name in rule.omit_stages or name in self.omit_stages:
                     return Level.NONE
                 level = _LEVELS[rule.level]
-                if level > Level.METADATA and _has_secret_content(wanted):
+                if level > Level.METADATA and _has_secret_content(action):
                     return Level.METADATA
                 return level
         return Level.NONE
@@ -185,7 +185,7 @@ class AuditPolicy(_File, frozen=True, rename="camel", forbid_unknown_fields=True
 
 
 def default_policy(level: str) -> AuditPolicy:
-    """Return the policy without a file: everything but public pages, with the settings' level."""
+    """Return the default policy: all requests except public pages, at the configured level."""
     names = {name.lower(): name for name in _LEVELS}
     public = AuditResources(PUBLIC.group, (PUBLIC.resource,))
     return AuditPolicy(
@@ -211,7 +211,7 @@ def read_policy(path: Path) -> AuditPolicy:
         raise Invalid(f"{path} is not an audit policy: {reason}", field=field) from error
 
 
-def _has_secret_content(wanted: Attributes) -> bool:
-    group, resource = wanted.permission.group, wanted.permission.resource
+def _has_secret_content(action: Attributes) -> bool:
+    group, resource = action.permission.group, action.permission.resource
     kind = resource.partition("/")[0]
     return (group, resource) in _SECRET_CONTENT or (group, kind) in _SECRET_CONTENT

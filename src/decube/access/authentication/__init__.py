@@ -1,1 +1,1 @@
-"""Who sends a request: bearer tokens, signed tokens, JWT of other issuers, client certificates."""
+"""Authenticates requests: bearer tokens, signed tokens, external JWTs, client certificates."""

@@ -1,11 +1,11 @@
-"""Decides who sends a request.
+"""Authenticates each request, by its bearer token or its client certificate.
 
-A token in `authorization` counts before a client certificate, because it is the more specific one:
+A token in `authorization` takes precedence over a client certificate, because it is more specific:
 many clients of one machine can share its certificate. Without either, the user is anonymous. A
 credential that is wrong is refused, never ignored.
 
-The user of a known credential is returned at once. Only a token that is newer than this server's
-copy of tokens and keys has to wait for a read.
+The user of a cached credential is returned synchronously. Only a token that is newer than this
+server's caches has to wait for a read.
 """
 
 from __future__ import annotations
@@ -14,16 +14,15 @@ import asyncio
 import math
 from typing import TYPE_CHECKING, Final
 
-from decube.access.authentication.bearer_tokens.last_use import LastUse
-from decube.access.authentication.bearer_tokens.service import BearerTokens
+from decube.access.authentication.bearer_tokens.service import BearerTokens, LastUseRecorder
 from decube.access.authentication.bearer_tokens.types import PREFIX
 from decube.access.authentication.certificates import CertificateUsers
-from decube.access.authentication.failures import Failures
 from decube.access.authentication.issuers.service import Issuers
-from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, read_jwt, refused
+from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, parse_jwt, token_error
+from decube.access.authentication.rate_limit import FailureLimiter
 from decube.access.authentication.signed_tokens.service import ISSUER, SignedTokens
-from decube.access.authentication.verified import KnownHeaders, VerifiedTokens
-from decube.access.freshness import Freshness
+from decube.access.authentication.token_cache import HeaderCache, VerifiedTokenCache
+from decube.access.freshness import FreshnessChecker
 from decube.access.users import ANONYMOUS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted, Unauthenticated
@@ -33,7 +32,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from decube.access.authentication.issuers.configuration import AuthenticationConfiguration
-    from decube.access.guard import Presented
+    from decube.access.guard import RequestCredentials
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.objects.unreadable import UnreadableRows
@@ -45,10 +44,10 @@ _SCHEME: Final = "bearer"
 
 
 class Authenticator:
-    """Finds the user of each request. Used on one event loop, while `run` follows the store.
+    """Finds the user of each request. Used on one event loop, while `run` watches the store.
 
     `tokens` and `signed` issue and revoke tokens. Those that anonymous clients created on an open
-    server count only while `trusts_all_tokens`.
+    server are valid only while `trusts_all_tokens`.
     """
 
     def __init__(  # noqa: PLR0913 - the sources of users
@@ -67,38 +66,38 @@ class Authenticator:
         self._issuers = Issuers(configuration, clock)
         self._clock = clock
         self._certificates = CertificateUsers()
-        self._verified = VerifiedTokens()
-        self._headers = KnownHeaders(self.tokens.cache, self.signed.keys.cache)
-        self._failures = Failures(clock)
-        self._last_use = LastUse(self.tokens.objects, clock)
+        self._verified = VerifiedTokenCache()
+        self._headers = HeaderCache(self.tokens.cache, self.signed.keys.cache)
+        self._limiter = FailureLimiter(clock)
+        self._last_use = LastUseRecorder(self.tokens.objects, clock)
         self.caches = (self.tokens.cache, self.signed.keys.cache)
-        self._freshness = Freshness(store, self.caches, staleness_s_max, clock)
+        self._freshness = FreshnessChecker(store, self.caches, staleness_s_max, clock)
 
-    def authenticate(self, presented: Presented) -> User | Awaitable[User]:
+    def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
         """Return the user, or an awaitable for it.
 
         Both raise `Unauthenticated` with the reason, `Exhausted` instead if the address had too
-        many refusals, and `Unavailable` if the credential cannot be checked now.
+        many failures, and `Unavailable` if the credential cannot be verified now.
         """
         try:
-            if presented.authorization:
-                user = self._headers.user_of(presented.authorization)
+            if credentials.authorization:
+                user = self._headers.user_of(credentials.authorization)
                 if user is not None:
                     self._freshness.check()
-                    return self._unexpired(user)
-                token = _token_in(presented.authorization)
-                user = self._user_of(token)
+                    return self._accept(user)
+                token = _bearer_token(credentials.authorization)
+                user = self._cached_user(token)
                 if user is None:
-                    return self._newer_user_of(token, presented.address)
+                    return self._fetch_user(token, credentials.address)
                 if user.method != "jwt":  # the keys of issuers change elsewhere
-                    self._headers.add(presented.authorization, user)
-            elif presented.certificate is not None:
-                user = self._certificates.user_of(presented.certificate)
+                    self._headers.add(credentials.authorization, user)
+            elif credentials.certificate is not None:
+                user = self._certificates.user_of(credentials.certificate)
             else:
                 return ANONYMOUS
-            return self._unexpired(user)
+            return self._accept(user)
         except Unauthenticated as error:
-            self._count(error, presented.address)
+            self._record_failure(error, credentials.address)
             raise
 
     async def user_of_signed(self, token: str, audience: str) -> User:
@@ -108,15 +107,15 @@ class Authenticator:
         """
         self._freshness.check()
         if len(token) > TOKEN_LENGTH_MAX:
-            raise refused(f"it has more than {TOKEN_LENGTH_MAX} bytes")
-        jwt = read_jwt(token)
+            raise token_error(f"it has more than {TOKEN_LENGTH_MAX} bytes")
+        jwt = parse_jwt(token)
         if jwt.text_of("iss") != ISSUER:
-            raise refused("it was not signed by DeCube")
-        known = self.signed.verify(jwt, audience)
-        return (known or await self.signed.verify_newer(jwt, audience)).user
+            raise token_error("it was not signed by DeCube")
+        verified = self.signed.verify(jwt, audience)
+        return (verified or await self.signed.verify_newer(jwt, audience)).user
 
     async def run(self) -> None:
-        """Follow tokens and keys in the store, and the keys of issuers, until cancelled."""
+        """Watch tokens and keys in the store, and refresh issuers' keys, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.tokens.cache.run())
             tasks.create_task(self.signed.keys.cache.run())
@@ -126,14 +125,14 @@ class Authenticator:
             tasks.create_task(self._issuers.run())
 
     async def compare(self) -> None:
-        """Learn all changes of the tokens and keys in the store; see `Freshness.compare`."""
+        """Catch up with the tokens and keys in the store; see `FreshnessChecker.compare`."""
         await self._freshness.compare()
 
     async def wait_until_ready(self) -> None:
-        """Return when the tokens in the store are known for the first time."""
+        """Wait until the token caches have synced for the first time."""
         await self._freshness.wait_until_confirmed()
 
-    def _user_of(self, token: str) -> User | None:
+    def _cached_user(self, token: str) -> User | None:
         """Return the user of a token, which may have expired; None if a read is necessary."""
         if token.startswith(PREFIX):
             self._freshness.check()
@@ -143,7 +142,7 @@ class Authenticator:
             if user.method == "signed-token":
                 self._freshness.check()
             return user
-        jwt = read_jwt(token)
+        jwt = parse_jwt(token)
         if jwt.text_of("iss") == ISSUER:
             self._freshness.check()
             verified = self.signed.verify(jwt)
@@ -154,47 +153,47 @@ class Authenticator:
         self._verified.add(token, verified)
         return verified.user
 
-    async def _newer_user_of(self, token: str, address: str) -> User:
-        """Return the user of a token that is newer than this server's copies, or wrong."""
+    async def _fetch_user(self, token: str, address: str) -> User:
+        """Return the user of a token that is not cached, by reading the store or its issuer."""
         try:
             if token.startswith(PREFIX):
-                self._check_may_read(address)
-                return self._unexpired(await self.tokens.newer_user_of(token))
-            jwt = read_jwt(token)
+                self._throttle_reads(address)
+                return self._accept(await self.tokens.newer_user_of(token))
+            jwt = parse_jwt(token)
             if jwt.text_of("iss") == ISSUER:
-                self._check_may_read(address)
+                self._throttle_reads(address)
                 verified = await self.signed.verify_newer(jwt)
             else:
                 verified = await self._issuers.verify_newer(jwt)
         except Unauthenticated as error:
-            self._count(error, address)
+            self._record_failure(error, address)
             raise
         self._verified.add(token, verified)
         return verified.user
 
-    def _unexpired(self, user: User) -> User:
+    def _accept(self, user: User) -> User:
         if user.expires_at_s and user.expires_at_s <= self._clock.now().timestamp():
-            what = "client certificate" if user.method == "certificate" else "token"
-            raise Unauthenticated(f"the {what} has expired: get a new one")
+            kind = "client certificate" if user.method == "certificate" else "token"
+            raise Unauthenticated(f"the {kind} has expired: get a new one")
         if user.method == "token":
-            if not self._trusts_all_tokens() and self.tokens.is_by_stranger(user.credential):
+            if not self._trusts_all_tokens() and self.tokens.has_anonymous_creator(user.credential):
                 raise Unauthenticated(
                     "the token is refused: an anonymous client created it, so it counts only with "
                     "access control"
                 )
-            self._last_use.note(user.credential)
+            self._last_use.record(user.credential)
         return user
 
-    def _check_may_read(self, address: str) -> None:
-        """Keep an address with many failures from causing reads. Other servers' news take ms."""
-        if self._failures.wait_s(address):
+    def _throttle_reads(self, address: str) -> None:
+        """Keep an address with many failures from causing reads of the store."""
+        if self._limiter.wait_s(address):
             raise Unauthenticated("the token is refused: it is wrong or was revoked")
 
-    def _count(self, error: Unauthenticated, address: str) -> None:
-        """Count a refusal. Raises `Exhausted` if there were too many."""
+    def _record_failure(self, error: Unauthenticated, address: str) -> None:
+        """Count a failed authentication. Raises `Exhausted` if the address had too many."""
         error.details = {"reason": "credentials", **error.details}
-        self._failures.count(address)
-        if wait_s := math.ceil(self._failures.wait_s(address)):
+        self._limiter.count(address)
+        if wait_s := math.ceil(self._limiter.wait_s(address)):
             raise Exhausted(
                 f"{error.message}; this address had too many refusals: wait {wait_s} s",
                 retry_after_s=wait_s,
@@ -202,7 +201,7 @@ class Authenticator:
             ) from error
 
 
-def _token_in(authorization: str) -> str:
+def _bearer_token(authorization: str) -> str:
     scheme, _, token = authorization.partition(" ")
     token = token.strip(" ")
     if scheme.lower() != _SCHEME or not token:

@@ -1,7 +1,7 @@
-"""Users by client certificate, as in Kubernetes: the CN is the user, each O a group.
+"""Authenticates client certificates, as Kubernetes does: the CN is the user, each O a group.
 
 The TLS library has verified the certificate at the handshake; connections last, so each request
-checks its end again. Certificates come from the operator's own CA, which may therefore name any
+checks its expiry again. Certificates come from the operator's own CA, which may therefore name any
 user and group, including those that begin with `system:`.
 """
 
@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from decube.access.users import User, groups_of_user, name_fault
+from decube.access.users import User, groups_of_user, name_error
 from decube.kit.crypto.certificates import facts_of, subject_of
 from decube.kit.errors import Unauthenticated
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from cryptography.x509 import Name
 
 CERTIFICATES_MAX: Final = 1024
-"""Remembered certificates, of about 1 KB each."""
+"""The size of the cache. A certificate takes about 1 KB."""
 _UNREADABLE: Final = (
     ValueError,
     x509.InvalidVersion,
@@ -30,7 +30,7 @@ _UNREADABLE: Final = (
 
 
 class CertificateUsers:
-    """Reads the user of each certificate once."""
+    """Caches the user of each client certificate."""
 
     def __init__(self) -> None:
         self._users: dict[bytes, User] = {}
@@ -39,45 +39,45 @@ class CertificateUsers:
         """Return the user of a certificate in DER, expired or not. Raises `Unauthenticated`."""
         user = self._users.get(certificate)
         if user is None:
-            user = _read(certificate)
+            user = _parse_user(certificate)
             if len(self._users) >= CERTIFICATES_MAX:
                 del self._users[next(iter(self._users))]
             self._users[certificate] = user
         return user
 
 
-def _read(der: bytes) -> User:
+def _parse_user(der: bytes) -> User:
     try:
         certificate = x509.load_der_x509_certificate(der)
-        facts = facts_of(certificate)
+        info = facts_of(certificate)
         subject = subject_of(certificate)
-        names = _texts(subject, NameOID.COMMON_NAME)
-        groups = _texts(subject, NameOID.ORGANIZATION_NAME)
+        names = _attribute_values(subject, NameOID.COMMON_NAME)
+        groups = _attribute_values(subject, NameOID.ORGANIZATION_NAME)
     except _UNREADABLE as error:
         raise Unauthenticated("the client certificate cannot be read") from error
-    if not facts.calls:
+    if not info.calls:
         raise Unauthenticated(
             "the client certificate is not for clients: issue one with clientAuth"
         )
     if len(names) != 1:
-        found = "no common name (CN)" if not names else "more than one common name (CN)"
-        raise Unauthenticated(f"the client certificate has {found}: its CN has to name the user")
-    for kind, text in (("CN", names[0]), *(("O", group) for group in groups)):
-        if fault := name_fault(text):
-            raise Unauthenticated(f"the {kind} of the client certificate {fault}")
+        issue = "no common name (CN)" if not names else "more than one common name (CN)"
+        raise Unauthenticated(f"the client certificate has {issue}: its CN has to name the user")
+    for kind, name in (("CN", names[0]), *(("O", group) for group in groups)):
+        if problem := name_error(name):
+            raise Unauthenticated(f"the {kind} of the client certificate {problem}")
     return User(
         name=names[0],
         groups=groups_of_user(groups),
         method="certificate",
-        credential=f"sha256:{facts.fingerprint}",
-        expires_at_s=facts.not_after.timestamp(),
+        credential=f"sha256:{info.fingerprint}",
+        expires_at_s=info.not_after.timestamp(),
     )
 
 
-def _texts(subject: Name, attribute: x509.ObjectIdentifier) -> list[str]:
-    """Return the values of an attribute. Raises `ValueError` if one is not text."""
-    values = [each.value for each in subject.get_attributes_for_oid(attribute)]
-    texts = [value for value in values if isinstance(value, str)]
-    if len(texts) != len(values):
+def _attribute_values(subject: Name, attribute: x509.ObjectIdentifier) -> list[str]:
+    """Return the values of a subject attribute. Raises `ValueError` if one is not a string."""
+    values = [entry.value for entry in subject.get_attributes_for_oid(attribute)]
+    strings = [value for value in values if isinstance(value, str)]
+    if len(strings) != len(values):
         raise ValueError("an attribute is not text")
-    return texts
+    return strings

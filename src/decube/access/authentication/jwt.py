@@ -34,7 +34,7 @@ _REGISTRY.max_header_length = _REGISTRY.max_payload_length = TOKEN_LENGTH_MAX
 
 
 class Jwt(NamedTuple):
-    """A token whose signature is not checked yet."""
+    """A parsed JWT whose signature is not verified yet."""
 
     text: str
     key_id: str
@@ -44,7 +44,7 @@ class Jwt(NamedTuple):
         return f"Jwt(key_id={self.key_id!r})"
 
     def is_signed_by(self, key: Key) -> bool:
-        """Return whether a key made the signature."""
+        """Return whether a key signed this token."""
         try:
             jws.deserialize_compact(self.text, key, registry=_REGISTRY)
         except (JoseError, ValueError):  # also a key of another type
@@ -52,32 +52,32 @@ class Jwt(NamedTuple):
         return True
 
     def text_of(self, claim: str) -> str:
-        """Return a claim that is a text; "" without it. Raises `Unauthenticated`."""
+        """Return a string claim, or "" if it is missing. Raises `Unauthenticated`."""
         value = self.claims.get(claim, "")
         if not isinstance(value, str):
-            raise refused(f"its claim {claim} is not a text")
+            raise token_error(f"its claim {claim} is not a text")
         return value
 
     def texts_of(self, claim: str) -> list[str]:
-        """Return a claim that is a text or a list of texts. Raises `Unauthenticated`."""
+        """Return a claim that is a string or a list of strings. Raises `Unauthenticated`."""
         value = self.claims.get(claim, [])
         texts = [value] if isinstance(value, str) else value
         if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
-            raise refused(f"its claim {claim} is not a list of texts")
+            raise token_error(f"its claim {claim} is not a list of texts")
         return texts
 
     def end_s(self, now_s: float, leeway_s: float) -> float:
-        """Return when the token ends, in seconds since 1970.
+        """Return when the token expires, in seconds since 1970.
 
-        Raises `Unauthenticated` if it is not valid now. `leeway_s` allows for different clocks.
+        Raises `Unauthenticated` if it is not valid now. `leeway_s` allows for clock skew.
         """
         end_s, begin_s = self._time_of("exp"), self._time_of("nbf")
         if end_s is None:
-            raise refused("it has no expiry (exp)")
+            raise token_error("it has no expiry (exp)")
         if end_s + leeway_s <= now_s:
-            raise refused("it has expired: get a new one")
+            raise token_error("it has expired: get a new one")
         if begin_s is not None and begin_s - leeway_s > now_s:
-            raise refused("it is not valid yet (nbf): compare the clocks")
+            raise token_error("it is not valid yet (nbf): compare the clocks")
         return end_s + leeway_s
 
     def _time_of(self, claim: str) -> float | None:
@@ -86,49 +86,49 @@ class Jwt(NamedTuple):
             return None
         is_number = isinstance(value, int | float) and not isinstance(value, bool)
         if not is_number or not 0 <= value <= _TIME_S_MAX:
-            raise refused(f"its claim {claim} is not a time")
+            raise token_error(f"its claim {claim} is not a time")
         return float(value)
 
 
-def read_jwt(text: str) -> Jwt:
-    """Read a token. Raises `Unauthenticated`."""
+def parse_jwt(text: str) -> Jwt:
+    """Parse a JWT without verifying it. Raises `Unauthenticated`."""
     parts = text.split(".")
     if len(parts) != _PARTS:
-        raise refused("it has not the three parts of a JWT")
-    header, claims = _object_in(parts[0]), _object_in(parts[1])
+        raise token_error("it has not the three parts of a JWT")
+    header, claims = _decode_segment(parts[0]), _decode_segment(parts[1])
     algorithm, key_id = header.get("alg"), header.get("kid", "")
     if not isinstance(algorithm, str) or algorithm not in ALGORITHMS:
-        raise refused(f"its algorithm is not one of {', '.join(sorted(ALGORITHMS))}")
+        raise token_error(f"its algorithm is not one of {', '.join(sorted(ALGORITHMS))}")
     if not isinstance(key_id, str):
-        raise refused("its key id is not a text")
+        raise token_error("its key id is not a text")
     if any(name in header for name in _EXTENSIONS):
-        raise refused("its header has extensions that are not supported")
+        raise token_error("its header has extensions that are not supported")
     return Jwt(text, key_id, claims)
 
 
-def _object_in(part: str) -> dict[str, Any]:
+def _decode_segment(part: str) -> dict[str, Any]:
     try:
-        found = json.loads(
+        members = json.loads(
             urlsafe_b64decode(part.encode("ascii")).decode(),
             object_pairs_hook=_without_duplicates,
-            parse_constant=_refuse_constant,
+            parse_constant=_reject_constant,
             parse_float=_finite,
         )
     except (ValueError, RecursionError) as error:
-        raise refused("it is not a valid JWT") from error
-    if not isinstance(found, dict):
-        raise refused("it is not a valid JWT")
-    return found
+        raise token_error("it is not a valid JWT") from error
+    if not isinstance(members, dict):
+        raise token_error("it is not a valid JWT")
+    return members
 
 
 def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    found = dict(pairs)
-    if len(found) != len(pairs):
+    members = dict(pairs)
+    if len(members) != len(pairs):
         raise ValueError("a member occurs twice")
-    return found
+    return members
 
 
-def _refuse_constant(name: str) -> float:
+def _reject_constant(name: str) -> float:
     raise ValueError(f"{name} is not JSON")
 
 
@@ -139,6 +139,6 @@ def _finite(text: str) -> float:
     return value
 
 
-def refused(reason: str) -> Unauthenticated:
-    """Return the error for a token of this kind."""
+def token_error(reason: str) -> Unauthenticated:
+    """Return the error for a rejected token."""
     return Unauthenticated(f"the token is refused: {reason}")

@@ -1,6 +1,6 @@
-"""Decides for all APIs whether a user may do something.
+"""The RBAC authorizer of all APIs.
 
-The answer depends only on the stored roles and bindings, and is remembered until one changes.
+A decision depends only on the stored roles and bindings, and is cached until one changes.
 Members of `system:masters` may do everything, also while the store is unreachable. All users may
 use what is public.
 """
@@ -14,14 +14,12 @@ from typing import TYPE_CHECKING, Final, Self
 import msgspec
 
 from decube.access.authorization.built_in import BuiltInPolicies
-from decube.access.authorization.escalation import check_write
-from decube.access.authorization.evaluator import Evaluator
-from decube.access.authorization.own_rules import executor_of
-from decube.access.authorization.policies import Policies
-from decube.access.authorization.refusal import refusal
+from decube.access.authorization.escalation import check_escalation
+from decube.access.authorization.policies import PolicyCaches
+from decube.access.authorization.resolver import RuleResolver, denial, executor_of
 from decube.access.authorization.rules import EVERYTHING
 from decube.access.authorization.types import RoleRef, Subject
-from decube.access.freshness import Freshness
+from decube.access.freshness import FreshnessChecker
 from decube.access.permissions import PUBLIC
 from decube.access.users import ADMINISTRATORS, EXECUTOR_PREFIX
 from decube.kit.clock import SystemClock
@@ -43,10 +41,10 @@ _SYSTEM_CLOCK: Final = SystemClock()
 
 
 class Grant(msgspec.Struct, frozen=True):
-    """A subject with the binding and role that allow it something.
+    """A subject, with the binding and role that allow it an action.
 
-    Without a namespace, the binding is a ClusterRoleBinding. Without a binding, the subject may do
-    everything because of what it is.
+    Without a namespace, the binding is a ClusterRoleBinding. Without a binding, the permission is
+    built in.
     """
 
     subject: Subject
@@ -56,7 +54,7 @@ class Grant(msgspec.Struct, frozen=True):
 
 
 class Authorizer:
-    """The evaluator. Used on one event loop, while `run` follows the store."""
+    """Authorizes requests by RBAC. Used on one event loop, while `run` watches the store."""
 
     def __init__(
         self,
@@ -66,13 +64,13 @@ class Authorizer:
         staleness_s_max: float,
         clock: Clock = _SYSTEM_CLOCK,
     ) -> None:
-        self.policies = Policies(store, unreadable, clock)
-        self._evaluator = Evaluator(self.policies)
-        self._freshness = Freshness(store, self.policies.caches, staleness_s_max, clock)
+        self.policies = PolicyCaches(store, unreadable, clock)
+        self._evaluator = RuleResolver(self.policies)
+        self._freshness = FreshnessChecker(store, self.policies.caches, staleness_s_max, clock)
         self._built_in = BuiltInPolicies(store, self.policies, unreadable, clock)
 
     async def run(self) -> None:
-        """Follow the stored policies and keep the built-in ones complete, until cancelled."""
+        """Watch roles and bindings, and reconcile the built-in ones, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self.policies.run())
             tasks.create_task(self._freshness.run())
@@ -94,11 +92,11 @@ class Authorizer:
             await asyncio.wait([task])
 
     async def compare(self) -> None:
-        """Learn all changes of the stored policies; see `Freshness.compare`."""
+        """Catch up with the stored roles and bindings; see `FreshnessChecker.compare`."""
         await self._freshness.compare()
 
     async def wait_until_ready(self) -> None:
-        """Return when the policies are known, and the built-in ones stored, for the first time."""
+        """Wait until the caches have synced and the built-in policies are stored."""
         await self.policies.wait_until_loaded()
         await self._built_in.wait_until_complete()
         await self._freshness.wait_until_confirmed()
@@ -112,54 +110,54 @@ class Authorizer:
             return None
         return self.policies.changes
 
-    def check(self, user: User, wanted: Attributes) -> None:
-        """Raise `Denied` if a user may not do something; it names a role that would allow it.
+    def check(self, user: User, action: Attributes) -> None:
+        """Raise `Denied` unless a user is allowed an action; it names a role that allows it.
 
         Raises `Unavailable` while the policies are unknown or too old.
         """
-        if not self.allows(user, wanted):
-            raise refusal(self._evaluator, user, wanted)
+        if not self.allows(user, action):
+            raise denial(self._evaluator, user, action)
 
-    def allows(self, user: User, wanted: Attributes) -> bool:
-        """Return whether a user may do something. Raises `Unavailable` like `check`."""
-        if ADMINISTRATORS in user.groups or wanted.permission == PUBLIC:
+    def allows(self, user: User, action: Attributes) -> bool:
+        """Return whether a user is allowed an action. Raises `Unavailable` like `check`."""
+        if ADMINISTRATORS in user.groups or action.permission == PUBLIC:
             return True
         self._freshness.check()
-        namespace = "" if wanted.path else wanted.namespace
-        return self._evaluator.rules_of(user, namespace).allows(wanted)
+        namespace = "" if action.path else action.namespace
+        return self._evaluator.rules_of(user, namespace).allows(action)
 
     def rules_of(self, user: User, namespace: str) -> Sequence[Rule]:
-        """Return what a user may do in a namespace, or with "" what it may do everywhere."""
+        """Return a user's rules in a namespace, or with "" the cluster-wide ones."""
         if ADMINISTRATORS in user.groups:
             return EVERYTHING
         self._freshness.check()
         return self._evaluator.rules_of(user, namespace).rules
 
-    def who_can(self, wanted: Attributes) -> Sequence[Grant]:
-        """Return all subjects that may do something, each with the binding that allows it."""
+    def who_can(self, action: Attributes) -> Sequence[Grant]:
+        """Return all subjects that are allowed an action, each with its binding."""
         self._freshness.check()
-        found = [Grant(Subject("Group", ADMINISTRATORS))]
-        if executor := executor_of(wanted):
-            found.append(Grant(Subject("User", f"{EXECUTOR_PREFIX}{executor}")))
+        grants = [Grant(Subject("Group", ADMINISTRATORS))]
+        if executor := executor_of(action):
+            grants.append(Grant(Subject("User", f"{EXECUTOR_PREFIX}{executor}")))
         for binding in self.policies.bindings():
-            if binding.namespace and (wanted.path or binding.namespace != wanted.namespace):
+            if binding.namespace and (action.path or binding.namespace != action.namespace):
                 continue
             rules = self._evaluator.rules_of_role(binding.role, binding.namespace)
-            if rules is not None and rules.allows(wanted):
-                found += [
+            if rules is not None and rules.allows(action):
+                grants += [
                     Grant(subject, binding.name, binding.namespace, binding.role)
                     for subject in binding.subjects
                 ]
-        return found
+        return grants
 
     def check_write(
-        self, user: User, item: AnyRole | AnyBinding, before: AnyRole | AnyBinding | None = None
+        self, user: User, obj: AnyRole | AnyBinding, old: AnyRole | AnyBinding | None = None
     ) -> None:
-        """Raise `Denied` if a role or binding would grant more than its writer may do.
+        """Raise `Denied` if a role or binding would grant more than its writer has.
 
-        `before` is the stored object. Also raises `NotFound` for a binding to a missing role, and
+        `old` is the stored object. Also raises `NotFound` for a binding to a missing role, and
         `Invalid` for a binding that changes its role.
         """
         if ADMINISTRATORS not in user.groups:
             self._freshness.check()
-        check_write(self._evaluator, user, item, before)
+        check_escalation(self._evaluator, user, obj, old)

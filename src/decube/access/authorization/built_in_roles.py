@@ -129,14 +129,14 @@ def _aggregate_label(target: str) -> str:
     return f"rbac.authorization.k8s.io/aggregate-to-{target}"
 
 
-def _collecting(name: str, *aggregates_to: str) -> ClusterRole:
+def _aggregated(name: str, *aggregates_to: str) -> ClusterRole:
     selector = LabelSelector(match_labels={_aggregate_label(name): "true"})
     return ClusterRole(
         _metadata(name, *aggregates_to), aggregation_rule=AggregationRule((selector,))
     )
 
 
-def _bound(role: str, *groups: str) -> ClusterRoleBinding:
+def _binding(role: str, *groups: str) -> ClusterRoleBinding:
     subjects = tuple(Subject("Group", group, GROUP) for group in groups)
     return ClusterRoleBinding(
         _metadata(role), role_ref=RoleRef("ClusterRole", role), subjects=subjects
@@ -145,9 +145,9 @@ def _bound(role: str, *groups: str) -> ClusterRoleBinding:
 
 BUILT_IN_ROLES: Final = (
     ClusterRole(_metadata("cluster-admin"), rules=EVERYTHING),
-    _collecting("admin"),
-    _collecting("edit", "admin"),
-    _collecting("view", "edit"),
+    _aggregated("admin"),
+    _aggregated("edit", "admin"),
+    _aggregated("view", "edit"),
     ClusterRole(_metadata("system:aggregate-to-admin", "admin"), rules=_KUBERNETES_ADMIN),
     ClusterRole(_metadata("system:aggregate-to-edit", "edit"), rules=_KUBERNETES_EDIT),
     ClusterRole(_metadata("system:aggregate-to-view", "view"), rules=_KUBERNETES_VIEW),
@@ -170,9 +170,9 @@ BUILT_IN_ROLES: Final = (
 )
 
 BUILT_IN_BINDINGS: Final = (
-    _bound("cluster-admin", ADMINISTRATORS),
-    _bound("system:basic-user", AUTHENTICATED),
-    _bound("system:discovery", AUTHENTICATED),
-    _bound("system:service-account-issuer-discovery", "system:serviceaccounts"),
-    _bound("system:public-info-viewer", AUTHENTICATED, UNAUTHENTICATED),
+    _binding("cluster-admin", ADMINISTRATORS),
+    _binding("system:basic-user", AUTHENTICATED),
+    _binding("system:discovery", AUTHENTICATED),
+    _binding("system:service-account-issuer-discovery", "system:serviceaccounts"),
+    _binding("system:public-info-viewer", AUTHENTICATED, UNAUTHENTICATED),
 )

@@ -1,4 +1,4 @@
-"""Who may write roles and bindings: users can only grant what they may do themselves.
+"""Prevents privilege escalation: users can only grant permissions that they hold.
 
 As in Kubernetes, two verbs lift this: `escalate` on a role allows any rules in it, and `bind` on a
 role allows bindings to it. An aggregated ClusterRole can collect any rules, so only users that may
@@ -7,11 +7,12 @@ do everything can write one.
 
 from __future__ import annotations
 
+import math
+from collections import defaultdict
 from typing import TYPE_CHECKING, Final
 
-from decube.access.authorization.coverage import missing_actions
-from decube.access.authorization.refusal import name_of
-from decube.access.authorization.rules import EVERYTHING, Rule, RuleSet
+from decube.access.authorization.resolver import display_name
+from decube.access.authorization.rules import ALL, EVERYTHING, Rule, RuleSet, actions
 from decube.access.authorization.types import (
     GROUP,
     AnyBinding,
@@ -25,68 +26,74 @@ from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import Denied, Invalid, NotFound
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
-    from decube.access.authorization.evaluator import Evaluator
+    from decube.access.authorization.resolver import RuleResolver
     from decube.access.users import User
 
 NAMED_MAX: Final = 3
 """Missing actions that a message names."""
+_STEPS_MAX: Final = 100_000
+_RULE_STEPS: Final = 20
+_LISTED_MAX: Final = 1000
+"""Up to this many actions, each missing one is listed. After them, one for each rule."""
+_Masks = dict[int, str]
+"""The masks of a list of values, each with a value that has it."""
 
 
-def check_write(
-    evaluator: Evaluator,
+def check_escalation(
+    evaluator: RuleResolver,
     user: User,
-    item: AnyRole | AnyBinding,
-    before: AnyRole | AnyBinding | None,
+    obj: AnyRole | AnyBinding,
+    old: AnyRole | AnyBinding | None,
 ) -> None:
-    """Raise `Denied` if a user may not write a role or binding, `before` which is the stored one.
+    """Raise `Denied` if writing a role or binding would escalate the user's privileges.
 
     Also raises `NotFound` for a binding to a missing role, and `Invalid` for a changed `roleRef`.
     """
-    own = RuleSet(EVERYTHING)
+    held = RuleSet(EVERYTHING)
     if ADMINISTRATORS not in user.groups:
-        own = evaluator.rules_of(user, item.metadata.namespace)
-    if isinstance(item, Role | ClusterRole):
-        _check_role(own, user, item, before)
+        held = evaluator.rules_of(user, obj.metadata.namespace)
+    if isinstance(obj, Role | ClusterRole):
+        _check_role(held, user, obj, old)
     else:
-        _check_binding(evaluator, own, user, item, before)
+        _check_binding(evaluator, held, user, obj, old)
 
 
-def _check_role(own: RuleSet, user: User, role: AnyRole, before: object) -> None:
+def _check_role(held: RuleSet, user: User, role: AnyRole, old: object) -> None:
     resource = "roles" if isinstance(role, Role) else "clusterroles"
-    if own.allows(_on_role("escalate", resource, role.metadata.name)):
+    if held.allows(_on_role("escalate", resource, role.metadata.name)):
         return
     title = f"write {resource[:-1]} {role.metadata.name}"
-    _check_covered(own, role.rules or (), user, title)
-    if _is_aggregated(role) or _is_aggregated(before):
-        _check_covered(own, EVERYTHING, user, f"{title}, which collects the rules of others")
+    _check_covered(held, role.rules or (), user, title)
+    if _is_aggregated(role) or _is_aggregated(old):
+        _check_covered(held, EVERYTHING, user, f"{title}, which collects the rules of others")
 
 
 def _check_binding(
-    evaluator: Evaluator, own: RuleSet, user: User, binding: AnyBinding, before: object
+    evaluator: RuleResolver, held: RuleSet, user: User, binding: AnyBinding, old: object
 ) -> None:
     ref, namespace = binding.role_ref, binding.metadata.namespace
-    if not isinstance(before, AnyBinding | None) or (before and before.role_ref != ref):
+    if not isinstance(old, AnyBinding | None) or (old and old.role_ref != ref):
         raise Invalid(
             "roleRef cannot be changed: delete the binding and create a new one", field="roleRef"
         )
     resource = "roles" if ref.kind == "Role" else "clusterroles"
-    if own.allows(_on_role("bind", resource, ref.name)):
+    if held.allows(_on_role("bind", resource, ref.name)):
         return
     granted = evaluator.rules_of_role(ref, namespace)
     if granted is None:
         raise NotFound(f"{resource[:-1]} {ref.name} not found")
     where = "everywhere" if isinstance(binding, ClusterRoleBinding) else f"in {namespace}"
-    _check_covered(own, granted.rules, user, f"grant {resource[:-1]} {ref.name} {where}")
+    _check_covered(held, granted.rules, user, f"grant {resource[:-1]} {ref.name} {where}")
 
 
-def _check_covered(own: RuleSet, rules: Iterable[Rule], user: User, action: str) -> None:
-    missing = [str(action) for action in missing_actions(own, rules)]
+def _check_covered(held: RuleSet, rules: Iterable[Rule], user: User, action: str) -> None:
+    missing = [str(action) for action in missing_actions(held, rules)]
     if missing:
         more = f" and {len(missing) - NAMED_MAX} more" if len(missing) > NAMED_MAX else ""
         raise Denied(
-            f"{name_of(user)} may not {action}, because it allows more than the user may do: "
+            f"{display_name(user)} may not {action}, because it allows more than the user may do: "
             f"{', '.join(missing[:NAMED_MAX])}{more}"
         )
 
@@ -98,3 +105,110 @@ def _on_role(verb: str, resource: str, name: str) -> Attributes:
 
 def _is_aggregated(role: object) -> bool:
     return isinstance(role, ClusterRole) and role.aggregation_rule is not None
+
+
+def missing_actions(held: RuleSet, rules: Iterable[Rule]) -> list[Attributes]:
+    """Return actions that `rules` allow and `held` does not, like `validation.Covers`.
+
+    Raises `Denied` if the rules are too many to compare.
+    """
+    coverage, listed = _Coverage(held.rules), 0
+    missing: list[Attributes] = []
+    for rule in dict.fromkeys(rules):
+        example = coverage.uncovered(rule)
+        if example is None:
+            continue
+        listed += _action_count(rule)
+        candidates = actions([rule if listed <= _LISTED_MAX else example])
+        missing += [action for action in candidates if not held.allows(action)] or actions(
+            [example]
+        )
+        if len(missing) >= _LISTED_MAX:
+            break
+    return missing
+
+
+def _action_count(rule: Rule) -> int:
+    objects = math.prod(map(len, (rule.api_groups, rule.resources, rule.resource_names or ("",))))
+    return len(rule.verbs) * (objects + len(rule.non_resource_urls))
+
+
+class _Coverage:
+    """Finds actions that a user's rules do not allow, without enumerating them.
+
+    A rule with 1,000 verbs, groups and resources has 15 kB and allows a billion actions. So each
+    value gets a bit mask of the user's rules that accept it. An action is allowed if the masks of
+    its values share a bit, and few masks differ.
+    """
+
+    def __init__(self, rules: Sequence[Rule]) -> None:
+        self._steps = 0
+        self._verbs = _index(rule.verbs for rule in rules)
+        self._groups = _index(rule.api_groups for rule in rules)
+        self._resources = _index(rule.resources for rule in rules)
+        self._names = _index(rule.resource_names for rule in rules)
+        self._any_name = sum(1 << bit for bit, rule in enumerate(rules) if not rule.resource_names)
+        self._urls = _index(rule.non_resource_urls for rule in rules)
+
+    def uncovered(self, rule: Rule) -> Rule | None:
+        """Return a rule with one action of `rule` that is not allowed; None if all are."""
+        lists = (rule.verbs, rule.api_groups, rule.resources, rule.resource_names)
+        self._count(_RULE_STEPS + sum(map(len, lists)))
+        self._count(len(rule.non_resource_urls) * (1 + len(self._urls)))
+        verbs = {_mask(self._verbs, verb): verb for verb in rule.verbs}
+        urls = {self._url_mask(url): url for url in rule.non_resource_urls}
+        if values := self._disjoint(verbs, urls):
+            return Rule(verbs=values[:1], non_resource_urls=values[1:])
+        groups = {_mask(self._groups, group): group for group in rule.api_groups}
+        resources = {self._resource_mask(resource): resource for resource in rule.resources}
+        names = {self._name_mask(name): name for name in rule.resource_names or ("",)}
+        if values := self._disjoint(verbs, groups, resources, names):
+            return Rule(values[:1], values[1:2], values[2:3], values[3:])
+        return None
+
+    def _disjoint(self, *lists: _Masks) -> tuple[str, ...]:
+        """Return a value of each list such that no rule accepts them all, or nothing."""
+        combinations: dict[int, tuple[str, ...]] = {-1: ()}
+        for masks in lists:
+            self._count(len(combinations) * len(masks))
+            combinations = {
+                common & mask: (*values, value)
+                for common, values in combinations.items()
+                for mask, value in masks.items()
+            }
+        return combinations.get(0, ())
+
+    def _resource_mask(self, resource: str) -> int:
+        _, slash, subresource = resource.partition("/")
+        of_all = self._resources.get(f"{ALL}/{subresource}", 0) if slash else 0
+        return _mask(self._resources, resource) | of_all
+
+    def _name_mask(self, name: str) -> int:
+        return self._any_name | (self._names.get(name, 0) if name else 0)
+
+    def _url_mask(self, path: str) -> int:
+        combined = 0
+        for url, mask in self._urls.items():
+            if path == url or (url.endswith(ALL) and path.startswith(url.rstrip(ALL))):
+                combined |= mask
+        return combined
+
+    def _count(self, steps: int) -> None:
+        self._steps += steps
+        if self._steps > _STEPS_MAX:
+            raise Denied(
+                "the role has too many rules to compare them with those of the user: split it, or "
+                "ask an administrator to write it"
+            )
+
+
+def _index(lists: Iterable[tuple[str, ...]]) -> dict[str, int]:
+    masks: defaultdict[str, int] = defaultdict(int)
+    for bit, values in enumerate(lists):
+        for value in values:
+            masks[value] |= 1 << bit
+    return dict(masks)
+
+
+def _mask(index: dict[str, int], value: str) -> int:
+    return index.get(value, 0) | index.get(ALL, 0)

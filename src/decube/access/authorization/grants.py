@@ -16,8 +16,8 @@ from msgspec.structs import replace
 from decube.access.authorization.kinds import (
     CLUSTER_ROLE_BINDINGS,
     ROLE_BINDINGS,
-    check_binding,
-    with_groups,
+    validate_binding,
+    with_default_api_groups,
 )
 from decube.access.authorization.types import ClusterRoleBinding, RoleBinding, RoleRef, Subject
 from decube.kit.clock import SystemClock
@@ -35,19 +35,19 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 PREFIX: Final = "granted:"
-_USUAL: Final = "view, edit, admin and cluster-admin"
+_STANDARD_ROLES: Final = "view, edit, admin and cluster-admin"
 
 
 class Grants:
-    """Changes bindings for a user of the API."""
+    """Grants and revokes ClusterRoles on behalf of an API user."""
 
     def __init__(self, store: Store, authorizer: Authorizer, unreadable: UnreadableRows) -> None:
         clock, ids = SystemClock(), RandomIds()
         self._authorizer = authorizer
-        self._everywhere: Objects[Any] = Objects(
+        self._cluster_bindings: Objects[Any] = Objects(
             store, CLUSTER_ROLE_BINDINGS, unreadable, clock=clock, ids=ids
         )
-        self._in_namespaces: Objects[Any] = Objects(
+        self._role_bindings: Objects[Any] = Objects(
             store, ROLE_BINDINGS, unreadable, clock=clock, ids=ids
         )
 
@@ -58,21 +58,25 @@ class Grants:
         `Invalid`.
         """
         kind = RoleBinding if namespace else ClusterRoleBinding
-        binding = with_groups(
+        binding = with_default_api_groups(
             kind(
                 ObjectMeta(name=Name(f"{PREFIX}{role}"), namespace=Namespace(namespace)),
                 role_ref=RoleRef("ClusterRole", role),
                 subjects=(subject,),
             )
         )
-        check_binding(binding)
+        validate_binding(binding)
         if self._authorizer.policies.role(binding.role_ref, namespace) is None:
-            raise NotFound(f"cluster role {role} not found", hint=f"the usual ones are {_USUAL}")
+            raise NotFound(
+                f"cluster role {role} not found", hint=f"the usual ones are {_STANDARD_ROLES}"
+            )
         self._authorizer.check_write(user, binding)
 
         def add(stored: AnyBinding) -> AnyBinding:
             self._authorizer.check_write(user, binding, stored)
-            if any(each.key(namespace) == subject.key(namespace) for each in stored.subjects or ()):
+            if any(
+                member.key(namespace) == subject.key(namespace) for member in stored.subjects or ()
+            ):
                 return stored
             return replace(stored, subjects=(*(stored.subjects or ()), *(binding.subjects or ())))
 
@@ -88,13 +92,15 @@ class Grants:
         key, removed = subject.key(namespace), 0
 
         def remove(stored: AnyBinding) -> AnyBinding:
-            left = tuple(each for each in stored.subjects or () if each.key(namespace) != key)
-            return stored if left == stored.subjects else replace(stored, subjects=left)
+            remaining = tuple(
+                member for member in stored.subjects or () if member.key(namespace) != key
+            )
+            return stored if remaining == stored.subjects else replace(stored, subjects=remaining)
 
-        wanted = RoleRef("ClusterRole", role)
+        role_ref = RoleRef("ClusterRole", role)
         bindings = list(self._authorizer.policies.bindings_of(key, namespace))
         for binding in bindings:
-            if binding.role == wanted and binding.namespace == namespace:
+            if binding.role == role_ref and binding.namespace == namespace:
                 try:
                     written = await self._objects(namespace).update(namespace, binding.name, remove)
                 except NotFound:
@@ -104,4 +110,4 @@ class Grants:
         return removed
 
     def _objects(self, namespace: str) -> Objects[Any]:
-        return self._in_namespaces if namespace else self._everywhere
+        return self._role_bindings if namespace else self._cluster_bindings

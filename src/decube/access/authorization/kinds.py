@@ -1,4 +1,4 @@
-"""The four kinds of objects, and their rules as Kubernetes checks them."""
+"""The four RBAC kinds and their validation, as in Kubernetes."""
 
 from __future__ import annotations
 
@@ -24,49 +24,49 @@ if TYPE_CHECKING:
     from decube.access.authorization.rules import Rule
 
 ACTIONS_MAX: Final = 10_000
-"""Verbs times groups times resources times names of one rule. Writing a role looks at each."""
+"""The limit on verbs x groups x resources x names in one rule."""
 
 
-def check_role(role: Role) -> None:
-    """Raise `Invalid` if a Role breaks a rule."""
-    _check_metadata(role)
-    for number, rule in enumerate(role.rules or ()):
-        field = f"rules[{number}]"
+def validate_role(role: Role) -> None:
+    """Validate a Role, like `ValidateRole`. Raises `Invalid`."""
+    _validate_metadata(role)
+    for index, rule in enumerate(role.rules or ()):
+        field = f"rules[{index}]"
         if rule.non_resource_urls:
             raise _invalid(f"{field}.nonResourceURLs", "is only for a ClusterRole")
-        _check_rule(rule, field)
+        _validate_rule(rule, field)
 
 
-def check_cluster_role(role: ClusterRole) -> None:
-    """Raise `Invalid` if a ClusterRole breaks a rule."""
-    _check_metadata(role)
-    for number, rule in enumerate(role.rules or ()):
-        _check_rule(rule, f"rules[{number}]")
+def validate_cluster_role(role: ClusterRole) -> None:
+    """Validate a ClusterRole, like `ValidateClusterRole`. Raises `Invalid`."""
+    _validate_metadata(role)
+    for index, rule in enumerate(role.rules or ()):
+        _validate_rule(rule, f"rules[{index}]")
     if role.aggregation_rule is not None:
         field = "aggregationRule.clusterRoleSelectors"
         selectors = role.aggregation_rule.cluster_role_selectors
         if not selectors:
             raise _invalid(field, "is empty: select the roles by their labels")
-        for number, selector in enumerate(selectors):
-            selector.selector(f"{field}[{number}]")
+        for index, selector in enumerate(selectors):
+            selector.selector(f"{field}[{index}]")
 
 
-def check_binding(binding: AnyBinding) -> None:
-    """Raise `Invalid` if a binding breaks a rule."""
-    _check_metadata(binding)
-    role, is_everywhere = binding.role_ref, isinstance(binding, ClusterRoleBinding)
-    kinds = ("ClusterRole",) if is_everywhere else ("Role", "ClusterRole")
+def validate_binding(binding: AnyBinding) -> None:
+    """Validate a RoleBinding or ClusterRoleBinding. Raises `Invalid`."""
+    _validate_metadata(binding)
+    role, is_cluster_wide = binding.role_ref, isinstance(binding, ClusterRoleBinding)
+    kinds = ("ClusterRole",) if is_cluster_wide else ("Role", "ClusterRole")
     if role.api_group != GROUP:
         raise _invalid("roleRef.apiGroup", f"is {role.api_group!a}, not {GROUP}")
     if role.kind not in kinds:
         raise _invalid("roleRef.kind", f"is {role.kind!a}, not {' or '.join(kinds)}")
     check_path_name(role.name, "roleRef.name")
-    for number, subject in enumerate(binding.subjects or ()):
-        _check_subject(subject, f"subjects[{number}]", is_everywhere=is_everywhere)
+    for index, subject in enumerate(binding.subjects or ()):
+        _validate_subject(subject, f"subjects[{index}]", is_cluster_wide=is_cluster_wide)
 
 
-def with_groups(binding: AnyBinding) -> AnyBinding:
-    """Return a binding whose subjects have the API group that Kubernetes adds if it is missing."""
+def with_default_api_groups(binding: AnyBinding) -> AnyBinding:
+    """Return a binding with the default `apiGroup` set on its User and Group subjects."""
     subjects = tuple(
         msgspec.structs.replace(subject, api_group=GROUP)
         if subject.kind in ("User", "Group") and not subject.api_group
@@ -78,17 +78,17 @@ def with_groups(binding: AnyBinding) -> AnyBinding:
     return msgspec.structs.replace(binding, subjects=subjects)
 
 
-def _check_rule(rule: Rule, field: str) -> None:
+def _validate_rule(rule: Rule, field: str) -> None:
     if not rule.verbs:
         raise _invalid(f"{field}.verbs", "is empty: name at least one verb, or *")
     if rule.non_resource_urls:
         if rule.api_groups or rule.resources or rule.resource_names:
-            text = "cannot be in a rule with resources: write two rules"
-            raise _invalid(f"{field}.nonResourceURLs", text)
+            problem = "cannot be in a rule with resources: write two rules"
+            raise _invalid(f"{field}.nonResourceURLs", problem)
         return
     if not rule.api_groups:
-        text = 'is empty: name at least one group, "" for the core group, or *'
-        raise _invalid(f"{field}.apiGroups", text)
+        problem = 'is empty: name at least one group, "" for the core group, or *'
+        raise _invalid(f"{field}.apiGroups", problem)
     if not rule.resources:
         raise _invalid(f"{field}.resources", "is empty: name at least one resource, or *")
     names = max(1, len(rule.resource_names))
@@ -96,29 +96,29 @@ def _check_rule(rule: Rule, field: str) -> None:
         raise _invalid(field, f"allows more than {ACTIONS_MAX} combinations: write several rules")
 
 
-def _check_subject(subject: Subject, field: str, *, is_everywhere: bool) -> None:
+def _validate_subject(subject: Subject, field: str, *, is_cluster_wide: bool) -> None:
     if not subject.name:
         raise _invalid(f"{field}.name", "is empty")
     if subject.kind == "ServiceAccount":
         check_name(subject.name, f"{field}.name")
-        if subject.namespace or is_everywhere:
+        if subject.namespace or is_cluster_wide:
             check_namespace(subject.namespace, f"{field}.namespace")
         groups: tuple[str, ...] = ("",)
     elif subject.kind in ("User", "Group"):
         groups = ("", GROUP)
     else:
-        text = f"is {subject.kind!a}, not User, Group or ServiceAccount"
-        raise _invalid(f"{field}.kind", text)
+        problem = f"is {subject.kind!a}, not User, Group or ServiceAccount"
+        raise _invalid(f"{field}.kind", problem)
     if subject.api_group not in groups:
         raise _invalid(f"{field}.apiGroup", f"is {subject.api_group!a}, not {groups[-1]!a}")
 
 
-def _check_metadata(item: Role | ClusterRole | AnyBinding) -> None:
-    metadata = item.metadata
+def _validate_metadata(obj: Role | ClusterRole | AnyBinding) -> None:
+    metadata = obj.metadata
     check_path_name(metadata.name, "metadata.name")
     check_labels(metadata.labels, "metadata.labels")
     check_annotations(metadata.annotations, "metadata.annotations")
-    if isinstance(item, Role | RoleBinding):
+    if isinstance(obj, Role | RoleBinding):
         check_namespace(metadata.namespace, "metadata.namespace")
     elif metadata.namespace:
         raise _invalid("metadata.namespace", "is only for kinds with namespaces")
@@ -132,12 +132,14 @@ def _api(kind: str) -> ApiKind:
     return ApiKind(GROUP, "v1", kind)
 
 
-ROLES: Final = Kind("roles", "role", Role, check_role, api=_api("Role"), check_name=check_path_name)
+ROLES: Final = Kind(
+    "roles", "role", Role, validate_role, api=_api("Role"), check_name=check_path_name
+)
 CLUSTER_ROLES: Final = Kind(
     "clusterroles",
     "cluster role",
     ClusterRole,
-    check_cluster_role,
+    validate_cluster_role,
     api=_api("ClusterRole"),
     is_namespaced=False,
     check_name=check_path_name,
@@ -146,7 +148,7 @@ ROLE_BINDINGS: Final = Kind(
     "rolebindings",
     "role binding",
     RoleBinding,
-    check_binding,
+    validate_binding,
     api=_api("RoleBinding"),
     check_name=check_path_name,
 )
@@ -154,7 +156,7 @@ CLUSTER_ROLE_BINDINGS: Final = Kind(
     "clusterrolebindings",
     "cluster role binding",
     ClusterRoleBinding,
-    check_binding,
+    validate_binding,
     api=_api("ClusterRoleBinding"),
     is_namespaced=False,
     check_name=check_path_name,

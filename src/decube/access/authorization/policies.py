@@ -1,6 +1,6 @@
-"""The roles and bindings of a store, in one shared cache for each kind.
+"""Watch caches of the stored roles and bindings, one for each kind.
 
-Bindings are found by their subjects, so the bindings of other users cost a user nothing.
+Bindings are indexed by subject, so a lookup does not depend on other users' bindings.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ _BY_SUBJECT: Final = "subject"
 
 
 class CachedRole(msgspec.Struct, frozen=True):
-    """What the evaluator needs of a role. `selectors` are those of an aggregated ClusterRole."""
+    """The cache's view of a role. Only an aggregated ClusterRole has `selectors`."""
 
     name: str
     rules: tuple[Rule, ...]
@@ -59,8 +59,8 @@ class CachedRole(msgspec.Struct, frozen=True):
     selectors: tuple[Selector, ...] | None
 
 
-class Binding(msgspec.Struct, frozen=True):
-    """What the evaluator needs of a binding. Without a namespace, it is a ClusterRoleBinding."""
+class CachedBinding(msgspec.Struct, frozen=True):
+    """The cache's view of a binding. Without a namespace, it is a ClusterRoleBinding."""
 
     name: str
     namespace: str
@@ -68,8 +68,8 @@ class Binding(msgspec.Struct, frozen=True):
     subjects: tuple[Subject, ...]
 
 
-class Policies:
-    """The caches. Used on one event loop."""
+class PolicyCaches:
+    """The watch caches of all roles and bindings. Used on one event loop."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows, clock: Clock) -> None:
         by_subject = {_BY_SUBJECT: _subject_keys}
@@ -95,7 +95,7 @@ class Policies:
 
     @property
     def changes(self) -> int:
-        """Rises whenever a role or binding changes."""
+        """A counter that increases whenever a role or binding changes."""
         return (
             self._roles.changes
             + self.cluster_roles.changes
@@ -104,7 +104,7 @@ class Policies:
         )
 
     async def run(self) -> None:
-        """Follow the store until cancelled, or until the store is closed."""
+        """Watch the store until cancelled, or until the store is closed."""
         async with asyncio.TaskGroup() as tasks:
             for cache in self.caches:
                 tasks.create_task(cache.run())
@@ -115,11 +115,11 @@ class Policies:
             await cache.wait_until_loaded()
 
     async def wait_until_seen(self, written: AnyRole | AnyBinding) -> None:
-        """Return when a written role or binding has an effect here, or after a limited time."""
+        """Wait, with a timeout, until the caches contain a written role or binding."""
         await self.wait_until(type(written), Revision(written.metadata.resource_version))
 
     async def wait_until(self, kind: type[Resource], revision: Revision) -> None:
-        """Return when the objects of a kind are known at a revision, or after a limited time."""
+        """Wait, with a timeout, until the cache of a kind has reached a revision."""
         caches: dict[type[Resource], Cache[Any]] = {
             Role: self._roles,
             ClusterRole: self.cluster_roles,
@@ -138,14 +138,14 @@ class Policies:
             entry = self._roles.get(f"{ROLES.root}{namespace}/{ref.name}".encode())
         return None if entry is None else entry.view
 
-    def bindings(self) -> Iterator[Binding]:
+    def bindings(self) -> Iterator[CachedBinding]:
         """Return all bindings."""
         for cache in (self.cluster_bindings, self._bindings):
             for entry in cache.entries():
                 yield entry.view
 
-    def bindings_of(self, subject: str, namespace: str) -> Iterator[Binding]:
-        """Return a subject's bindings for all namespaces, and those in one."""
+    def bindings_of(self, subject: str, namespace: str) -> Iterator[CachedBinding]:
+        """Return a subject's ClusterRoleBindings, and its RoleBindings in a namespace."""
         for entry in self.cluster_bindings.select(_BY_SUBJECT, subject):
             yield entry.view
         if namespace:
@@ -154,21 +154,21 @@ class Policies:
                     yield entry.view
 
 
-def _role(item: AnyRole) -> CachedRole:
+def _role(obj: AnyRole) -> CachedRole:
     selectors = None
-    if isinstance(item, ClusterRole) and item.aggregation_rule is not None:
-        wanted = item.aggregation_rule.cluster_role_selectors
-        selectors = tuple(selector.selector() for selector in wanted)
-    metadata = item.metadata
-    return CachedRole(metadata.name, item.rules or (), metadata.labels, selectors)
+    if isinstance(obj, ClusterRole) and obj.aggregation_rule is not None:
+        label_selectors = obj.aggregation_rule.cluster_role_selectors
+        selectors = tuple(selector.selector() for selector in label_selectors)
+    metadata = obj.metadata
+    return CachedRole(metadata.name, obj.rules or (), metadata.labels, selectors)
 
 
-def _binding(item: AnyBinding) -> Binding:
-    metadata = item.metadata
-    return Binding(metadata.name, metadata.namespace, item.role_ref, item.subjects or ())
+def _binding(obj: AnyBinding) -> CachedBinding:
+    metadata = obj.metadata
+    return CachedBinding(metadata.name, metadata.namespace, obj.role_ref, obj.subjects or ())
 
 
-def _subject_keys(binding: Binding) -> Iterable[str]:
+def _subject_keys(binding: CachedBinding) -> Iterable[str]:
     return {subject.key(binding.namespace) for subject in binding.subjects}
 
 
@@ -178,9 +178,9 @@ def _view(
     codec = Codec(kind, unreadable)
 
     def read(row: KeyValue) -> V:
-        item = codec.decode(row)
+        obj = codec.decode(row)
         try:
-            return view(item)
+            return view(obj)
         except Invalid as error:
             raise Corrupt(f"{escaped(row.key)}: {error.message}") from error
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
 ALL: Final = "*"
-_REMEMBERED_MAX: Final = 1024
+_CACHE_ENTRIES_MAX: Final = 1024
 
 
 class Rule(
@@ -40,16 +40,16 @@ class Rule(
     resource_names: tuple[str, ...] = ()
     non_resource_urls: tuple[str, ...] = ()
 
-    def allows(self, wanted: Attributes) -> bool:
+    def allows(self, action: Attributes) -> bool:
         """Return whether the rule allows an action."""
-        if wanted.path:
-            return _has(self.verbs, wanted.permission.verb) and self._has_url(wanted.path)
-        return self.applies_to(wanted.permission) and (
-            not self.resource_names or (bool(wanted.name) and wanted.name in self.resource_names)
+        if action.path:
+            return _has(self.verbs, action.permission.verb) and self._has_url(action.path)
+        return self.applies_to(action.permission) and (
+            not self.resource_names or (bool(action.name) and action.name in self.resource_names)
         )
 
     def applies_to(self, permission: Permission) -> bool:
-        """Return whether the rule allows this on some object at least."""
+        """Return whether the rule allows a permission on at least one object."""
         return (
             _has(self.verbs, permission.verb)
             and _has(self.api_groups, permission.group)
@@ -77,29 +77,29 @@ EVERYTHING: Final = (
 
 
 class RuleSet:
-    """The rules of a user. It remembers what it found for each permission."""
+    """A set of rules, with a cache of the result for each permission."""
 
     def __init__(self, rules: Iterable[Rule] = ()) -> None:
         self.rules = tuple(dict.fromkeys(rules))
         # The names of the objects on which a permission is allowed; None: on all.
         self._names: dict[Permission, frozenset[str] | None] = {}
 
-    def allows(self, wanted: Attributes) -> bool:
+    def allows(self, action: Attributes) -> bool:
         """Return whether a rule allows an action."""
-        if wanted.path:
-            return any(rule.allows(wanted) for rule in self.rules)
+        if action.path:
+            return any(rule.allows(action) for rule in self.rules)
         try:
-            names = self._names[wanted.permission]
+            names = self._names[action.permission]
         except KeyError:
-            names = self._remember(wanted.permission)
-        return names is None or (bool(wanted.name) and wanted.name in names)
+            names = self._resolve(action.permission)
+        return names is None or (bool(action.name) and action.name in names)
 
-    def _remember(self, permission: Permission) -> frozenset[str] | None:
-        found = [rule for rule in self.rules if rule.applies_to(permission)]
+    def _resolve(self, permission: Permission) -> frozenset[str] | None:
+        matching = [rule for rule in self.rules if rule.applies_to(permission)]
         names = None
-        if all(rule.resource_names for rule in found):
-            names = frozenset(name for rule in found for name in rule.resource_names)
-        if len(self._names) >= _REMEMBERED_MAX:
+        if all(rule.resource_names for rule in matching):
+            names = frozenset(name for rule in matching for name in rule.resource_names)
+        if len(self._names) >= _CACHE_ENTRIES_MAX:
             self._names.clear()
         self._names[permission] = names
         return names

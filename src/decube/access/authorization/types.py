@@ -1,4 +1,4 @@
-"""Kubernetes' roles and bindings, with its JSON.
+"""The RBAC types of Kubernetes: roles and bindings.
 
 A role is a list of rules. A binding gives the rules of a role to subjects: in one namespace
 (RoleBinding), or in all and for resources without namespaces (ClusterRoleBinding). A RoleBinding
@@ -26,7 +26,7 @@ class AggregationRule(msgspec.Struct, frozen=True, rename="camel", omit_defaults
 
 
 class Role(Resource, frozen=True, rename="camel", omit_defaults=True):
-    """Rules in the namespace of the role. Programs in Go write no rules as null."""
+    """Rules for one namespace. Go clients encode an empty `rules` as null."""
 
     rules: tuple[Rule, ...] | None = ()
 
@@ -55,7 +55,7 @@ class Subject(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     namespace: str = ""
 
     def key(self, binding_namespace: str = "") -> str:
-        """Return the text by which bindings are found for a user; see `subject_keys`."""
+        """Return the index key under which this subject's bindings are found."""
         if self.kind == "Group":
             return f"group {self.name}"
         if self.kind == "ServiceAccount":

@@ -1,1 +1,1 @@
-"""`decube access`: who may use a server, and what they may do."""
+"""Commands for authentication and access control."""

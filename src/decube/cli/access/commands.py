@@ -2,14 +2,14 @@
 
 from cyclopts import App
 
-from decube.cli.access import permissions, policies, switch, tokens
+from decube.cli.access import control, permissions, policies, tokens
 
 app = App(name="access", help="Control who may do what on a server.", version_flags=[])
 
-app.command(switch.init)
-app.command(switch.status)
-app.command(switch.off)
-app.command(switch.recover)
+app.command(control.init)
+app.command(control.status)
+app.command(control.off)
+app.command(control.recover)
 app.command(tokens.app)
 app.command(permissions.can_i)
 app.command(permissions.who_can)

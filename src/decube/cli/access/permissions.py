@@ -5,17 +5,16 @@ from urllib.parse import quote
 
 from cyclopts import Parameter
 
-from decube.cli.access.actions import CAN_I, query_of
-from decube.cli.failures import exit_code_of, report
-from decube.cli.options import Node, Output
-from decube.cli.output import OutputFormat, print_line, print_object
-from decube.cli.table import print_table
+from decube.cli.options import Output, Server
+from decube.cli.terminal.errors import exit_code_of, report
+from decube.cli.terminal.output import OutputFormat, print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.client.routes import ACCESS
 from decube.kit.errors import Denied, Invalid
 
 Namespace = Annotated[
     str | None,
-    Parameter(name=["--namespace", "-n"], help="By default the one of the resource, or default."),
+    Parameter(name=["--namespace", "-n"], help="For a namespaced resource; usually default."),
 ]
 GrantNamespace = Annotated[
     str, Parameter(name=["--namespace", "-n"], help="Only there; by default in all namespaces.")
@@ -23,6 +22,20 @@ GrantNamespace = Annotated[
 ToUser = Annotated[str, Parameter(help="The user.")]
 ToGroup = Annotated[str, Parameter(help="The group, instead of a user.")]
 _DENIED: Final = exit_code_of(Denied(""))
+CAN_I: Final = f"{ACCESS}/can-i"
+_RBAC: Final = "rbac.authorization.k8s.io"
+GROUPS: Final = {
+    **dict.fromkeys(
+        (
+            *("access", "clusters", "executors", "jobs", "keys", "leases", "metrics", "nodeinfo"),
+            *("replication", "runs", "schedules", "signedtokens", "snapshots", "tokens"),
+        ),
+        "decube",
+    ),
+    **dict.fromkeys(("roles", "rolebindings", "clusterroles", "clusterrolebindings"), _RBAC),
+}
+"""The default API group of each resource that is not in the core group."""
+_CLUSTER_SCOPED: Final = frozenset({"clusterroles", "clusterrolebindings", "namespaces", "nodes"})
 
 
 def can_i(
@@ -40,10 +53,10 @@ def can_i(
         Parameter(negative=(), help="A group of that user; can be repeated."),
     ] = (),
     namespace: Namespace = None,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> int:
-    """Check whether you may do something. Exit code 0 if you may, else 11.
+    """Check whether you are allowed an action. Exit code 0 if you are, else 11.
 
     For example:
 
@@ -51,20 +64,20 @@ def can_i(
         decube access can-i delete snapshots --as ada
         decube access can-i --list
     """
-    about = {"user": as_user, "group": ",".join(as_group)}
-    about = {key: value for key, value in about.items() if value}
-    client = node.client()
+    subject = {"user": as_user, "group": ",".join(as_group)}
+    subject = {key: value for key, value in subject.items() if value}
+    client = server.client()
     if list_all:
         if verb:
             raise Invalid("give either an action or --list", field="list")
         where = {"namespace": "default" if namespace is None else namespace}
-        rules = client.call("GET", f"{ACCESS}/rules", query={**where, **about})["rules"]
+        rules = client.call("GET", f"{ACCESS}/rules", query={**where, **subject})["rules"]
         _print_rules(rules, output)
         return 0
     if not verb or not resource:
         raise Invalid("name a verb and a resource, as in `can-i create pods`", field="verb")
-    wanted = query_of(verb, resource, name, namespace)
-    decision = client.call("GET", CAN_I, query={**wanted, **about})
+    action = query_of(verb, resource, name, namespace)
+    decision = client.call("GET", CAN_I, query={**action, **subject})
     if output in ("json", "yaml"):
         print_object(decision, output)
     else:
@@ -81,27 +94,29 @@ def who_can(
     /,
     *,
     namespace: Namespace = None,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """List the users and groups that may do something.
+    """List the users and groups that are allowed an action.
 
     For example:
 
         decube access who-can delete pods -n web
         decube access who-can create snapshots/restore
     """
-    wanted = query_of(verb, resource, name, namespace)
-    found = node.client().call("GET", f"{ACCESS}/who-can", query=wanted)["subjects"]
+    action = query_of(verb, resource, name, namespace)
+    subjects = server.client().call("GET", f"{ACCESS}/who-can", query=action)["subjects"]
     if output in ("json", "yaml"):
-        print_object({"subjects": found, "count": len(found)}, output)
+        print_object({"subjects": subjects, "count": len(subjects)}, output)
     elif output == "name":
-        for one in dict.fromkeys(f"{one['kind'].lower()}/{one['name']}" for one in found):
-            print_line(one)
+        for label in dict.fromkeys(
+            f"{entry['kind'].lower()}/{entry['name']}" for entry in subjects
+        ):
+            print_line(label)
     else:
         columns = ("KIND", "NAME", "ROLE", "BINDING", "NAMESPACE")
         keys = ("kind", "name", "role", "binding", "namespace")
-        print_table(columns, [tuple(one[key] or "-" for key in keys) for one in found])
+        print_table(columns, [tuple(entry[key] or "-" for key in keys) for entry in subjects])
 
 
 def grant(
@@ -111,20 +126,20 @@ def grant(
     user: ToUser = "",
     group: ToGroup = "",
     namespace: GrantNamespace = "",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """Give a role to a user or a group: view, edit, admin, cluster-admin or your own.
+    """Grant a role to a user or a group: view, edit, admin, cluster-admin or your own.
 
-    You can only grant what you may do yourself.
+    You can only grant permissions that you have yourself.
 
     For example:
 
         decube access grant edit --user ada
         decube access grant view --group developers -n web
     """
-    client = node.client()
-    client.call("PUT", _grants(namespace), query=_subject(role, user, group))
+    client = server.client()
+    client.call("PUT", _grants_route(namespace), query=_grant_query(role, user, group))
     _print_change(role, user, group, namespace, "granted", output)
 
 
@@ -135,10 +150,10 @@ def revoke(
     user: ToUser = "",
     group: ToGroup = "",
     namespace: GrantNamespace = "",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """Take a role from a user or a group.
+    """Revoke a role from a user or a group.
 
     Without --namespace, roles that were granted in single namespaces stay.
 
@@ -147,13 +162,15 @@ def revoke(
         decube access revoke edit --user ada
         decube access revoke view --group developers -n web
     """
-    client = node.client()
-    done = client.call("DELETE", _grants(namespace), query=_subject(role, user, group))
-    verb = "revoked" if done["revoked"] else "was not granted"
+    client = server.client()
+    response = client.call(
+        "DELETE", _grants_route(namespace), query=_grant_query(role, user, group)
+    )
+    verb = "revoked" if response["revoked"] else "was not granted"
     _print_change(role, user, group, namespace, verb, output)
 
 
-def _grants(namespace: str) -> str:
+def _grants_route(namespace: str) -> str:
     return (
         f"{ACCESS}/namespaces/{quote(namespace, safe='')}/grants"
         if namespace
@@ -161,7 +178,7 @@ def _grants(namespace: str) -> str:
     )
 
 
-def _subject(role: str, user: str, group: str) -> dict[str, str]:
+def _grant_query(role: str, user: str, group: str) -> dict[str, str]:
     if bool(user) == bool(group):
         raise Invalid("give either --user or --group", field="user")
     return {"role": role, **({"user": user} if user else {"group": group})}
@@ -190,7 +207,28 @@ def _print_rules(rules: list[dict[str, Any]], output: OutputFormat) -> None:
         verbs = ",".join(rule["verbs"])
         rows += [(verbs, url, "-") for url in rule.get("nonResourceURLs", [])]
         for group in rule.get("apiGroups", []):
-            end = f".{group}" if group else ""
+            suffix = f".{group}" if group else ""
             names = ",".join(rule.get("resourceNames", [])) or "-"
-            rows += [(verbs, f"{one}{end}", names) for one in rule.get("resources", [])]
+            rows += [
+                (verbs, f"{resource}{suffix}", names) for resource in rule.get("resources", [])
+            ]
     print_table(("VERBS", "RESOURCE", "ONLY"), rows)
+
+
+def query_of(verb: str, resource: str, name: str, namespace: str | None) -> dict[str, str]:
+    """Return the query for an action like `create pods`. None means the default namespace."""
+    if resource.startswith("/"):
+        return {"verb": verb, "path": resource}
+    kind, _, group = resource.partition(".")
+    group, slash, subresource = group.partition("/")  # deployments.apps/scale, as in kubectl
+    base = kind.partition("/")[0]
+    group = group or GROUPS.get(base, "")
+    if namespace is None:
+        namespace = "" if group == "decube" or base in _CLUSTER_SCOPED else "default"
+    return {
+        "verb": verb,
+        "resource": f"{kind}{slash}{subresource}",
+        "api_group": group,
+        "name": name,
+        "namespace": namespace,
+    }

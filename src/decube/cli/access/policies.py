@@ -6,11 +6,11 @@ from urllib.parse import quote
 
 from cyclopts import Parameter
 
-from decube.cli.documents import read_manifests
-from decube.cli.failures import report_error
-from decube.cli.options import Node, Output
-from decube.cli.output import OutputFormat, print_line, print_object
-from decube.cli.table import print_table
+from decube.cli.options import Output, Server
+from decube.cli.terminal.errors import report_error
+from decube.cli.terminal.inputs import read_manifests
+from decube.cli.terminal.output import OutputFormat, print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.client.rest import RestClient
 from decube.client.routes import ACCESS
 from decube.kit.errors import DecubeError, Invalid, NotFound
@@ -31,10 +31,10 @@ _ROUTES: Final[dict[str, Kind]] = {
     "RoleBinding": "rolebindings",
     "ClusterRoleBinding": "clusterrolebindings",
 }
-_IN_NAMESPACES: Final = ("roles", "rolebindings")
+_NAMESPACED: Final = ("roles", "rolebindings")
 
 
-def apply(*, file: File, node: Node = Node(), output: Output = "table") -> int:
+def apply(*, file: File, server: Server = Server(), output: Output = "table") -> int:
     """Create or replace the roles and bindings of a file, in the format of Kubernetes.
 
     The file can have several documents or a List. One that fails does not stop the
@@ -46,29 +46,29 @@ def apply(*, file: File, node: Node = Node(), output: Output = "table") -> int:
         decube access get clusterroles -o yaml | decube access apply -f -
     """
     name, documents = read_manifests(file)
-    items = [item for document in documents for item in _items(document)]
-    if not items:
+    objects = [obj for document in documents for obj in _flatten(document)]
+    if not objects:
         raise Invalid(f"{name} has no roles or bindings", field="file")
-    for number, item in enumerate(items, start=1):
-        _check(item, f"{name}, object {number}")
-    client, codes, applied = node.client(), [], []
-    for item in items:
-        kind, metadata = _ROUTES[item["kind"]], item["metadata"]
+    for number, obj in enumerate(objects, start=1):
+        _validate(obj, f"{name}, object {number}")
+    client, codes, applied = server.client(), [], []
+    for obj in objects:
+        kind, metadata = _ROUTES[obj["kind"]], obj["metadata"]
         try:
             stored = client.call(
                 "PUT",
                 _path(kind, metadata["name"]),
-                query=_place(kind, metadata.get("namespace") or "default"),
-                body=item,
+                query=_namespace_query(kind, metadata.get("namespace") or "default"),
+                body=obj,
             )
         except DecubeError as error:
-            error.message = f"{item['kind']} {metadata['name']}: {error.message}"
+            error.message = f"{obj['kind']} {metadata['name']}: {error.message}"
             codes.append(report_error(error))
             continue
         applied.append(stored)
         if output in ("table", "name"):
-            end = " applied" if output == "table" else ""
-            print_line(f"{item['kind'].lower()}/{metadata['name']}{end}")
+            suffix = " applied" if output == "table" else ""
+            print_line(f"{obj['kind'].lower()}/{metadata['name']}{suffix}")
     if output in ("json", "yaml"):
         print_object({"kind": "List", "apiVersion": "v1", "items": applied}, output)
     return codes[0] if codes else 0
@@ -80,7 +80,7 @@ def get(
     /,
     *,
     namespace: Namespace = "",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Show roles or bindings: all, or one by its name.
@@ -90,16 +90,18 @@ def get(
         decube access get clusterroles
         decube access get rolebindings -n web -o yaml
     """
-    client = node.client()
+    client = server.client()
     if name:
-        found = client.call("GET", _path(kind, name), query=_place(kind, namespace or "default"))
+        policy = client.call(
+            "GET", _path(kind, name), query=_namespace_query(kind, namespace or "default")
+        )
         if output in ("json", "yaml"):
-            print_object(found, output)
+            print_object(policy, output)
             return
-        items = [found]
+        objects = [policy]
     else:
-        items = all_policies(client, kind, namespace or "*")
-    _print_items(items, output)
+        objects = all_policies(client, kind, namespace or "*")
+    _print_policies(objects, output)
 
 
 def delete(
@@ -108,7 +110,7 @@ def delete(
     /,
     *,
     namespace: Namespace = "default",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Delete a role or binding. Exit code 3 if it does not exist. Built-in ones come back.
@@ -117,8 +119,10 @@ def delete(
 
         decube access delete clusterroles release-manager
     """
-    done = node.client().call("DELETE", _path(kind, name), query=_place(kind, namespace))
-    if not done["deleted"]:
+    response = server.client().call(
+        "DELETE", _path(kind, name), query=_namespace_query(kind, namespace)
+    )
+    if not response["deleted"]:
         raise NotFound(f"there is no {name} among the {kind}")
     if output in ("json", "yaml"):
         print_object({"deleted": [name]}, output)
@@ -126,32 +130,32 @@ def delete(
         print_line(f"{kind[:-1]}/{name}" + (" deleted" if output == "table" else ""))
 
 
-def _items(document: Any) -> list[Any]:  # noqa: ANN401 - what YAML holds
+def _flatten(document: Any) -> list[Any]:  # noqa: ANN401 - what YAML holds
     from decube.kit.documents.manifests import list_items
 
-    items = list_items({"kind": "List", **document}) if isinstance(document, dict) else None
-    return [document] if items is None else items
+    objects = list_items({"kind": "List", **document}) if isinstance(document, dict) else None
+    return [document] if objects is None else objects
 
 
-def _check(item: Any, place: str) -> None:  # noqa: ANN401 - what YAML holds
-    """Raise `Invalid` for what the server could not even assign to a route."""
-    if not isinstance(item, dict) or item.get("kind") not in _ROUTES:
-        known = ", ".join(_ROUTES)
-        raise Invalid(f"{place}: kind has to be one of {known}", field="kind")
-    metadata = item.get("metadata")
+def _validate(obj: Any, source: str) -> None:  # noqa: ANN401 - what YAML holds
+    """Raise `Invalid` unless an object has an RBAC kind and a name, which its route needs."""
+    if not isinstance(obj, dict) or obj.get("kind") not in _ROUTES:
+        kinds = ", ".join(_ROUTES)
+        raise Invalid(f"{source}: kind has to be one of {kinds}", field="kind")
+    metadata = obj.get("metadata")
     if not isinstance(metadata, dict) or not isinstance(metadata.get("name"), str):
-        raise Invalid(f"{place}: metadata.name is required", field="metadata.name")
+        raise Invalid(f"{source}: metadata.name is required", field="metadata.name")
 
 
 def all_policies(client: RestClient, kind: Kind, namespace: str) -> list[dict[str, Any]]:
-    """Read all pages of a kind. The namespace `*` stands for all."""
-    items: list[dict[str, Any]] = []
-    query = _place(kind, namespace)
+    """List all roles or bindings of a kind. The namespace `*` means all."""
+    objects: list[dict[str, Any]] = []
+    query = _namespace_query(kind, namespace)
     while True:
         page = client.call("GET", f"{ACCESS}/{kind}", query=query)
-        items += page["items"]
+        objects += page["items"]
         if not page["continue"]:
-            return items
+            return objects
         query["continue"] = page["continue"]
 
 
@@ -159,25 +163,25 @@ def _path(kind: Kind, name: str) -> str:
     return f"{ACCESS}/{kind}/{quote(name, safe='')}"
 
 
-def _place(kind: Kind, namespace: str) -> dict[str, str]:
-    return {"namespace": namespace} if kind in _IN_NAMESPACES else {}
+def _namespace_query(kind: Kind, namespace: str) -> dict[str, str]:
+    return {"namespace": namespace} if kind in _NAMESPACED else {}
 
 
-def _print_items(items: list[dict[str, Any]], output: OutputFormat) -> None:
+def _print_policies(objects: list[dict[str, Any]], output: OutputFormat) -> None:
     if output in ("json", "yaml"):
-        print_object({"kind": "List", "apiVersion": "v1", "items": items}, output)
+        print_object({"kind": "List", "apiVersion": "v1", "items": objects}, output)
         return
     rows = [
         (
-            item["metadata"]["name"],
-            item["metadata"].get("namespace", "-"),
-            item["roleRef"]["name"] if "roleRef" in item else "-",
-            ",".join(subject["name"] for subject in item.get("subjects", [])) or "-",
+            obj["metadata"]["name"],
+            obj["metadata"].get("namespace", "-"),
+            obj["roleRef"]["name"] if "roleRef" in obj else "-",
+            ",".join(subject["name"] for subject in obj.get("subjects", [])) or "-",
         )
-        for item in items
+        for obj in objects
     ]
     if output == "name":
-        for item, row in zip(items, rows, strict=True):
-            print_line(f"{item['kind'].lower()}/{row[0]}")
+        for obj, row in zip(objects, rows, strict=True):
+            print_line(f"{obj['kind'].lower()}/{row[0]}")
     else:
         print_table(("NAME", "NAMESPACE", "ROLE", "SUBJECTS"), rows)

@@ -6,14 +6,13 @@ from urllib.parse import urlsplit
 
 from cyclopts import App, Parameter
 
-from decube.cli.access.switch import ADMINISTRATORS, print_token
-from decube.cli.failures import report
-from decube.cli.nouns import Noun, Object
-from decube.cli.options import Node, Output
-from decube.cli.output import OutputFormat, print_line
-from decube.cli.paging import read_list
-from decube.cli.table import Columns
-from decube.cli.ttl import ttl_seconds
+from decube.cli.access.control import ADMINISTRATORS, print_token
+from decube.cli.arguments import ttl_seconds
+from decube.cli.options import Output, Server
+from decube.cli.resources import Object, RestResource, read_list
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import OutputFormat, print_line
+from decube.cli.terminal.table import Columns
 from decube.client.rest import RestClient
 from decube.client.routes import SIGNED_TOKENS, TOKENS
 from decube.kit.errors import Invalid, NotFound
@@ -35,7 +34,7 @@ def _row(token: Object) -> tuple[str, ...]:
     )
 
 
-TOKEN: Final = Noun(
+TOKEN: Final = RestResource(
     name="token",
     route=TOKENS,
     identity="id",
@@ -66,17 +65,17 @@ def create(
     audience: Annotated[
         str, Parameter(help="With --signed: the only service that accepts it.")
     ] = "",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """Create a token and print it. Nothing can show it again.
+    """Create a token and print it. It cannot be shown again.
 
     For another user you need the permission to impersonate that user, which
     administrators have. With --executor, the complete command for the other
     machine is printed.
 
     With --signed, your own credential is exchanged for a token that lasts a day at
-    most, and ends with yours. It is not listed, and without a name it is for you.
+    most, and expires with yours. It is not listed, and without a name it is for you.
 
     For example:
 
@@ -95,15 +94,15 @@ def create(
     if expires:
         body["expires_in_seconds"] = ttl_seconds(expires)
     if signed:
-        _create_signed(node, body, audience, note, output)
+        _create_signed(server, body, audience, note, output)
         return
     if audience:
         raise Invalid("only a token with --signed has an audience", field="audience")
-    _create_stored(node, {**body, "note": note}, output)
+    _create_stored(server, {**body, "note": note}, output)
 
 
-def _create_stored(node: Node, body: dict[str, Any], output: OutputFormat) -> None:
-    client = node.client()
+def _create_stored(server: Server, body: dict[str, Any], output: OutputFormat) -> None:
+    client = server.client()
     if not client.token:
         client.use_local_token()  # a token without a known creator counts only with access control
     created = client.call("POST", TOKENS, body=body)
@@ -114,23 +113,23 @@ def _create_stored(node: Node, body: dict[str, Any], output: OutputFormat) -> No
         report(
             "all users of a machine can see the arguments of its commands: instead of --token, "
             "set DECUBE_TOKEN or use --token-file",
-            _hint_about(client.address),
+            _loopback_hint(client.address),
         )
         return
     print_token(created, output)
     if output == "table":
-        _explain(created["info"], is_service=body["kind"] == "service")
+        _print_usage_hint(created["info"], is_service=body["kind"] == "service")
 
 
-def _hint_about(address: str) -> str | None:
-    """Say what to change in the command for another machine."""
+def _loopback_hint(address: str) -> str | None:
+    """Return a hint if other machines cannot use the printed server address."""
     host = urlsplit(address).hostname
     if host is not None and not Address(host, 0).is_loopback:
         return None
     return f"other machines cannot use {address}: write the address by which they reach the server"
 
 
-def _explain(token: Object, *, is_service: bool) -> None:
+def _print_usage_hint(token: Object, *, is_service: bool) -> None:
     user = token["user"]
     usage = "the program sends it" if is_service else f"{user} uses it with `decube login`"
     if ADMINISTRATORS not in token["groups"]:
@@ -140,13 +139,13 @@ def _explain(token: Object, *, is_service: bool) -> None:
 
 
 def _create_signed(
-    node: Node, body: dict[str, Any], audience: str, note: str, output: OutputFormat
+    server: Server, body: dict[str, Any], audience: str, note: str, output: OutputFormat
 ) -> None:
     if note:
         raise Invalid("a signed token is not stored, so it has no note", field="note")
     if audience:
         body["audience"] = audience
-    created = node.client().call("POST", SIGNED_TOKENS, body=body)
+    created = server.client().call("POST", SIGNED_TOKENS, body=body)
     print_token(created, output)
     if output == "table":
         info = created["info"]
@@ -154,7 +153,7 @@ def _create_signed(
 
 
 @app.command(name="list")
-def list_tokens(*, node: Node = Node(), output: Output = "table") -> None:
+def list_tokens(*, server: Server = Server(), output: Output = "table") -> None:
     """List the tokens, without their secrets.
 
     For example:
@@ -162,7 +161,7 @@ def list_tokens(*, node: Node = Node(), output: Output = "table") -> None:
         decube access tokens list
         decube access tokens list -o json
     """
-    TOKEN.print_listing(read_list(node.client(), TOKENS, {}), output)
+    TOKEN.print_listing(read_list(server.client(), TOKENS, {}), output)
 
 
 @app.command
@@ -172,33 +171,33 @@ def revoke(
     ignore_not_found: Annotated[
         bool, Parameter(negative=(), help="Succeed also if a token does not exist.")
     ] = False,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """End tokens, by id or by user. All servers refuse them within a second.
+    """Revoke tokens, by id or by user. All servers reject them within a second.
 
     For example:
 
         decube access tokens revoke 0123456789ab
         decube access tokens revoke --user bob
     """
-    client = node.client()
+    client = server.client()
     if user and tokens:
         raise Invalid("name tokens or --user, not both", field="user")
     ids = _ids_of(client, user) if user else TOKEN.parse_all(tokens)
     if user and not ids and not ignore_not_found:
         raise NotFound(f"{user} has no tokens", hint=_LIST_HINT)
 
-    def end(token: str) -> bool:
+    def delete(token: str) -> bool:
         return bool(client.call("DELETE", TOKEN.path(token))["deleted"])
 
     try:
-        TOKEN.delete_each(ids, end, ignore_not_found=ignore_not_found, output=output)
+        TOKEN.delete_each(ids, delete, ignore_not_found=ignore_not_found, output=output)
     except NotFound as error:
         raise NotFound(error.message, hint=_LIST_HINT) from error
 
 
 def _ids_of(client: RestClient, user: str) -> list[str]:
-    """Return the tokens of a user. The one that this command uses is the last."""
+    """Return the ids of a user's tokens, with this command's own token last."""
     ids = [token["id"] for token in read_list(client, TOKENS, {}).items if token["user"] == user]
     return sorted(ids, key=lambda token: token in client.token)

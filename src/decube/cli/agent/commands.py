@@ -9,12 +9,11 @@ from typing import Annotated
 
 from cyclopts import App, Parameter
 
-from decube.cli.confirmation import Yes, confirm
-from decube.cli.options import Node, Output
-from decube.cli.orchestrator.access import own_kubeconfig
-from decube.cli.output import print_line, print_object
-from decube.cli.program_log import log_to_stderr
-from decube.cli.table import print_table
+from decube.cli.options import Output, Server
+from decube.cli.orchestrator.connection import admin_kubeconfig
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import log_to_stderr, print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.containers.types import CONTAINERD_SOCKET
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid
@@ -66,7 +65,7 @@ def agent(
     kubelet_dir: KubeletDirectory = Path("/var/lib/kubelet"),
     static_pods: StaticDirectory = Path("/etc/decube/static-pods"),
     allowed_unsafe_sysctls: Sysctls = "",
-    node: Node = Node(),
+    connection: Server = Server(),
 ) -> int:
     """Run the pods of this machine until SIGTERM or Ctrl-C. Containers continue.
 
@@ -93,7 +92,7 @@ def agent(
     if server and is_default_file and file.exists():
         set_server_address(server, name, file)
     if not (kubeconfig or file.exists()):
-        file = own_kubeconfig(node)
+        file = admin_kubeconfig(connection)
     client_config = load_client_config(file)
     options = AgentOptions(
         name=name,

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Node, Output
-from decube.cli.orchestrator.access import MOUNT, connect, find_access
-from decube.cli.output import print_line, print_object
-from decube.cli.ttl import ttl_seconds
+from decube.cli.arguments import ttl_seconds
+from decube.cli.options import Output, Server
+from decube.cli.orchestrator.connection import MOUNT, connect, find_client_config
+from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address
 
@@ -35,7 +35,7 @@ def create(
     kubeconfig: Annotated[
         Path | None, Parameter(help="The cluster; by default $KUBECONFIG, else the DeCube server.")
     ] = None,
-    node: Node = Node(),
+    connection: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Create a token, and print the command for the new machine.
@@ -51,11 +51,11 @@ def create(
     from decube.client.kubernetes.client import KubernetesClient
 
     ttl_s = ttl_seconds(ttl)
-    client_config = find_access(node, kubeconfig)
+    client_config = find_client_config(connection, kubeconfig)
 
     destination = client_config.destination
     # Agents use the API's own port, also if this command goes through the REST port.
-    address = server or (connect(node).address if destination.base.endswith(MOUNT) else "")
+    address = server or (connect(connection).address if destination.base.endswith(MOUNT) else "")
 
     async def request_token() -> tuple[dict[str, Any], str]:
         api = KubernetesClient(client_config)

@@ -5,9 +5,8 @@ from typing import Annotated, Final, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.certs.files import hosts_of
-from decube.cli.certs.output import print_written
 from decube.cli.cluster.options import Form
+from decube.cli.server.certs import parse_hosts, print_written
 
 app = App(name="certs", help="Make the certificates of an etcd cluster.", version_flags=[])
 
@@ -58,7 +57,7 @@ def generate(
     from decube.kit.net.local_addresses import default_route_host
     from decube.parts.etcd_clusters.pki.certificates import ROLES, files_of, renew_certificates
 
-    hosts = [*_LOOPBACK, default_route_host(), *hosts_of(alt_names)]
+    hosts = [*_LOOPBACK, default_route_host(), *parse_hosts(alt_names)]
     roles = ROLES if kind == "all" else (kind,)
     ca = files_of(directory, "ca")
     renew_certificates(ca, hosts, SystemClock().now(), roles, force=True)

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from typing import Any, Literal
 
 from decube.cli.cluster.options import DryRun, Form, ManagerOptions
-from decube.cli.confirmation import Yes, confirm
-from decube.cli.output import print_line, print_object
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import print_line, print_object
 
 
 def change(

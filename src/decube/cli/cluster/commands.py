@@ -12,7 +12,7 @@ from decube.cli.cluster.snapshots import app as snapshot
 from decube.cli.cluster.snapshots import restore
 from decube.cli.cluster.start import RunOptions, start
 from decube.cli.cluster.status import history, members, status
-from decube.cli.output import print_line
+from decube.cli.terminal.output import print_line
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.version import product_version
 
@@ -65,7 +65,7 @@ def completion(file: Path | None = None, /) -> None:
 
         decube cluster completion /etc/bash_completion.d/decube
     """
-    from decube.cli.completion import script_for
+    from decube.cli.completion.commands import script_for
 
     script = script_for("bash")
     if file is None:

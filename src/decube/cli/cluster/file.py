@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Final
 
-from decube.cli.standard_input import read_input
+from decube.cli.terminal.inputs import read_input
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.text import decode
 

@@ -7,11 +7,10 @@ from cyclopts import App, Parameter
 
 from decube.cli.cluster.change import change
 from decube.cli.cluster.options import DryRun, Form, ManagerOptions
-from decube.cli.confirmation import Yes, confirm
-from decube.cli.output import print_line, print_object
-from decube.cli.progress import progress_bar
-from decube.cli.snapshots.output import size_text
-from decube.cli.table import Columns, print_table
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import print_line, print_object, size_text
+from decube.cli.terminal.progress import progress_bar
+from decube.cli.terminal.table import Columns, print_table
 from decube.kit.errors import Unavailable
 
 app = App(name="snapshot", version_flags=[])

@@ -8,9 +8,8 @@ from cyclopts import Parameter
 
 from decube.cli.cluster.client import ManagerClient
 from decube.cli.cluster.options import Form, ManagerOptions
-from decube.cli.output import print_line, print_object
-from decube.cli.snapshots.output import size_text
-from decube.cli.table import Columns, print_table
+from decube.cli.terminal.output import print_line, print_object, size_text
+from decube.cli.terminal.table import Columns, print_table
 
 WATCH_S: Final = 2.0
 _UNHEALTHY: Final = 7

@@ -8,7 +8,7 @@ from cyclopts import App, Parameter
 
 from decube.cli.executor.start import options_of, start
 from decube.cli.options import Address, Credentials, Output, Timeout
-from decube.cli.output import print_line, print_object
+from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid
 
 app = App(name="executor", help="Run jobs on this machine for a server.", version_flags=[])

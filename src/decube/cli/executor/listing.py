@@ -3,10 +3,9 @@
 from typing import Final
 
 from decube.cli.jobs.client import job_client
-from decube.cli.nouns import Noun, Object
-from decube.cli.options import Node, Output
-from decube.cli.paging import Listing
-from decube.cli.table import Columns
+from decube.cli.options import Output, Server
+from decube.cli.resources import Listing, Object, RestResource
+from decube.cli.terminal.table import Columns
 from decube.client.routes import EXECUTORS
 
 
@@ -21,7 +20,7 @@ def _row(executor: Object) -> tuple[str, ...]:
     )
 
 
-EXECUTOR: Final = Noun(
+EXECUTOR: Final = RestResource(
     name="executor",
     route=EXECUTORS,
     identity="name",
@@ -31,7 +30,7 @@ EXECUTOR: Final = Noun(
 )
 
 
-def list_executors(*, node: Node = Node(), output: Output = "table") -> None:
+def list_executors(*, server: Server = Server(), output: Output = "table") -> None:
     """List the connected executors, with their running jobs and the most that they run.
 
     For example:
@@ -39,5 +38,5 @@ def list_executors(*, node: Node = Node(), output: Output = "table") -> None:
         decube executor list
         decube executor list -o json
     """
-    executors = job_client(node).call("GET", EXECUTOR.route)["executors"]
+    executors = job_client(server).call("GET", EXECUTOR.route)["executors"]
     EXECUTOR.print_listing(Listing(executors), output)

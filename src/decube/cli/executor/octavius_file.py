@@ -8,7 +8,7 @@ from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from decube.cli.failures import report
+from decube.cli.terminal.errors import report
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.logging import level_of
 from decube.kit.text import read_text

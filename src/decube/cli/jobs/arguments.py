@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from pathlib import Path
 from typing import Final
 
-from decube.cli.documents import read_documents
+from decube.cli.terminal.inputs import read_documents
 from decube.kit.errors import Invalid
 
 _SEPARATOR: Final = re.compile(r",(?=[A-Za-z_][A-Za-z0-9_]*=)")

@@ -18,8 +18,8 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from decube.cli.failures import report
-from decube.cli.options import TIMEOUT_DEFAULT, Node
+from decube.cli.options import TIMEOUT_DEFAULT, Server
+from decube.cli.terminal.errors import report
 from decube.client.local_token import with_local_token
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.tokens import is_token_given, user_token_file
@@ -31,18 +31,18 @@ OCTAVIUS_FILE: Final = Path("job_data_example/config") / FILE_NAME
 _SECONDS_MAX: Final = 24 * 60 * 60
 
 
-def job_client(node: Node, timeout_s: float = 0.0) -> RestClient:
+def job_client(server: Server, timeout_s: float = 0.0) -> RestClient:
     """Return a client for requests about jobs. Raises `Invalid`, and `Unavailable`."""
     token = ""
     # Identity tells the default from an explicit address with the same value.
-    if node.address is DEFAULT_ADDRESS and (octavius := client_settings()):
-        timeout = octavius.timeout if node.timeout is TIMEOUT_DEFAULT else node.timeout
-        node, token = replace(node, address=octavius.address, timeout=timeout), octavius.token
-    client = node.client(timeout_s)
+    if server.address is DEFAULT_ADDRESS and (octavius := client_settings()):
+        timeout = octavius.timeout if server.timeout is TIMEOUT_DEFAULT else server.timeout
+        server, token = replace(server, address=octavius.address, timeout=timeout), octavius.token
+    client = server.client(timeout_s)
     if token and not client.token:
         client.token = token
         return client
-    return client if is_token_given(node.token_file) else with_local_token(client)
+    return client if is_token_given(server.token_file) else with_local_token(client)
 
 
 HOST, EMAIL, TOKEN, TIMEOUT = "CP_HOST", "EMAIL_ID", "ACCESS_TOKEN", "CONNECTION_TIMEOUT_SECS"
@@ -88,7 +88,7 @@ def _is_owned_by_user(file: Path) -> bool:
 
 
 def _read_settings(file: Path) -> dict[str, Any]:
-    from decube.cli.documents import read_documents
+    from decube.cli.terminal.inputs import read_documents
 
     name, documents = read_documents(file)
     if len(documents) != 1 or not isinstance(documents[0], dict):

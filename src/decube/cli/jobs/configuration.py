@@ -5,10 +5,10 @@ from typing import Annotated
 
 from cyclopts import Parameter
 
-from decube.cli.confirmation import Yes
 from decube.cli.jobs.client import EMAIL, HOST, TIMEOUT, TOKEN, user_config_file
 from decube.cli.options import Output
-from decube.cli.output import as_yaml, print_line, print_object
+from decube.cli.terminal.inputs import Yes
+from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.client.rest import RestClient
 from decube.kit.errors import Invalid, system_reason
 from decube.kit.files import replace_file

@@ -9,21 +9,20 @@ from typing import Annotated, Literal
 
 from cyclopts import Parameter
 
-from decube.cli.failures import exit_code_of, report, report_error
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.job_files import JobFile, read_jobs
 from decube.cli.jobs.output import JOB
-from decube.cli.nouns import Object
-from decube.cli.options import Node, Output
-from decube.cli.output import OutputFormat, print_line
-from decube.cli.paging import read_list
-from decube.cli.table import in_one_line, print_table
+from decube.cli.options import Output, Server
+from decube.cli.resources import Object, read_list
+from decube.cli.terminal.errors import exit_code_of, report, report_error
+from decube.cli.terminal.output import OutputFormat, print_line
+from decube.cli.terminal.table import escape_controls, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import JOBS, SCHEDULES
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound, system_reason
 
 
-def create(*, job_path: JobFile, node: Node = Node(), output: Output = "table") -> int:
+def create(*, job_path: JobFile, server: Server = Server(), output: Output = "table") -> int:
     """Publish the jobs of a file. Exit code 4 if one exists.
 
     The file is Octavius' metadata.json, or the same as YAML. A job has a `command`,
@@ -36,10 +35,10 @@ def create(*, job_path: JobFile, node: Node = Node(), output: Output = "table") 
     """
     if output == "table":
         print_line("Creating a new job.")
-    return _publish(job_path, "created", node, output)
+    return _publish(job_path, "created", server, output)
 
 
-def update(*, job_path: JobFile, node: Node = Node(), output: Output = "table") -> int:
+def update(*, job_path: JobFile, server: Server = Server(), output: Output = "table") -> int:
     """Replace the definitions of jobs by those of a file. Exit code 3 if one does not exist.
 
     Fields that are not in the file get their defaults. Runs that exist keep the old
@@ -51,19 +50,19 @@ def update(*, job_path: JobFile, node: Node = Node(), output: Output = "table") 
         decube jobs update -f hello.yaml
         decube jobs describe hello -o yaml | sed s/old/new/ | decube jobs update -f -
     """
-    return _publish(job_path, "updated", node, output)
+    return _publish(job_path, "updated", server, output)
 
 
 def _publish(
-    file: JobFile, verb: Literal["created", "updated"], node: Node, output: OutputFormat
+    file: JobFile, verb: Literal["created", "updated"], server: Server, output: OutputFormat
 ) -> int:
     """Create or update each job of a file. A failure does not stop the remaining jobs."""
     jobs = read_jobs(file)
-    client = job_client(node)
+    client = job_client(server)
     codes = []
     for job in jobs:
         try:
-            with job.named_in_errors():
+            with job.source_in_errors():
                 stored = _send(client, job.job, verb)
         except AlreadyExists as error:
             report(error.message, "`decube jobs update` replaces its definition")
@@ -104,7 +103,7 @@ def delete(
     ignore_not_found: Annotated[
         bool, Parameter(negative=(), help="Succeed also if a job does not exist.")
     ] = False,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Delete jobs with their secrets. Exit code 3 if one does not exist.
@@ -117,7 +116,7 @@ def delete(
         decube jobs delete hello
     """
     identities = JOB.parse_all(names)
-    client = job_client(node)
+    client = job_client(server)
 
     def delete_one(name: str) -> bool:
         is_deleted = bool(client.call("DELETE", JOB.path(name))["deleted"])
@@ -137,7 +136,7 @@ def list_jobs(
         bool, Parameter(name=["--long", "-l"], negative=(), help="Also show descriptions.")
     ] = False,
     selector: Annotated[str, Parameter(help="By label: team=web,tier in (a,b),!old.")] = "",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """List the names of all jobs.
@@ -148,7 +147,7 @@ def list_jobs(
         decube jobs list --long --selector team=web
     """
     query = {"label_selector": selector} if selector else {}
-    listing = read_list(job_client(node), JOBS, query)
+    listing = read_list(job_client(server), JOBS, query)
     if output != "table" or long or listing.unreadable:
         JOB.print_listing(listing, output)
         return
@@ -163,7 +162,7 @@ def describe(
     /,
     *,
     job_name: Annotated[str, Parameter(help="The name, as for Octavius.")] = "",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Show a job and its parameters. Exit code 3 if it does not exist.
@@ -175,7 +174,7 @@ def describe(
     """
     if bool(name) == bool(job_name):
         raise Invalid("name one job: `decube jobs describe NAME`", field="job_name")
-    job = job_client(node).call("GET", JOB.path(name or job_name))["job"]
+    job = job_client(server).call("GET", JOB.path(name or job_name))["job"]
     if output != "table":
         JOB.print_one(job, output)
         return
@@ -194,7 +193,7 @@ def describe(
 
 def _sanitize(text: str) -> str:
     """Escape the control characters in a multi-line string, for printing to a terminal."""
-    return "\n".join(in_one_line(line) for line in text.splitlines())
+    return "\n".join(escape_controls(line) for line in text.splitlines())
 
 
 def _details(job: Object) -> Iterator[tuple[str, str]]:
@@ -243,7 +242,7 @@ def template(
     ] = None,
     /,
     *,
-    node: Node = Node(),
+    server: Server = Server(),
 ) -> None:
     """Write a YAML file with the parameters of a job, to fill in. Exit code 4 if it exists.
 
@@ -253,7 +252,7 @@ def template(
 
         decube jobs template hello hello-values.yaml
     """
-    job = job_client(node).call("GET", JOB.path(name))["job"]
+    job = job_client(server).call("GET", JOB.path(name))["job"]
     text = "".join(f"{line}\n" for line in _template_lines(job))
     if file is None:
         sys.stdout.write(text)

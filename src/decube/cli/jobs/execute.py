@@ -8,14 +8,14 @@ from typing import Annotated, Final, TextIO
 
 from cyclopts import Parameter
 
-from decube.cli.failures import report, report_error
 from decube.cli.jobs.arguments import parse_argument_lists, parse_arguments, read_argument_file
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.logs import follow_to_end
 from decube.cli.jobs.runs import RUN, RUNS, describe_end, exit_code_of
-from decube.cli.nouns import Object
-from decube.cli.options import Node, Output
-from decube.cli.output import print_line
+from decube.cli.options import Output, Server
+from decube.cli.resources import Object
+from decube.cli.terminal.errors import report, report_error
+from decube.cli.terminal.output import print_line
 from decube.client.rest import RestClient
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unavailable
 
@@ -53,7 +53,7 @@ def run(
         str, Parameter(help="With the same key, a repeated command queues no second run.")
     ] = "",
     callback_url: Annotated[str, Parameter(help="This URL gets the result.")] = "",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> int:
     """Run a job with parameters, and print the id of the run.
@@ -67,7 +67,7 @@ def run(
         decube jobs run hello name=Ann
         decube jobs run backup -f parameters.yaml --wait
     """
-    client = job_client(node)
+    client = job_client(server)
     body = {
         "job": job,
         "arguments": {**read_argument_file(file), **parse_arguments(arguments)},
@@ -105,7 +105,7 @@ def execute(
         tuple[str, ...],
         Parameter(negative=(), help="Parameters as NAME=VALUE,NAME=VALUE; can be repeated."),
     ] = (),
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Run a job, with the options and output of Octavius.
@@ -116,7 +116,7 @@ def execute(
 
         decube jobs execute --job-name hello --args name=Ann,surname=Lee
     """
-    client = job_client(node)
+    client = job_client(server)
     arguments = parse_argument_lists(args)
     if output == "table":
         report(f"Job {job_name} is being added to pending list")

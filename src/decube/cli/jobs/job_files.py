@@ -8,8 +8,8 @@ from typing import Annotated, Any, NamedTuple
 
 from cyclopts import Parameter
 
-from decube.cli.documents import read_documents
-from decube.cli.nouns import Object
+from decube.cli.resources import Object
+from decube.cli.terminal.inputs import read_documents
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
 
 JobFile = Annotated[
@@ -29,7 +29,7 @@ class FileJob(NamedTuple):
     location: str
 
     @contextmanager
-    def named_in_errors(self) -> Iterator[None]:
+    def source_in_errors(self) -> Iterator[None]:
         """Prefix the messages of errors with the job's location in the file."""
         try:
             yield
@@ -60,7 +60,7 @@ def read_jobs(file: Path) -> list[FileJob]:
         jobs.append(
             FileJob({key: value for key, value in job.items() if value is not None}, location)
         )
-        with jobs[-1].named_in_errors():
+        with jobs[-1].source_in_errors():
             _validate_json_types(jobs[-1].job, "")
             if not isinstance(job.get("name"), str) or not job["name"]:
                 raise Invalid("name is missing", field="name")

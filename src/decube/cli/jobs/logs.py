@@ -10,11 +10,11 @@ from typing import Annotated, Final, TextIO
 
 from cyclopts import Parameter
 
-from decube.cli.failures import report
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.log_printer import LogPrinter
 from decube.cli.jobs.runs import RUN
-from decube.cli.options import Node
+from decube.cli.options import Server
+from decube.cli.terminal.errors import report
 from decube.client.rest import RestClient
 from decube.kit.errors import Exhausted, Invalid, NotLeader, Unavailable
 
@@ -31,7 +31,7 @@ def getlogs(
     *,
     job_id: Annotated[str, Parameter(help="The id of the run.")],
     follow: Follow = False,
-    node: Node = Node(),
+    server: Server = Server(),
 ) -> None:
     """Print the whole output of a run so far, with the option of Octavius.
 
@@ -39,7 +39,7 @@ def getlogs(
 
         decube jobs getlogs --job-id 1851234567890123456 -f
     """
-    print_log(job_client(node), job_id, {}, follow=follow)
+    print_log(job_client(server), job_id, {}, follow=follow)
 
 
 def logs(
@@ -49,7 +49,7 @@ def logs(
     follow: Follow = False,
     tail: Annotated[int | None, Parameter(help="Only this number of last lines.")] = None,
     attempt: Annotated[int, Parameter(help="An earlier attempt; by default the latest.")] = 0,
-    node: Node = Node(),
+    server: Server = Server(),
 ) -> None:
     """Print the output of a run.
 
@@ -66,7 +66,7 @@ def logs(
         query["tail"] = str(tail)
     if attempt:
         query["attempt"] = str(attempt)
-    print_log(job_client(node), run, query, follow=follow)
+    print_log(job_client(server), run, query, follow=follow)
 
 
 def print_log(client: RestClient, run: str, query: dict[str, str], *, follow: bool) -> None:

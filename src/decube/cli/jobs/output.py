@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from decube.cli.nouns import Noun, Object
-from decube.cli.table import Columns
+from decube.cli.resources import Object, RestResource
+from decube.cli.terminal.table import Columns
 from decube.client.routes import JOBS
 
 _COLUMNS: Final = ("NAME", "DESCRIPTION", "GROUPS", "UPDATED", "VERSION")
@@ -15,7 +15,7 @@ def _row(job: Object) -> list[str]:
     return [job["name"], description, groups, job["updated_at"], job["resource_version"]]
 
 
-JOB: Final = Noun(
+JOB: Final = RestResource(
     name="job",
     route=JOBS,
     identity="name",

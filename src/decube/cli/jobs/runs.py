@@ -5,13 +5,12 @@ from typing import Annotated, Any, Final
 
 from cyclopts import Parameter
 
-from decube.cli.failures import report, report_error
 from decube.cli.jobs.client import job_client
-from decube.cli.nouns import Noun, Object
-from decube.cli.options import Node, Output
-from decube.cli.output import print_line
-from decube.cli.paging import read_list
-from decube.cli.table import Columns, in_one_line
+from decube.cli.options import Output, Server
+from decube.cli.resources import Object, RestResource, read_list
+from decube.cli.terminal.errors import report, report_error
+from decube.cli.terminal.output import print_line
+from decube.cli.terminal.table import Columns, escape_controls
 from decube.client.rest import RestClient
 from decube.client.routes import USER
 from decube.kit.errors import Conflict, Denied, Invalid, NotFound
@@ -36,7 +35,7 @@ def _row(run: Object) -> tuple[str, ...]:
     )
 
 
-RUN: Final = Noun(
+RUN: Final = RestResource(
     name="run",
     route=RUNS,
     identity="id",
@@ -59,7 +58,7 @@ def exit_code_of(run: dict[str, Any]) -> int:
 def describe_end(run: dict[str, Any]) -> str:
     """Return a message with a finished run's state, exit code and reason."""
     code = "" if run["exit_code"] is None else f" with exit code {run['exit_code']}"
-    reason = f": {in_one_line(run['reason'])}" if run["reason"] else ""
+    reason = f": {escape_controls(run['reason'])}" if run["reason"] else ""
     return f"run {run['id']} ended as {run['state']}{code}{reason}"
 
 
@@ -72,7 +71,7 @@ def runs(
     user: Annotated[str, Parameter(help="Only runs of this user.")] = "",
     mine: Annotated[bool, Parameter(negative=(), help="Only your own runs.")] = False,
     limit: Annotated[int, Parameter(help="The maximum number; 0 lists all.")] = _LIMIT_DEFAULT,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """List runs, the newest first.
@@ -82,7 +81,7 @@ def runs(
         decube jobs runs --mine
         decube jobs runs --job backup --state failed
     """
-    client = job_client(node)
+    client = job_client(server)
     if mine:
         if user:
             raise Invalid("give either --user or --mine", field="user")
@@ -102,14 +101,14 @@ def _caller_name(client: RestClient) -> str:
     return str(caller["user"]) if caller["is_on"] else OWNER.name
 
 
-def status(run: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def status(run: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """Show one run. Exit code 3 if it does not exist.
 
     For example:
 
         decube jobs status 1851234567890123456 -o yaml
     """
-    details = job_client(node).call("GET", RUN.path(run))["run"]
+    details = job_client(server).call("GET", RUN.path(run))["run"]
     if output != "table":
         RUN.print_one(details, output)
         return
@@ -121,7 +120,7 @@ def status(run: str, /, *, node: Node = Node(), output: Output = "table") -> Non
 
 
 def cancel(
-    *runs: str, in_doubt: InDoubt = False, node: Node = Node(), output: Output = "table"
+    *runs: str, in_doubt: InDoubt = False, server: Server = Server(), output: Output = "table"
 ) -> int:
     """Cancel runs. Their executors stop them first. Exit code 3 if one does not exist.
 
@@ -130,8 +129,8 @@ def cancel(
         decube jobs cancel 1851234567890123456
         decube jobs cancel --in-doubt
     """
-    identities = _select_runs(runs, node, in_doubt=in_doubt)
-    client = job_client(node)
+    identities = _select_runs(runs, server, in_doubt=in_doubt)
+    client = job_client(server)
     codes = []
     for run in identities:
         try:
@@ -147,7 +146,7 @@ def cancel(
 
 
 def retry(
-    *runs: str, in_doubt: InDoubt = False, node: Node = Node(), output: Output = "table"
+    *runs: str, in_doubt: InDoubt = False, server: Server = Server(), output: Output = "table"
 ) -> int:
     """Run finished runs again, with the same parameters. Prints the new ids.
 
@@ -159,8 +158,8 @@ def retry(
         decube jobs retry 1851234567890123456
         decube jobs retry --in-doubt
     """
-    identities = _select_runs(runs, node, in_doubt=in_doubt)
-    client = job_client(node)
+    identities = _select_runs(runs, server, in_doubt=in_doubt)
+    client = job_client(server)
     codes = []
     for run in identities:
         try:
@@ -175,13 +174,13 @@ def retry(
     return codes[0] if codes else 0
 
 
-def _select_runs(runs: Sequence[str], node: Node, *, in_doubt: bool) -> Sequence[str]:
+def _select_runs(runs: Sequence[str], server: Server, *, in_doubt: bool) -> Sequence[str]:
     """Return the given run ids or, with `in_doubt`, all runs in doubt, oldest first."""
     if not in_doubt:
         return RUN.parse_all(runs)
     if runs:
         raise Invalid("give either runs or --in-doubt", field="in_doubt")
-    listing = read_list(job_client(node), RUNS, {"state": "IN_DOUBT"}, 0)
+    listing = read_list(job_client(server), RUNS, {"state": "IN_DOUBT"}, 0)
     identities = sorted(run["id"] for run in listing.items)
     if not identities:
         report("no run waits for a decision")
@@ -191,4 +190,4 @@ def _select_runs(runs: Sequence[str], node: Node, *, in_doubt: bool) -> Sequence
 def _format_value(value: object) -> str:
     if isinstance(value, dict):
         return ", ".join(f"{name}={_format_value(element)}" for name, element in value.items())
-    return in_one_line(str(value))
+    return escape_controls(str(value))

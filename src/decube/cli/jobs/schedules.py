@@ -4,16 +4,15 @@ from typing import Annotated, Any, Final, Literal
 
 from cyclopts import App, Parameter
 
+from decube.cli.arguments import ttl_seconds
 from decube.cli.jobs.arguments import parse_arguments
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
 from decube.cli.jobs.runs import RUN
-from decube.cli.nouns import Noun, Object
-from decube.cli.options import Node, Output
-from decube.cli.output import OutputFormat, print_line, print_object
-from decube.cli.paging import read_list
-from decube.cli.table import Columns, print_table
-from decube.cli.ttl import ttl_seconds
+from decube.cli.options import Output, Server
+from decube.cli.resources import Object, RestResource, read_list
+from decube.cli.terminal.output import OutputFormat, print_line, print_object
+from decube.cli.terminal.table import Columns, print_table
 from decube.client.rest import RestClient
 from decube.client.routes import SCHEDULES
 from decube.kit.errors import Denied, NotFound
@@ -38,7 +37,7 @@ def _row(schedule: Object) -> tuple[str, ...]:
     return schedule["name"], schedule["job"], _when(schedule), _next(schedule), last
 
 
-SCHEDULE: Final = Noun(
+SCHEDULE: Final = RestResource(
     name="schedule",
     route=SCHEDULES,
     identity="name",
@@ -72,7 +71,7 @@ def create(
     catch_up: Annotated[
         str, Parameter(help="How late the latest missed run may start after an outage.")
     ] = "1h",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Run a job at certain times, with arguments as NAME=VALUE.
@@ -94,7 +93,7 @@ def create(
         "overlap": overlap,
         "catch_up_seconds": ttl_seconds(catch_up),
     }
-    created = job_client(node).call("POST", SCHEDULE.route, body=body)["schedule"]
+    created = job_client(server).call("POST", SCHEDULE.route, body=body)["schedule"]
     SCHEDULE.print_done(created, "created", output)
     if output == "table":
         print_line(f"next: {', '.join(created['next'][:_NEXT_SHOWN])}")
@@ -104,7 +103,7 @@ def create(
 def list_schedules(
     *,
     limit: Annotated[int, Parameter(help="The maximum number of schedules; 0 lists all.")] = 0,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """List the schedules with their next times.
@@ -113,18 +112,18 @@ def list_schedules(
 
         decube jobs schedule list
     """
-    SCHEDULE.print_listing(read_list(job_client(node), SCHEDULE.route, {}, limit), output)
+    SCHEDULE.print_listing(read_list(job_client(server), SCHEDULE.route, {}, limit), output)
 
 
 @app.command
-def describe(schedule: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def describe(schedule: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """Show a schedule, its next times, and what happened at the last one.
 
     For example:
 
         decube jobs schedule describe nightly
     """
-    client = job_client(node)
+    client = job_client(server)
     details = client.call("GET", SCHEDULE.path(schedule))["schedule"]
     if output != "table":
         SCHEDULE.print_one(details, output)
@@ -176,36 +175,36 @@ def _last_result(client: RestClient, schedule: Object) -> str:
 
 
 @app.command
-def pause(schedule: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def pause(schedule: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """Start no runs until the schedule is resumed.
 
     For example:
 
         decube jobs schedule pause nightly
     """
-    _post_action(schedule, "pause", "paused", node, output)
+    _post_action(schedule, "pause", "paused", server, output)
 
 
 @app.command
-def resume(schedule: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def resume(schedule: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """Start runs again. The times of the pause are not caught up.
 
     For example:
 
         decube jobs schedule resume nightly
     """
-    _post_action(schedule, "resume", "resumed", node, output)
+    _post_action(schedule, "resume", "resumed", server, output)
 
 
 @app.command
-def trigger(schedule: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def trigger(schedule: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """Start a run now and print its id. Exit code 5 if the overlap forbids it.
 
     For example:
 
         decube jobs schedule trigger nightly
     """
-    started = job_client(node).call("POST", f"{SCHEDULE.path(schedule)}/trigger")
+    started = job_client(server).call("POST", f"{SCHEDULE.path(schedule)}/trigger")
     if output in ("json", "yaml"):
         print_object(started, output)
     else:
@@ -218,7 +217,7 @@ def remove(
     ignore_not_found: Annotated[
         bool, Parameter(negative=(), help="Succeed also if a schedule does not exist.")
     ] = False,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Delete schedules. Their runs stay.
@@ -227,7 +226,7 @@ def remove(
 
         decube jobs schedule remove nightly
     """
-    client = job_client(node)
+    client = job_client(server)
 
     def remove_one(schedule: str) -> bool:
         return bool(client.call("DELETE", SCHEDULE.path(schedule))["deleted"])
@@ -236,6 +235,8 @@ def remove(
     SCHEDULE.delete_each(names, remove_one, ignore_not_found=ignore_not_found, output=output)
 
 
-def _post_action(schedule: str, action: str, verb: str, node: Node, output: OutputFormat) -> None:
-    changed: Any = job_client(node).call("POST", f"{SCHEDULE.path(schedule)}/{action}")
+def _post_action(
+    schedule: str, action: str, verb: str, server: Server, output: OutputFormat
+) -> None:
+    changed: Any = job_client(server).call("POST", f"{SCHEDULE.path(schedule)}/{action}")
     SCHEDULE.print_done(changed["schedule"], verb, output)

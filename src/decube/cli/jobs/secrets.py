@@ -9,10 +9,10 @@ from cyclopts import App, Parameter
 
 from decube.cli.jobs.client import job_client
 from decube.cli.jobs.output import JOB
-from decube.cli.options import Node, Output
-from decube.cli.output import print_line, print_object
-from decube.cli.standard_input import ask_hidden, read_input
-from decube.cli.table import print_table
+from decube.cli.options import Output, Server
+from decube.cli.terminal.inputs import prompt_hidden, read_input
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.client.routes import JOB_SECRETS
 from decube.kit.errors import Invalid, NotFound, system_reason
 from decube.kit.text import decode
@@ -36,7 +36,7 @@ def set_secret(
             help="File with the value; - is standard input.",
         ),
     ] = None,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Set a secret that a job declares. Runs get it as an environment variable.
@@ -49,7 +49,7 @@ def set_secret(
         decube jobs secrets set deploy API_KEY
         decube jobs secrets set deploy API_KEY < key.txt
     """
-    client = job_client(node)
+    client = job_client(server)
     value = _read_value(None if str(file) == "-" else file, name)
     client.call("PUT", _path(job, name), body={"value": value})
     if output in ("json", "yaml"):
@@ -59,14 +59,14 @@ def set_secret(
 
 
 @app.command(name="list")
-def list_secrets(job: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def list_secrets(job: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """List the secrets that a job declares, and whether they are set.
 
     For example:
 
         decube jobs secrets list deploy
     """
-    listing = job_client(node).call("GET", f"{JOB.path(job)}/secrets")
+    listing = job_client(server).call("GET", f"{JOB.path(job)}/secrets")
     if output in ("json", "yaml"):
         print_object(listing, output)
     elif output == "name":
@@ -81,14 +81,14 @@ def list_secrets(job: str, /, *, node: Node = Node(), output: Output = "table") 
 
 
 @app.command
-def remove(job: str, name: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def remove(job: str, name: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """Remove the value of a secret. Exit code 3 if it was not set.
 
     For example:
 
         decube jobs secrets remove deploy API_KEY
     """
-    if not job_client(node).call("DELETE", _path(job, name))["deleted"]:
+    if not job_client(server).call("DELETE", _path(job, name))["deleted"]:
         raise NotFound(f"the secret {name} of job {JOB.parse(job)} is not set")
     if output in ("json", "yaml"):
         print_object({"job": JOB.parse(job), "name": name}, output)
@@ -97,7 +97,7 @@ def remove(job: str, name: str, /, *, node: Node = Node(), output: Output = "tab
 
 
 @app.command
-def rotate(*, node: Node = Node(), output: Output = "table") -> None:
+def rotate(*, server: Server = Server(), output: Output = "table") -> None:
     """Encrypt everything again, with the first key in the server's key file.
 
     This includes the secret parameters of schedules and runs. It can be repeated.
@@ -107,7 +107,7 @@ def rotate(*, node: Node = Node(), output: Output = "table") -> None:
 
         decube jobs secrets rotate
     """
-    result = job_client(node, _ROTATION_S_MAX).call("POST", f"{JOB_SECRETS}/encrypt-again")
+    result = job_client(server, _ROTATION_S_MAX).call("POST", f"{JOB_SECRETS}/encrypt-again")
     if output in ("json", "yaml"):
         print_object(result, output)
     else:
@@ -121,7 +121,7 @@ def _path(job: str, name: str) -> str:
 def _read_value(file: Path | None, name: str) -> str:
     """Read a secret from a prompt, stdin or a file. Errors never contain its value."""
     if file is None and sys.stdin is not None and sys.stdin.isatty():
-        return ask_hidden(f"Value of {name}: ")
+        return prompt_hidden(f"Value of {name}: ")
     try:
         content = read_input() if file is None else file.expanduser().read_bytes()
         text = decode(content)

@@ -9,23 +9,23 @@ from typing import Annotated, Any
 
 from cyclopts import App, Parameter
 
-from decube.cli.arguments import BYTES, COUNT, shown
+from decube.cli.arguments import BYTES, COUNT, printable
 from decube.cli.kv.lease import app as lease_app
+from decube.cli.kv.maintenance import alarm_app, compact
 from decube.cli.kv.output import (
     KvOutput,
     PrintKvOutput,
     as_object,
-    print_event_head,
+    print_event_header,
     print_events,
     print_pairs,
 )
-from decube.cli.kv.range import Escaped, FromKey, Prefix, key_range
-from decube.cli.kv.space import alarm_app, compact
 from decube.cli.kv.target import EtcdTarget, lease_id, with_store
 from decube.cli.options import Consistency
-from decube.cli.output import print_line, print_object
-from decube.cli.standard_input import read_input
-from decube.kit.errors import Compacted, NotFound
+from decube.cli.terminal.inputs import read_input
+from decube.cli.terminal.output import print_line, print_object
+from decube.kit.errors import Compacted, Invalid, NotFound
+from decube.kit.text import unescaped
 from decube.store.protocol import Store
 from decube.store.types import (
     NO_LEASE,
@@ -47,16 +47,25 @@ app = App(name="kv", help="Read and write the store over the etcd API.", version
 app.command(lease_app)
 app.command(compact)
 app.command(alarm_app)
-
 Key = Annotated[bytes, BYTES]
 End = Annotated[bytes, BYTES, Parameter(help="The end of a range, which is not included.")]
 PrevKv = Annotated[bool, Parameter(negative=(), help="Also print the previous value.")]
 Rev = Annotated[int, COUNT, Parameter(help="A revision of the store.")]
 _PAGE_KEYS = 1000
-_WATCH_AGAIN = (
+_COMPACTED_HINT = (
     "these changes are not in the history any more: read the keys with `decube kv get -o json`, "
     "then watch with --rev from the revision after the printed one"
 )
+Prefix = Annotated[bool, Parameter(negative=(), help="All keys that start with KEY.")]
+FromKey = Annotated[bool, Parameter(negative=(), help="KEY and all keys after it.")]
+Escaped = Annotated[
+    bool,
+    Parameter(
+        negative=(),
+        help=r"Read \xNN in KEY and END as a byte, and \x5c as a backslash. Messages print keys in "
+        "this form if a shell cannot pass them.",
+    ),
+]
 
 
 @app.command
@@ -134,7 +143,7 @@ def get(
         return
     if not result.kvs and not keys.end:
         raise NotFound(
-            f"there is no key {shown(key)}", hint="--prefix reads all keys that start with it"
+            f"there is no key {printable(key)}", hint="--prefix reads all keys that start with it"
         )
     print_pairs(result.kvs, output, keys_only=keys_only, revision=result.revision)
 
@@ -200,16 +209,16 @@ def watch(
         prev_kv=prev_kv,
     )
 
-    async def follow(store: Store) -> None:
+    async def print_changes(store: Store) -> None:
         async with store.watch(request) as batches:
-            print_event_head(output)
+            print_event_header(output)
             async for batch in batches:
                 print_events(batch.events, output)
 
     try:
-        asyncio.run(with_store(target, follow))
+        asyncio.run(with_store(target, print_changes))
     except Compacted as error:
-        error.details = {"hint": _WATCH_AGAIN, **error.details}
+        error.details = {"hint": _COMPACTED_HINT, **error.details}
         raise
 
 
@@ -221,7 +230,7 @@ def _execute(target: EtcdTarget, operation: Operation) -> Any:  # noqa: ANN401 -
 
 
 async def _read_all(store: Store, request: RangeRequest, limit: int) -> RangeResult:
-    """Read pages at one revision, so that neither side has a large range in one message."""
+    """Read a range in pages at one revision, so that no single message is large."""
     page = await store.range(request)
     total = page.count
     pairs: list[KeyValue] = list(page.kvs)
@@ -239,3 +248,20 @@ async def _read_all(store: Store, request: RangeRequest, limit: int) -> RangeRes
         )
         pairs += page.kvs
     return RangeResult(Revision(pinned), tuple(pairs), total, page.more)
+
+
+def key_range(
+    key: bytes, end: bytes, *, prefix: bool, from_key: bool, escaped: bool = False
+) -> KeyRange:
+    """Return the selected key range. Raises `Invalid` for conflicting options."""
+    if sum((bool(end), prefix, from_key)) > 1:
+        raise Invalid("give only one of END, --prefix and --from-key", field="key")
+    if escaped:
+        key, end = unescaped(key), unescaped(end)
+    if prefix:
+        return KeyRange.prefix(key)
+    if from_key:
+        return KeyRange(key or b"\0", b"\0")
+    if not key:
+        raise Invalid("the key is empty; `--prefix ''` selects all keys", field="key")
+    return KeyRange(key, end)

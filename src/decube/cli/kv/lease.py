@@ -5,23 +5,19 @@ from typing import Annotated, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.failures import report
+from decube.cli.arguments import ttl_seconds
 from decube.cli.kv.output import KvOutput
 from decube.cli.kv.target import EtcdTarget, lease_id, with_store
-from decube.cli.output import as_json, as_yaml, print_line, print_object
-from decube.cli.ttl import ttl_seconds
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import as_json, as_yaml, print_line, print_object
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Unavailable
 from decube.store.protocol import Store
 from decube.store.types import LeaseId, lease_text
 
-app = App(
-    name="lease",
-    help="Leases of the store, with their keys.",
-    version_flags=[],
-)
+app = App(name="lease", help="Leases of the store, with their keys.", version_flags=[])
 
-_KEEP_ALIVES_A_TTL: Final = 3
+_KEEP_ALIVES_PER_TTL: Final = 3
 _RETRY_S: Final = 1.0
 _CLOCK: Final = SystemClock()
 
@@ -52,18 +48,18 @@ def grant(
 def revoke(
     lease: str, /, *, target: EtcdTarget = EtcdTarget(), output: KvOutput = "simple"
 ) -> None:
-    """End a lease and delete its keys.
+    """Revoke a lease and delete its keys.
 
     For example:
 
         decube kv lease revoke 694d9b2f6a1c3e07
     """
-    known = lease_id(lease)
-    asyncio.run(with_store(target, lambda store: store.lease_revoke(known)))
+    id_ = lease_id(lease)
+    asyncio.run(with_store(target, lambda store: store.lease_revoke(id_)))
     if output == "simple":
-        print_line(f"lease {lease_text(known)} revoked")
+        print_line(f"lease {lease_text(id_)} revoked")
     else:
-        print_object({"lease": lease_text(known)}, output)
+        print_object({"lease": lease_text(id_)}, output)
 
 
 @app.command(name="keep-alive")
@@ -75,61 +71,57 @@ def keep_alive(
     target: EtcdTarget = EtcdTarget(),
     output: KvOutput = "simple",
 ) -> None:
-    """Renew a lease until Ctrl-C or until it ends, also after a restart of the server.
+    """Renew a lease until Ctrl-C or until it expires, also after a restart of the server.
 
     For example:
 
         decube kv lease keep-alive 694d9b2f6a1c3e07
     """
-    known = lease_id(lease)
+    id_ = lease_id(lease)
 
     async def renew(store: Store) -> None:
-        ends_s, failed = 0.0, False
+        expires_s, failed = 0.0, False
         while True:
-            asked_s = _CLOCK.monotonic_s()
+            sent_s = _CLOCK.monotonic_s()
             try:
-                ttl_s = await store.lease_keep_alive(known)
+                ttl_s = await store.lease_keep_alive(id_)
             except Unavailable as error:
-                if asked_s >= ends_s:
+                if sent_s >= expires_s:
                     raise
                 if not failed:
                     report(f"{error.message}; trying again")
                 failed = True
                 await _CLOCK.sleep(_RETRY_S)
                 continue
-            ends_s, failed = asked_s + ttl_s, False
+            expires_s, failed = sent_s + ttl_s, False
             if output == "simple":
-                print_line(f"lease {lease_text(known)} keepalived with TTL({ttl_s})")
+                print_line(f"lease {lease_text(id_)} keepalived with TTL({ttl_s})")
             else:
-                renewed = {"lease": lease_text(known), "ttl_s": ttl_s}
+                renewed = {"lease": lease_text(id_), "ttl_s": ttl_s}
                 print_line(
                     as_json(renewed) if output == "json" else f"---\n{as_yaml(renewed)[:-1]}"
                 )
             if once:
                 return
-            await _CLOCK.sleep(ttl_s / _KEEP_ALIVES_A_TTL)
+            await _CLOCK.sleep(ttl_s / _KEEP_ALIVES_PER_TTL)
 
     asyncio.run(with_store(target, renew))
 
 
 @app.command(name="list")
-def list_leases(
-    *,
-    target: EtcdTarget = EtcdTarget(),
-    output: KvOutput = "simple",
-) -> None:
+def list_leases(*, target: EtcdTarget = EtcdTarget(), output: KvOutput = "simple") -> None:
     """List the live leases.
 
     For example:
 
         decube kv lease list -o json
     """
-    found = asyncio.run(with_store(target, lambda store: store.leases()))
+    leases = asyncio.run(with_store(target, lambda store: store.leases()))
     if output == "simple":
-        for one in found:
-            print_line(lease_text(one))
+        for lease in leases:
+            print_line(lease_text(lease))
     else:
-        print_object({"leases": [lease_text(one) for one in found]}, output)
+        print_object({"leases": [lease_text(lease) for lease in leases]}, output)
 
 
 @app.command
@@ -147,17 +139,17 @@ def ttl(
 
         decube kv lease ttl 694d9b2f6a1c3e07 --keys
     """
-    known: LeaseId = lease_id(lease)
-    found = asyncio.run(with_store(target, lambda store: store.lease_status(known, with_keys=keys)))
-    attached = [key.decode(errors="backslashreplace") for key in found.keys]
+    id_: LeaseId = lease_id(lease)
+    info = asyncio.run(with_store(target, lambda store: store.lease_status(id_, with_keys=keys)))
+    attached = [key.decode(errors="backslashreplace") for key in info.keys]
     if output == "simple":
-        text = f"lease {lease_text(known)} granted with TTL({found.granted_ttl_s}s)"
-        text += f", remaining({found.remaining_ttl_s}s)"
+        text = f"lease {lease_text(id_)} granted with TTL({info.granted_ttl_s}s)"
+        text += f", remaining({info.remaining_ttl_s}s)"
         print_line(text + (f", attached keys({' '.join(attached)})" if keys else ""))
         return
     status = {
-        "lease": lease_text(known),
-        "granted_ttl_s": found.granted_ttl_s,
-        "remaining_ttl_s": found.remaining_ttl_s,
+        "lease": lease_text(id_),
+        "granted_ttl_s": info.granted_ttl_s,
+        "remaining_ttl_s": info.remaining_ttl_s,
     }
     print_object({**status, "keys": attached} if keys else status, output)

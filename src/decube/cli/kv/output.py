@@ -4,25 +4,18 @@ import base64
 from collections.abc import Sequence
 from typing import Annotated, Any, Literal
 
-from cyclopts import Parameter
-
-from decube.cli.arguments import shown
-from decube.cli.output import as_json, print_line, print_object, write_bytes
-from decube.cli.table import print_table
+from decube.cli.arguments import printable
+from decube.cli.options import OUTPUT
+from decube.cli.terminal.output import as_json, print_line, print_object, write_bytes
+from decube.cli.terminal.table import print_table
 from decube.store.types import Event, KeyValue, Revision, lease_text
 
-KvOutput = Annotated[
-    Literal["simple", "json", "yaml"],
-    Parameter(name=["--output", "-o"], help="The output format."),
-]
-PrintKvOutput = Annotated[
-    Literal["simple", "table", "json", "yaml", "name"],
-    Parameter(name=["--output", "-o"], help="The output format."),
-]
+KvOutput = Annotated[Literal["simple", "json", "yaml"], OUTPUT]
+PrintKvOutput = Annotated[Literal["simple", "table", "json", "yaml", "name"], OUTPUT]
 
 
 def as_object(kv: KeyValue) -> dict[str, Any]:
-    """Return a key and its value for JSON."""
+    """Return a key-value pair as a JSON object."""
     fields: dict[str, Any] = {**_text("key", kv.key), **_text("value", kv.value)}
     fields["create_revision"] = kv.create_revision
     fields["mod_revision"] = kv.mod_revision
@@ -54,27 +47,27 @@ def print_pairs(
     else:
         for kv in kvs:
             if keys_only or output == "name":
-                print_line(shown(kv.key))
+                print_line(printable(kv.key))
             else:
                 write_bytes(kv.key + b"\n" + kv.value + b"\n")
 
 
-def print_event_head(output: str) -> None:
-    """Print the head of the table of changes."""
+def print_event_header(output: str) -> None:
+    """Print the header of the table of watch events."""
     if output == "table":
         print_line(_aligned("EVENT", "REVISION", "KEY"))
 
 
 def print_events(events: Sequence[Event], output: str) -> None:
-    """Print changes, each at once."""
+    """Print and flush watch events."""
     for event in events:
         verb = "DELETE" if event.deleted else "PUT"
         if output in ("json", "yaml"):
             print_line(as_json(_event(verb, event)))
         elif output == "table":
-            print_line(_aligned(verb, str(event.kv.mod_revision), shown(event.kv.key)))
+            print_line(_aligned(verb, str(event.kv.mod_revision), printable(event.kv.key)))
         elif output == "name":
-            print_line(shown(event.kv.key))
+            print_line(printable(event.kv.key))
         else:
             previous = [event.previous.key, event.previous.value] if event.previous else []
             lines = [verb.encode(), *previous, event.kv.key]
@@ -100,7 +93,7 @@ def _event(verb: str, event: Event) -> dict[str, Any]:
 def _row(kv: KeyValue) -> tuple[str, ...]:
     lease = lease_text(kv.lease) if kv.lease else ""
     numbers = (str(kv.version), str(kv.create_revision), str(kv.mod_revision))
-    return (shown(kv.key), shown(kv.value), *numbers, lease)
+    return (printable(kv.key), printable(kv.value), *numbers, lease)
 
 
 def _text(name: str, content: bytes) -> dict[str, str]:

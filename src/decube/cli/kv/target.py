@@ -1,4 +1,4 @@
-"""The etcd endpoints of `decube kv`, and their store."""
+"""Connects `decube kv` to etcd endpoints."""
 
 from __future__ import annotations
 
@@ -27,13 +27,13 @@ Result = TypeVar("Result")
 
 _LEASE_DIGITS: Final = re.compile(r"[0-9a-fA-F]{1,16}", re.ASCII)
 _PROBE_S_MAX: Final = 2.0
-_OVER_TLS: Final = "with TLS, write https://HOST:PORT and give the CA with --cacert"
+_TLS_HINT: Final = "with TLS, write https://HOST:PORT and give the CA with --cacert"
 
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class EtcdTarget(Credentials):
-    """The given endpoints, or those of the server at `address`."""
+    """The etcd endpoints: `--endpoints`, or the ones that the server at `address` reports."""
 
     endpoints: Annotated[
         str,
@@ -55,7 +55,7 @@ class EtcdTarget(Credentials):
             client = RestClient(self.address, self.timeout.seconds, self)
             info = with_token(client, self.token_file).call("GET", "/node/info")
         except Unavailable as error:
-            # The hint of the error knows the cause; this one is a guess.
+            # The error's own hint is more specific than this guess.
             guess = "is the server running? --address selects it, or --endpoints the endpoints"
             raise Unavailable(
                 f"cannot ask {self.address} for its etcd endpoints: {error.message}",
@@ -73,16 +73,16 @@ class EtcdTarget(Credentials):
 
 async def with_store(
     target: EtcdTarget,
-    act: Callable[[RemoteStore], Awaitable[Result]],
+    work: Callable[[RemoteStore], Awaitable[Result]],
     *,
     chosen_by: str = "--endpoints or DECUBE_ENDPOINTS",
     patient: bool = False,
 ) -> Result:
-    """Connect to the store, and pass it to `act`. Messages name the option `chosen_by`.
+    """Connect to the store and run `work` on it. Error hints name the option `chosen_by`.
 
-    With `patient`, endpoints that cannot be reached are tried again until the timeout.
+    With `patient`, unreachable endpoints are retried until the timeout.
     """
-    from decube.cli.etcd_owner import as_owner
+    from decube.cli.kv.owner import as_owner
     from decube.store.remote import RemoteOptions, RemoteStore
     from decube.store.remote import TlsOptions as StoreTls
     from decube.store.remote.errors import NO_LEADER
@@ -101,13 +101,13 @@ async def with_store(
     )
     store = RemoteStore(await asyncio.to_thread(as_owner, options))
     try:
-        return await act(store)
+        return await work(store)
     except Unavailable as error:
         if error.details.get("reason") == NO_LEADER:
             raise _no_primary(endpoints, chosen_by) from error
-        hint = f"is this an etcd endpoint? {chosen_by} selects another; {_OVER_TLS}"
+        hint = f"is this an etcd endpoint? {chosen_by} selects another; {_TLS_HINT}"
         if error.details.get("reason") == NOT_SENT:
-            await asyncio.to_thread(_explain, endpoints[0], target, hint)
+            await asyncio.to_thread(_diagnose_connection, endpoints[0], target, hint)
         if error.details.get("reason") not in HINTS_BY_REASON:
             error.details = {"hint": hint, **error.details}
         raise
@@ -122,28 +122,28 @@ def _no_primary(endpoints: Sequence[str], chosen_by: str) -> Unavailable:
     )
 
 
-def _explain(endpoint: str, target: EtcdTarget, hint: str) -> None:
+def _diagnose_connection(endpoint: str, target: EtcdTarget, hint: str) -> None:
     """Raise `Unavailable` with the cause of a failed connection, which gRPC does not report."""
     from decube.store.remote.options import Endpoint
 
-    known = Endpoint.parse(endpoint)
-    host, _, port = known.target.rpartition(":")
+    parsed = Endpoint.parse(endpoint)
+    host, _, port = parsed.target.rpartition(":")
     address = (host.strip("[]"), int(port))
     wait_s = min(target.timeout.seconds, _PROBE_S_MAX)
     try:
         with socket.create_connection(address, wait_s) as plain:
-            if known.tls or target.is_given:
+            if parsed.tls or target.is_given:
                 context = target.context()
                 context.set_alpn_protocols(["h2"])
                 with context.wrap_socket(plain, server_hostname=address[0]) as connection:
                     connection.recv(1)  # in TLS 1.3 the server refuses a client after the handshake
     except ssl.SSLError as error:
-        raise handshake_error(known.target, error) from error
+        raise handshake_error(parsed.target, error) from error
     except TimeoutError:
         return
     except OSError as error:
         reason = system_reason(error)
-        raise Unavailable(f"cannot reach {known.target}: {reason}", hint=hint) from error
+        raise Unavailable(f"cannot reach {parsed.target}: {reason}", hint=hint) from error
 
 
 def lease_id(text: str) -> LeaseId:

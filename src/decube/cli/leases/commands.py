@@ -1,17 +1,19 @@
-"""`decube leases`: leases over the REST API."""
+"""`decube leases`: named leases over the REST API, and commands that run under one."""
 
-from typing import Annotated
+from typing import Annotated, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.leases.output import LEASE
-from decube.cli.leases.run import run
-from decube.cli.options import Metadata, Node, Output, metadata_of
-from decube.cli.paging import read_list
-from decube.cli.ttl import lease_ttl_seconds
+from decube.cli.arguments import lease_ttl_seconds
+from decube.cli.options import Metadata, Output, Server, Timeout, metadata_of
+from decube.cli.resources import Object, RestResource, read_list
+from decube.cli.terminal.table import Columns
 from decube.client.routes import LEASES
+from decube.kit.durations import Duration
+from decube.kit.errors import Invalid
 
 app = App(name="leases", help="Hold a name for a limited time.", version_flags=[])
+GRACE_DEFAULT = Duration.of_seconds(10)
 
 
 @app.command
@@ -24,12 +26,12 @@ def create(
     ] = "",
     ttl: Annotated[str, Parameter(help="Seconds, or a duration like 5m.")] = "30s",
     metadata: Metadata = (),
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Grant a lease to a holder. Exit code 4 while another holder has the name.
 
-    The lease ends if it is not renewed within its TTL. If the holder already has
+    The lease expires if it is not renewed within its TTL. If the holder already has
     the name, its lease is renewed and returned.
 
     For example:
@@ -43,7 +45,7 @@ def create(
         "ttl_seconds": lease_ttl_seconds(ttl),
         "metadata": metadata_of(metadata),
     }
-    created = node.client().call("POST", LEASES, body=body)["lease"]
+    created = server.client().call("POST", LEASES, body=body)["lease"]
     LEASE.print_done(created, "created", output)
 
 
@@ -53,7 +55,7 @@ def list_leases(
     holder: Annotated[str, Parameter(help="Only leases of this holder.")] = "",
     name: Annotated[str, Parameter(help="Only the lease with this name.")] = "",
     limit: Annotated[int, Parameter(help="The maximum number of leases; 0 lists all.")] = 0,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """List the live leases.
@@ -64,19 +66,19 @@ def list_leases(
         decube leases list --name leader -o json
     """
     query = {key: value for key, value in (("holder", holder), ("name", name)) if value}
-    LEASE.print_listing(read_list(node.client(), LEASES, query, limit), output)
+    LEASE.print_listing(read_list(server.client(), LEASES, query, limit), output)
 
 
 @app.command
-def get(lease: str, /, *, node: Node = Node(), output: Output = "table") -> None:
-    """Show one lease, by its id or name. Exit code 3 if it does not exist or has ended.
+def get(lease: str, /, *, server: Server = Server(), output: Output = "table") -> None:
+    """Show one lease, by its id or name. Exit code 3 if it does not exist or has expired.
 
     For example:
 
         decube leases get lease-694d9b2f6a1c3e07 -o yaml
         decube leases get leader
     """
-    client = node.client()
+    client = server.client()
     path = LEASE.path(LEASE.find_id(client, lease))
     LEASE.print_one(client.call("GET", path)["lease"], output)
 
@@ -87,10 +89,10 @@ def renew(
     /,
     *,
     ttl: Annotated[str, Parameter(help="A new TTL; by default the present one.")] = "",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """Renew a lease for its whole TTL, by its id or name. Exit code 3 if it has ended.
+    """Renew a lease for its whole TTL, by its id or name. Exit code 3 if it has expired.
 
     For example:
 
@@ -98,10 +100,10 @@ def renew(
         decube leases renew leader --ttl 10m
     """
     body = {"ttl_seconds": lease_ttl_seconds(ttl)} if ttl else {}
-    client = node.client()
+    client = server.client()
     path = LEASE.path(LEASE.find_id(client, lease))
-    answer = client.call("POST", f"{path}/renew", body=body)
-    LEASE.print_done(answer["lease"], "renewed", output)
+    response = client.call("POST", f"{path}/renew", body=body)
+    LEASE.print_done(response["lease"], "renewed", output)
 
 
 @app.command
@@ -110,24 +112,108 @@ def delete(
     ignore_not_found: Annotated[
         bool, Parameter(negative=(), help="Succeed also if a lease does not exist.")
     ] = False,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """End leases, by id or name. Exit code 3 if one does not exist.
+    """Delete leases, by id or name. Exit code 3 if one does not exist.
 
     For example:
 
         decube leases delete lease-694d9b2f6a1c3e07 --ignore-not-found
         decube leases delete leader
     """
-    client = node.client()
+    client = server.client()
     ids, missing = LEASE.find_ids(client, leases)
 
-    def end(lease: str) -> bool:
+    def delete_one(lease: str) -> bool:
         return bool(client.call("DELETE", LEASE.path(lease))["deleted"])
 
     # The server can also delete the key of a lease that it cannot read, and so does not list.
-    LEASE.delete_each([*ids, *missing], end, ignore_not_found=ignore_not_found, output=output)
+    LEASE.delete_each(
+        [*ids, *missing], delete_one, ignore_not_found=ignore_not_found, output=output
+    )
 
 
-app.command(run)
+@app.command
+def run(
+    *command: Annotated[str, Parameter(allow_leading_hyphen=True, validator=())],
+    name: Annotated[str, Parameter(help="The name that only one holder has at a time.")],
+    ttl: Annotated[str, Parameter(help="The TTL of the lease after its last renewal.")] = "30s",
+    holder: Annotated[
+        str,
+        Parameter(help="The shown holder, to which the process is added; by default the host."),
+    ] = "",
+    wait: Annotated[bool, Parameter(help="Wait while another holder has the name.")] = True,
+    wait_timeout: Annotated[
+        Timeout | None, Parameter(help="The maximum time to wait; by default there is none.")
+    ] = None,
+    grace: Annotated[
+        Timeout, Parameter(help="The time between SIGTERM and SIGKILL, at most a sixth of the TTL.")
+    ] = GRACE_DEFAULT,
+    server: Server = Server(),
+) -> int:
+    """Run a command while holding a lease, so that it runs only once at a time.
+
+    The command has DECUBE_LEASE_ID and DECUBE_FENCING_TOKEN in its environment.
+    The lease is renewed after a third of its TTL, and released when the command
+    exits. SIGTERM, SIGINT, SIGHUP and SIGQUIT are forwarded to it. If the lease
+    is lost, or cannot be renewed for two thirds of its TTL, the command and its
+    children are stopped with SIGTERM, then SIGKILL, before the lease expires.
+
+    The exit code is that of the command, or 128 plus the number of the signal that
+    ended it. It is 124 if the lease was lost, 4 if another holder kept the name,
+    126 if the command cannot be run, and 127 if it does not exist.
+
+    For example:
+
+        decube leases run --name nightly --no-wait -- ./backup.sh --full
+        decube leases run --name leader --ttl 15s -- python worker.py
+    """
+    if not command:
+        raise Invalid("give the command to run, after --", field="command")
+    if wait_timeout is not None and not wait:
+        raise Invalid("give either --wait-timeout or --no-wait", field="wait_timeout")
+    # Other commands start faster without this import.
+    from decube.cli.leases.supervisor import LeasedCommand, supervise
+
+    wait_s = None if wait_timeout is None else wait_timeout.seconds
+    return supervise(
+        server,
+        LeasedCommand(
+            command=command,
+            name=name,
+            holder=holder,
+            ttl_s=lease_ttl_seconds(ttl),
+            grace_s=grace.seconds,
+            wait_s=wait_s if wait else 0.0,
+        ),
+    )
+
+
+def _row(lease: Object) -> tuple[str, ...]:
+    metadata = ",".join(f"{key}={value}" for key, value in sorted(lease["metadata"].items()))
+    return (
+        lease["id"],
+        lease["name"] or "-",
+        lease["holder"],
+        Duration.of_seconds(lease["ttl_seconds"]).short,
+        lease["expires_at"],
+        str(lease["fencing_token"]),
+        metadata or "-",
+    )
+
+
+LEASE: Final = RestResource(
+    name="lease",
+    route=LEASES,
+    identity="id",
+    form="lease-...",
+    columns=Columns(
+        ("ID", "NAME", "HOLDER", "TTL", "EXPIRES", "TOKEN", "METADATA"),
+        required=3,
+        free_text="METADATA",
+    ),
+    row=_row,
+    key_prefix="/decube/leases/",
+    id_pattern="lease-[0-9a-f]{16}",
+)

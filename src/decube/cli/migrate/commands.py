@@ -1,4 +1,4 @@
-"""`decube migrate`."""
+"""`decube migrate`: runs a migration until it finishes or a signal arrives."""
 
 from __future__ import annotations
 
@@ -11,12 +11,17 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.confirmation import Yes
-from decube.cli.failures import INTERRUPTED, report
-from decube.cli.migrate.extent import Extent
-from decube.cli.migrate.output import Printed
-from decube.cli.migrate.sides import From, To, check_reachable, read_passwords
+from decube.cli.migrate.options import (
+    MigrationScope,
+    SourceOptions,
+    TargetOptions,
+    check_reachable,
+    read_passwords,
+)
+from decube.cli.migrate.output import MigrationPrinter
 from decube.cli.options import OUTPUT
+from decube.cli.terminal.errors import INTERRUPTED, report
+from decube.cli.terminal.inputs import Yes
 from decube.kit.errors import Invalid, Unavailable
 
 if TYPE_CHECKING:
@@ -31,9 +36,9 @@ _SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 @app.default
 def migrate(
     *,
-    source: From,
-    target: To,
-    extent: Extent = Extent(),
+    source: SourceOptions,
+    target: TargetOptions,
+    scope: MigrationScope = MigrationScope(),
     dry_run: Annotated[
         bool, Parameter(negative=(), help="Check both sides, change nothing.")
     ] = False,
@@ -58,46 +63,46 @@ def migrate(
         decube migrate --from http://a:2379 --to http://b:2379 --copy-only
         decube migrate --from http://a:2379 --to http://b:2379 --yes -o json
     """
-    asks = not (yes or extent.copy_only or dry_run)
+    asks = not (yes or scope.copy_only or dry_run)
     if asks and (sys.stdin is None or not sys.stdin.isatty()):
         raise Invalid(
             "--yes is required to switch without a terminal", field="yes", hint="or --copy-only"
         )
-    known = read_passwords(extent.passwords)
-    options = extent.options(known)
-    printed = Printed(
+    passwords = read_passwords(scope.passwords)
+    options = scope.options(passwords)
+    printer = MigrationPrinter(
         is_json=output == "json",
         asks=asks,
         source_url=source.from_url,
         target_url=target.to_url,
         source_state=f". {source.from_url} is read-only" if options.makes_read_only else "",
-        next_step="" if extent.prefix else f". Move all clients and stop {source.from_url} soon",
+        next_step="" if scope.prefix else f". Move all clients and stop {source.from_url} soon",
     )
     # The target has no authentication before the switch, although its user is known.
     logging.getLogger("decube.store").setLevel(logging.ERROR)
-    stores = (source.options(), target.options(known))
+    stores = (source.options(), target.options(passwords))
     try:
-        return asyncio.run(_until_signal(stores, options, printed, dry_run=dry_run))
+        return asyncio.run(_until_signal(stores, options, printer, dry_run=dry_run))
     finally:
-        printed.close()
+        printer.close()
 
 
 async def _until_signal(
     stores: tuple[RemoteOptions, RemoteOptions],
     options: Options,
-    printed: Printed,
+    printer: MigrationPrinter,
     *,
     dry_run: bool,
 ) -> int:
-    """Migrate until a signal, which undoes a switch that has begun."""
-    work = asyncio.create_task(_migrate(stores, options, printed, dry_run=dry_run), name="migrate")
-    for number in _SIGNALS:
-        asyncio.get_running_loop().add_signal_handler(number, work.cancel)
+    """Run the migration. A signal cancels it, which rolls back a switch in progress."""
+    work = asyncio.create_task(_migrate(stores, options, printer, dry_run=dry_run), name="migrate")
+    for signum in _SIGNALS:
+        asyncio.get_running_loop().add_signal_handler(signum, work.cancel)
     with suppress(asyncio.CancelledError):
         await work
         return 0
-    printed.close()
-    state = "the switch is done" if printed.has_switched else "clients continue to use the source"
+    printer.close()
+    state = "the switch is done" if printer.has_switched else "clients continue to use the source"
     report(f"interrupted: {state}", "start the same command again to continue")
     return INTERRUPTED
 
@@ -105,11 +110,11 @@ async def _until_signal(
 async def _migrate(
     stores: tuple[RemoteOptions, RemoteOptions],
     options: Options,
-    printed: Printed,
+    printer: MigrationPrinter,
     *,
     dry_run: bool,
 ) -> None:
-    from decube.cli.etcd_owner import as_owner
+    from decube.cli.kv.owner import as_owner
     from decube.migration.migration import Migration
     from decube.store.remote import RemoteStore
 
@@ -117,7 +122,7 @@ async def _migrate(
     await check_reachable(stores[1], "to")
     source, target = [RemoteStore(await asyncio.to_thread(as_owner, side)) for side in stores]
     try:
-        migration = Migration(source, target, options, printed)
+        migration = Migration(source, target, options, printer)
         await (migration.check() if dry_run else migration.run())
     except Unavailable as error:
         error.details = {"hint": "start the same command again to continue", **error.details}

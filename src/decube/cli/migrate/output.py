@@ -1,4 +1,4 @@
-"""What `decube migrate` prints, and how the operator answers."""
+"""Prints the progress of `decube migrate`, and asks before the switch."""
 
 from __future__ import annotations
 
@@ -8,11 +8,11 @@ import termios
 from contextlib import ExitStack
 from typing import Any, Final
 
-from decube.cli.output import as_json, print_line
-from decube.cli.progress import Report, progress_bar
+from decube.cli.terminal.output import as_json, print_line
+from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.kit.errors import Invalid
 
-_TEXTS: Final = {
+_STAGE_MESSAGES: Final = {
     "checked": "{source_url} ({source_program}) has {keys:,} keys at revision"
     " {source_revision:,}, and {target_url} ({target_program}) {state}",
     "copied": "{keys:,} keys; changes are followed",
@@ -21,12 +21,12 @@ _TEXTS: Final = {
     "switched": "clients can use {target_url} now{duration}{source_state}",
     "finished": "{compared}{next_step}",
 }
-# An etcd rises by 10,000 revisions for each second of processor time.
-_BELOW_MAX: Final = 300_000
+# An etcd gains 10,000 revisions per second of CPU time.
+_REVISION_GAP_MAX: Final = 300_000
 _PROMPT: Final = "Press Enter to switch, or Ctrl-C to stop: the next start continues. "
 
 
-class Printed:
+class MigrationPrinter:
     """Prints a line for each stage, and draws the progress between them."""
 
     def __init__(self, *, is_json: bool, asks: bool, **names: str) -> None:
@@ -36,20 +36,20 @@ class Printed:
         self._names = names
         self._activity = ""
         self._bar = ExitStack()
-        self._draw: Report = lambda _done, _total: None
+        self._draw: ProgressCallback = lambda _done, _total: None
 
-    def reached(self, stage: str, **facts: object) -> None:
-        """Print a stage."""
+    def reached(self, stage: str, **details: object) -> None:
+        """Print that a stage was reached."""
         self.close()
         self.has_switched = self.has_switched or stage == "switched"
         if self._is_json:
-            print_line(as_json({"stage": stage, **facts}))
+            print_line(as_json({"stage": stage, **details}))
             return
-        text = _TEXTS[stage].format(**self._names, **facts, **_words_about(facts))
+        text = _STAGE_MESSAGES[stage].format(**self._names, **details, **_message_fields(details))
         print_line(f"{stage:<9} {text}")
 
     def progressed(self, activity: str, done: int, total: int | None) -> None:
-        """Draw progress."""
+        """Update the progress bar."""
         if activity != self._activity:
             self.close()
             self._activity = activity
@@ -75,22 +75,22 @@ class Printed:
             raise Invalid("not confirmed: clients continue to use the source", field="yes")
 
     def close(self) -> None:
-        """Remove the progress."""
+        """Remove the progress bar."""
         self._bar.close()
         self._activity = ""
 
 
-def _words_about(facts: dict[str, Any]) -> dict[str, str]:
-    """Return the parts of texts that depend on facts."""
-    state = "has a part of them" if facts.get("continues") else "is ready"
-    if facts.get("below", 0) > _BELOW_MAX:
-        state += f", but its revision has to rise by {facts['below']:,}, which takes minutes"
+def _message_fields(details: dict[str, Any]) -> dict[str, str]:
+    """Return the variable phrases of the stage messages."""
+    state = "has a part of them" if details.get("continues") else "is ready"
+    if details.get("below", 0) > _REVISION_GAP_MAX:
+        state += f", but its revision has to rise by {details['below']:,}, which takes minutes"
     compared = "a store was compacted before all keys were compared again"
-    if facts.get("keys") is not None:
-        compared = f"{facts['keys']:,} keys were equal at the switch"
-    if facts.get("left_out"):
-        compared += f"; {facts['left_out']} keys of jobs were left out"
-    if facts.get("ignored_deletes"):
-        compared += f"; {facts['ignored_deletes']:,} later deletes there were not repeated"
-    duration = f"; the switch took {facts['seconds']} s" if facts.get("seconds") else ""
+    if details.get("keys") is not None:
+        compared = f"{details['keys']:,} keys were equal at the switch"
+    if details.get("left_out"):
+        compared += f"; {details['left_out']} keys of jobs were left out"
+    if details.get("ignored_deletes"):
+        compared += f"; {details['ignored_deletes']:,} later deletes there were not repeated"
+    duration = f"; the switch took {details['seconds']} s" if details.get("seconds") else ""
     return {"state": state, "compared": compared, "duration": duration}

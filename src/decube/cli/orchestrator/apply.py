@@ -1,34 +1,38 @@
-"""`decube apply`: makes objects match files, with server-side apply."""
+"""`decube apply` and `decube diff`: server-side apply of manifests, and its dry run."""
 
-from typing import TYPE_CHECKING, Annotated, Any, Final
+import difflib
+import sys
+from typing import TYPE_CHECKING, Annotated, Any, Final, cast
 from urllib.parse import urlencode
 
 from cyclopts import App, Parameter
 
-from decube.cli.failures import report_error
 from decube.cli.options import Output
-from decube.cli.orchestrator.cluster import Cluster, Session
 from decube.cli.orchestrator.manifests import (
     Files,
     Manifest,
     Recursive,
     read_objects,
-    with_kinds,
+    resolve_manifests,
 )
-from decube.cli.output import print_line, print_object
+from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.terminal.errors import report_error
+from decube.cli.terminal.output import as_yaml, print_line, print_object
 from decube.kit.errors import Conflict, DecubeError, NotFound
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.client import KubernetesClient
-
+    from decube.client.kubernetes.resource import Object
 
 app = App(name="apply", version_flags=[])
-_APPLY: Final = "application/apply-patch+yaml"
-LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
-MANAGER: Final = "decube"
+_APPLY_PATCH: Final = "application/apply-patch+yaml"
+FIELD_MANAGER: Final = "decube"
 DryRun = Annotated[
     bool, Parameter(negative=(), help="The server checks everything, and changes nothing.")
 ]
+diff_app = App(name="diff", version_flags=[])
+DIFFERENT: Final = 1
+_COLORS: Final = {"+": "\x1b[32m", "-": "\x1b[31m", "@": "\x1b[36m"}
 
 
 @app.default
@@ -58,22 +62,20 @@ def apply(
 
     async def work(session: Session) -> int:
         kinds = await session.kinds()
-        manifests = with_kinds(kinds, objects, cluster.namespace, session.namespace)
+        manifests = resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
         codes, applied = [], []
         for manifest in manifests:
             try:
-                found = await read_or_none(session.api, manifest.path)
-                item = await apply_one(
-                    session.api, manifest, force=force_conflicts, dry_run=dry_run
-                )
+                current = await get_or_none(session.api, manifest.path)
+                obj = await apply_one(session.api, manifest, force=force_conflicts, dry_run=dry_run)
             except DecubeError as error:
-                codes.append(report_error(explained(error, manifest)))
+                codes.append(report_error(with_source(error, manifest)))
                 continue
-            result = _result(found, item, dry_run=dry_run)
-            applied.append({"result": result, "object": item})
+            result = _outcome(current, obj, dry_run=dry_run)
+            applied.append({"result": result, "object": obj})
             if output in ("table", "name"):
-                more = "" if output == "name" else f" {result}" + " (dry run)" * dry_run
-                print_line(manifest.reference + more)
+                suffix = "" if output == "name" else f" {result}" + " (dry run)" * dry_run
+                print_line(manifest.reference + suffix)
         if output in ("json", "yaml"):
             print_object({"applied": applied, "count": len(applied)}, output)
         return codes[0] if codes else 0
@@ -81,52 +83,114 @@ def apply(
     return cluster.run(work)
 
 
-async def read_or_none(api: "KubernetesClient", path: str) -> dict[str, Any] | None:
+@diff_app.default
+def diff(
+    *,
+    file: Files = (),
+    recursive: Recursive = False,
+    cluster: Cluster = Cluster(),
+    output: Output = "table",
+) -> int:
+    """Show what `decube apply` would change. Exit code 1 if there are differences.
+
+    For example:
+
+        decube diff -f manifests/
+    """
+    objects = read_objects(file, recursive=recursive)
+
+    async def work(session: Session) -> int:
+        kinds = await session.kinds()
+        changed = []
+        for manifest in resolve_manifests(kinds, objects, cluster.namespace, session.namespace):
+            try:
+                current = await get_or_none(session.api, manifest.path)
+                applied = await apply_one(session.api, manifest, force=True, dry_run=True)
+            except DecubeError as error:
+                raise with_source(error, manifest) from error
+            lines = _unified_diff(current, applied, manifest.reference)
+            if not lines:
+                continue
+            changed.append({"object": manifest.reference, "diff": "\n".join(lines)})
+            if output == "name":
+                print_line(manifest.reference)
+            elif output == "table":
+                for line in lines:
+                    print_line(_colored(line))
+        if output in ("json", "yaml"):
+            print_object({"changed": changed, "count": len(changed)}, output)
+        return DIFFERENT if changed else 0
+
+    return cluster.run(work)
+
+
+async def get_or_none(api: "KubernetesClient", path: str) -> "Object | None":
     """Return an object, None if it does not exist."""
     try:
-        found: dict[str, Any] = await api.call("GET", path)
+        return cast("Object", await api.call("GET", path))
     except NotFound:
         return None
-    return found
 
 
 async def apply_one(
     api: "KubernetesClient", manifest: Manifest, *, force: bool, dry_run: bool
-) -> dict[str, Any]:
-    """Apply one object, and return the result."""
-    query = {"fieldManager": MANAGER, "fieldValidation": "Strict", "force": str(force).lower()}
+) -> "Object":
+    """Apply one manifest with server-side apply, and return the resulting object."""
+    query = {
+        "fieldManager": FIELD_MANAGER,
+        "fieldValidation": "Strict",
+        "force": str(force).lower(),
+    }
     if dry_run:
         query["dryRun"] = "All"
     path = f"{manifest.path}?{urlencode(query)}"
-    found: dict[str, Any] = await api.call("PATCH", path, manifest.item, media_type=_APPLY)
-    return found
+    return cast("Object", await api.call("PATCH", path, manifest.obj, media_type=_APPLY_PATCH))
 
 
-def _result(before: dict[str, Any] | None, after: dict[str, Any], *, dry_run: bool) -> str:
-    if before is None:
+def _outcome(old: dict[str, Any] | None, new: dict[str, Any], *, dry_run: bool) -> str:
+    if old is None:
         return "created"
     if dry_run:
-        return "unchanged" if content_of(before) == content_of(after) else "configured"
-    versions = [one["metadata"]["resourceVersion"] for one in (before, after)]
-    return "unchanged" if versions[0] == versions[1] else "configured"
+        return (
+            "unchanged"
+            if without_server_metadata(old) == without_server_metadata(new)
+            else "configured"
+        )
+    is_same = old["metadata"]["resourceVersion"] == new["metadata"]["resourceVersion"]
+    return "unchanged" if is_same else "configured"
 
 
-def content_of(item: dict[str, Any]) -> dict[str, Any]:
-    """Return an object without what only the server sets."""
-    own = ("managedFields", "resourceVersion", "generation", "uid", "creationTimestamp")
-    metadata = {name: value for name, value in item["metadata"].items() if name not in own}
-    notes = {**metadata.pop("annotations", {})}
-    notes.pop(LAST_APPLIED, None)
-    if notes:
-        metadata["annotations"] = notes
-    return {**item, "metadata": metadata}
+def without_server_metadata(obj: dict[str, Any]) -> dict[str, Any]:
+    """Return an object without the metadata that the server sets."""
+    from decube.parts.orchestrator.model.metadata import LAST_APPLIED_ANNOTATION
+
+    server_set = ("managedFields", "resourceVersion", "generation", "uid", "creationTimestamp")
+    metadata = {name: value for name, value in obj["metadata"].items() if name not in server_set}
+    annotations = {**metadata.pop("annotations", {})}
+    annotations.pop(LAST_APPLIED_ANNOTATION, None)
+    if annotations:
+        metadata["annotations"] = annotations
+    return {**obj, "metadata": metadata}
 
 
-def explained(error: DecubeError, manifest: Manifest) -> DecubeError:
-    """Add the place of the object, and the next step."""
+def with_source(error: DecubeError, manifest: Manifest) -> DecubeError:
+    """Prefix an error with the manifest's file and name, and add a hint."""
     if isinstance(error, Conflict) and "conflict" in error.message:
         error.details = {"hint": "--force-conflicts changes these fields anyway"}
     if isinstance(error, NotFound) and "namespaces" in error.message:
         error.details = {"hint": "create the namespace first, or apply a file that has it"}
     error.message = f"{manifest.source}: {manifest.reference}: {error.message}"
     return error
+
+
+def _unified_diff(current: dict[str, Any] | None, applied: dict[str, Any], name: str) -> list[str]:
+    old, new = (
+        as_yaml(without_server_metadata(obj)).splitlines() if obj else []
+        for obj in (current, applied)
+    )
+    return list(difflib.unified_diff(old, new, f"{name} (now)", f"{name} (file)", lineterm=""))
+
+
+def _colored(line: str) -> str:
+    color = _COLORS.get(line[:1]) if sys.stdout.isatty() else None
+    return f"{color}{line}\x1b[0m" if color else line

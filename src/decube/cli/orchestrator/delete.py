@@ -1,38 +1,30 @@
 """`decube delete`: deletes objects, and waits until they are gone."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
+from typing import TYPE_CHECKING, Annotated, Any, Final, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.confirmation import Yes, confirm
-from decube.cli.failures import report, report_error
 from decube.cli.options import Output
-from decube.cli.orchestrator.cluster import Selector, Session, WaitingCluster
-from decube.cli.orchestrator.manifests import Files, Recursive, read_objects, with_kinds
-from decube.cli.orchestrator.targets import Target, Targets, parse_targets
-from decube.cli.orchestrator.waiting import Awaited, each_met
-from decube.cli.output import print_line, print_object
+from decube.cli.orchestrator.manifests import Files, Recursive, read_objects, resolve_manifests
+from decube.cli.orchestrator.options import (
+    Selector,
+    Session,
+    Targets,
+    WaitingCluster,
+    parse_targets,
+)
+from decube.cli.orchestrator.wait import Awaited, ObjectRef, is_gone, wait_for_each
+from decube.cli.terminal.errors import report, report_error
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import DecubeError, Invalid, NotFound
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.discovery import ApiResource
+    pass
 
 app = App(name="delete", version_flags=[])
-_LIMIT_S: Final = 600.0
-
-
-class Doomed(NamedTuple):
-    """An object to delete."""
-
-    kind: "ApiResource"
-    namespace: str
-    name: str
-
-    @property
-    def reference(self) -> str:
-        """The object as people type it."""
-        return self.kind.reference(self.name)
+_TIMEOUT_S: Final = 600.0
 
 
 @app.default
@@ -45,7 +37,8 @@ def delete(
         bool, Parameter(name="--all", negative=(), help="All objects of the type.")
     ] = False,
     grace_period: Annotated[
-        int | None, Parameter(help="Seconds that pods get to end; by default, what they ask for.")
+        int | None,
+        Parameter(help="Seconds for pods to terminate; by default, their own grace period."),
     ] = None,
     cascade: Annotated[
         Literal["background", "foreground", "orphan"],
@@ -68,7 +61,7 @@ def delete(
         decube delete -f manifests/
         decube delete pods -l app=web --yes
     """
-    _check(resources, is_many=bool(selector) or every, has_files=bool(file))
+    _validate_arguments(resources, is_many=bool(selector) or every, has_files=bool(file))
     objects = read_objects(file, recursive=recursive) if file else []
     if selector or every:
         which = f" with the labels {selector}" if selector else ""
@@ -79,65 +72,55 @@ def delete(
 
     async def work(session: Session) -> int:
         kinds = await session.kinds()
-        doomed = [
-            Doomed(one.kind, one.namespace, one.name)
-            for one in with_kinds(kinds, objects, cluster.namespace, session.namespace)
+        refs = [
+            ObjectRef(manifest.kind, manifest.namespace, manifest.name)
+            for manifest in resolve_manifests(kinds, objects, cluster.namespace, session.namespace)
         ]
-        if resources:
-            doomed += await _chosen(session, parse_targets(kinds, resources), selector)
-        deleted, errors = await _delete_each(session, doomed, options, output)
+        for target in parse_targets(kinds, resources) if resources else ():
+            namespace, names = await session.resolve(target, selector)
+            refs += [ObjectRef(target.kind, namespace, name) for name in names]
+        deleted, errors = await _delete_all(session, refs, options, output)
         if ignore_not_found:
             errors = [error for error in errors if not isinstance(error, NotFound)]
         codes = [report_error(error) for error in errors]
         if wait:
-            await _wait(session, deleted, cluster.limit_s(_LIMIT_S))
+            waits = [Awaited(ref, is_gone(uid)) for ref, uid in deleted]
+            async for _ in wait_for_each(session, waits, "gone", cluster.timeout_s(_TIMEOUT_S)):
+                pass
         return codes[0] if codes else 0
 
     return cluster.run(work)
 
 
-async def _chosen(session: Session, targets: Sequence[Target], selector: str) -> list[Doomed]:
-    """Return the objects of targets; without names, they are read from the server."""
-    doomed = []
-    for kind, typed in targets:
-        place, names = session.namespace if kind.is_namespaced else "", typed
-        if not names:
-            query = {"labelSelector": selector} if selector else {}
-            found, _ = await session.api.list(kind.resource, query, place)
-            names = [one["metadata"]["name"] for one in found]
-        doomed += [Doomed(kind, place, name) for name in names]
-    return doomed
-
-
-async def _delete_each(
-    session: Session, doomed: Sequence[Doomed], options: dict[str, Any], output: str
-) -> tuple[list[tuple[Doomed, str]], list[DecubeError]]:
-    """Delete objects; return those that existed with their ids, and the errors of the others."""
+async def _delete_all(
+    session: Session, refs: Sequence[ObjectRef], options: dict[str, Any], output: str
+) -> tuple[list[tuple[ObjectRef, str]], list[DecubeError]]:
+    """Delete objects. Return the deleted ones with their uids, and the errors."""
     deleted, errors = [], []
-    for one in doomed:
-        path = one.kind.resource.path(one.namespace, one.name)
+    for ref in refs:
+        path = ref.kind.resource.path(ref.namespace, ref.name)
         try:
-            answer = await session.api.call("DELETE", path, options)
+            response = await session.api.call("DELETE", path, options)
         except DecubeError as error:
             errors.append(error)
             continue
-        deleted.append((one, _uid(answer)))
+        deleted.append((ref, _uid(response)))
         if output in ("table", "name"):
-            print_line(one.reference + " deleted" * (output == "table"))
+            print_line(ref.reference + " deleted" * (output == "table"))
     if output in ("json", "yaml"):
-        print_object({"deleted": [one.reference for one, _ in deleted]}, output)
-    elif not doomed:
+        print_object({"deleted": [ref.reference for ref, _ in deleted]}, output)
+    elif not refs:
         report("there is nothing to delete")
     return deleted, errors
 
 
-def _check(resources: Sequence[str], *, is_many: bool, has_files: bool) -> None:
+def _validate_arguments(resources: Sequence[str], *, is_many: bool, has_files: bool) -> None:
     if has_files and (resources or is_many):
         raise Invalid("give either --file or resources", field="file")
-    if has_files or not resources:
-        if not has_files:
-            raise Invalid("name what to delete, like pod/web, or give --file")
+    if has_files:
         return
+    if not resources:
+        raise Invalid("name what to delete, like pod/web, or give --file")
     has_names = len(resources) > 1 or "/" in resources[0]
     if is_many and has_names:
         raise Invalid("give either names, or --selector or --all")
@@ -147,19 +130,9 @@ def _check(resources: Sequence[str], *, is_many: bool, has_files: bool) -> None:
         )
 
 
-def _uid(answer: dict[str, Any]) -> str:
-    """Return the id in the answer to a deletion: a `Status`, or the object that still exists."""
-    found = answer.get("details") if answer.get("kind") == "Status" else answer.get("metadata")
-    return str((found or {}).get("uid", ""))
-
-
-async def _wait(session: Session, deleted: Sequence[tuple[Doomed, str]], limit_s: float) -> None:
-    waits = []
-    for one, uid in deleted:
-
-        def is_gone(item: dict[str, Any] | None, uid: str = uid) -> bool:
-            return item is None or item["metadata"]["uid"] != uid
-
-        waits.append(Awaited(one.kind, one.namespace, one.name, is_gone))
-    async for _ in each_met(session, waits, "gone", limit_s):
-        pass
+def _uid(response: dict[str, Any]) -> str:
+    """Return the uid from a delete response: a `Status`, or the terminating object."""
+    details = (
+        response.get("details") if response.get("kind") == "Status" else response.get("metadata")
+    )
+    return str((details or {}).get("uid", ""))

@@ -1,27 +1,43 @@
-"""`decube drain`: moves all pods away from a node, for maintenance."""
+"""`decube drain`: cordons a node and evicts its pods, like `kubectl drain`."""
 
 import asyncio
-from collections.abc import Callable
-from typing import TYPE_CHECKING, Annotated, Final
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from cyclopts import App, Parameter
 
-from decube.cli.failures import report
 from decube.cli.options import Output
-from decube.cli.orchestrator.cluster import Session, WaitingCluster
-from decube.cli.orchestrator.drain_plan import DrainRules, plan_drain
-from decube.cli.orchestrator.waiting import Awaited, each_met
-from decube.cli.output import print_line, print_object
-from decube.kit.errors import Exhausted, NotFound, Unavailable
+from decube.cli.orchestrator.options import STRATEGIC_MERGE_PATCH, Session, WaitingCluster
+from decube.cli.orchestrator.wait import Awaited, ObjectRef, is_gone, wait_for_each
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import print_line, print_object
+from decube.kit.errors import Exhausted, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
-    from decube.client.kubernetes.resource import Object
+    from decube.parts.orchestrator.model.api import Pod
 
 app = App(name="drain", version_flags=[])
-_LIMIT_S: Final = 600.0
+_TIMEOUT_S: Final = 600.0
 _RETRY_S: Final = 5.0
-_STRATEGIC: Final = "application/strategic-merge-patch+json"
+_NAMES_MAX: Final = 5
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class DrainOptions:
+    """The options that let a drain evict or skip pods that would otherwise block it."""
+
+    ignore_daemonsets: Annotated[
+        bool, Parameter(negative=(), help="Skip pods of DaemonSets, which would be recreated.")
+    ] = False
+    delete_emptydir_data: Annotated[
+        bool, Parameter(negative=(), help="Evict pods whose emptyDir volumes are then lost.")
+    ] = False
+    force: Annotated[bool, Parameter(negative=(), help="Evict pods that have no controller.")] = (
+        False
+    )
 
 
 @app.default
@@ -29,18 +45,19 @@ def drain(
     node: Annotated[str, Parameter(help="The name of the node.")],
     /,
     *,
-    rules: DrainRules = DrainRules(),
+    options: DrainOptions = DrainOptions(),
     grace_period: Annotated[
-        int | None, Parameter(help="Seconds that pods get to end; by default, what they ask for.")
+        int | None,
+        Parameter(help="Seconds for pods to terminate; by default, their own grace period."),
     ] = None,
-    undo: Annotated[bool, Parameter(negative=(), help="Let the node accept pods again.")] = False,
+    undo: Annotated[bool, Parameter(negative=(), help="Uncordon the node.")] = False,
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
 ) -> None:
-    """Move all pods away from a node, and let it accept no new ones.
+    """Cordon a node and evict its pods.
 
-    Disruption budgets are respected: the command waits until a pod may end, for
-    at most 10 minutes.
+    PodDisruptionBudgets are respected: the command waits until each eviction is
+    allowed, for at most 10 minutes.
 
     For example:
 
@@ -54,24 +71,25 @@ def drain(
         (nodes,), (pods,) = kinds.named("nodes"), kinds.named("pods")
         path = nodes.resource.path("", name)
         await session.api.call("GET", path)
-        moved: list[str] = []
+        evicted: list[str] = []
         if not undo:
             # A refusal must leave the node as it was.
             query = {"fieldSelector": f"spec.nodeName={name}"}
-            found = plan_drain((await session.api.list(pods.resource, query))[0], rules)
-        change = {"spec": {"unschedulable": None if undo else True}}
-        await session.api.call("PATCH", path, change, media_type=_STRATEGIC)
+            on_node, _ = await session.api.list(pods.resource, query)
+            to_evict = plan_drain(cast("list[Pod]", on_node), options)
+        patch = {"spec": {"unschedulable": None if undo else True}}
+        await session.api.call("PATCH", path, patch, media_type=STRATEGIC_MERGE_PATCH)
         if output == "table":
             print_line(f"node/{name} accepts " + ("pods again" if undo else "no new pods"))
         if not undo:
-            limit_s = cluster.limit_s(_LIMIT_S)
-            waits = await _evict_all(session, pods, found, grace_period, limit_s)
-            async for one in each_met(session, waits, "gone", limit_s):
-                moved.append(f"{one.namespace}/{one.name}")
+            timeout_s = cluster.timeout_s(_TIMEOUT_S)
+            waits = await _evict_all(session, pods, to_evict, grace_period, timeout_s)
+            async for ref in wait_for_each(session, waits, "gone", timeout_s):
+                evicted.append(f"{ref.namespace}/{ref.name}")
                 if output == "table":
-                    print_line(f"pod {moved[-1]} evicted")
+                    print_line(f"pod {evicted[-1]} evicted")
         if output in ("json", "yaml"):
-            print_object({"node": name, "accepts_pods": undo, "evicted": moved}, output)
+            print_object({"node": name, "accepts_pods": undo, "evicted": evicted}, output)
         elif output == "name":
             print_line(f"node/{name}")
         elif not undo:
@@ -83,38 +101,38 @@ def drain(
 async def _evict_all(
     session: Session,
     kind: "ApiResource",
-    pods: list["Object"],
+    pods: list["Pod"],
     grace_period: int | None,
-    limit_s: float,
+    timeout_s: float,
 ) -> list[Awaited]:
-    """Evict pods, and return what waits for their end."""
+    """Evict pods, and return the conditions that wait for their deletion."""
     waits = []
     try:
-        async with asyncio.timeout(limit_s):
+        async with asyncio.timeout(timeout_s):
             for pod in pods:
                 await _evict(session, kind, pod, grace_period)
                 metadata = pod["metadata"]
-                gone = _gone(metadata["uid"])
-                waits.append(Awaited(kind, metadata["namespace"], metadata["name"], gone))
+                ref = ObjectRef(kind, metadata["namespace"], metadata["name"])
+                waits.append(Awaited(ref, is_gone(metadata["uid"])))
     except TimeoutError as error:
         raise Unavailable(
-            f"{len(pods) - len(waits)} pods could not be evicted in {limit_s:g} s",
+            f"{len(pods) - len(waits)} pods could not be evicted in {timeout_s:g} s",
             hint="`decube get pdb -A` shows the disruption budgets; --timeout waits longer",
         ) from error
     return waits
 
 
 async def _evict(
-    session: Session, kind: "ApiResource", pod: "Object", grace_period: int | None
+    session: Session, kind: "ApiResource", pod: "Pod", grace_period: int | None
 ) -> None:
     """Evict a pod as soon as the disruption budgets allow it."""
     metadata = pod["metadata"]
-    options = {} if grace_period is None else {"gracePeriodSeconds": grace_period}
+    grace = {} if grace_period is None else {"gracePeriodSeconds": grace_period}
     eviction = {
         "apiVersion": "policy/v1",
         "kind": "Eviction",
         "metadata": {"name": metadata["name"], "namespace": metadata["namespace"]},
-        "deleteOptions": {**options, "preconditions": {"uid": metadata["uid"]}},
+        "deleteOptions": {**grace, "preconditions": {"uid": metadata["uid"]}},
     }
     path = kind.resource.path(metadata["namespace"], metadata["name"], "eviction")
     is_reported = False
@@ -132,5 +150,36 @@ async def _evict(
             return
 
 
-def _gone(uid: str) -> Callable[["Object | None"], bool]:
-    return lambda item: item is None or item["metadata"]["uid"] != uid
+def plan_drain(pods: Sequence["Pod"], options: DrainOptions) -> list["Pod"]:
+    """Return the pods to evict. Raises `Invalid` if some need an option that was not given."""
+    from decube.parts.orchestrator.model.metadata import annotations_of, controller_of, name_of
+    from decube.parts.orchestrator.model.pods import MIRROR_ANNOTATION, is_record, is_terminal
+
+    evicted, blocked = [], dict[str, list[str]]()
+    for pod in pods:
+        if is_record(pod) or MIRROR_ANNOTATION in annotations_of(pod):
+            continue
+        if not is_terminal(pod):
+            controller = controller_of(pod)
+            if controller and controller["kind"] == "DaemonSet":
+                if not options.ignore_daemonsets:
+                    blocked.setdefault("--ignore-daemonsets", []).append(name_of(pod))
+                continue
+            if not controller and not options.force:
+                blocked.setdefault("--force", []).append(name_of(pod))
+            has_data = any("emptyDir" in volume for volume in pod["spec"].get("volumes") or ())
+            if has_data and not options.delete_emptydir_data:
+                blocked.setdefault("--delete-emptydir-data", []).append(name_of(pod))
+        evicted.append(pod)
+    if blocked:
+        reasons = [f"{option} for {_abbreviate(names)}" for option, names in blocked.items()]
+        raise Invalid(
+            f"the node was not changed: it needs {' and '.join(reasons)}",
+            hint="`decube drain --help` says what these options do",
+        )
+    return evicted
+
+
+def _abbreviate(names: Sequence[str]) -> str:
+    more = f" and {len(names) - _NAMES_MAX} more" if len(names) > _NAMES_MAX else ""
+    return ", ".join(names[:_NAMES_MAX]) + more

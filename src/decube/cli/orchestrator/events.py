@@ -1,16 +1,21 @@
-"""`decube events`: what happened, the newest last."""
+"""`decube events`: lists events, the newest last."""
 
-from typing import Annotated, Literal
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated, Any, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.failures import report
 from decube.cli.options import Output
-from decube.cli.orchestrator.cluster import AllNamespaces, Cluster, Session
-from decube.cli.orchestrator.event_table import events_of, objects_of, print_events, read_events
-from decube.cli.orchestrator.targets import named_targets
-from decube.cli.output import print_line, print_object
+from decube.cli.orchestrator.options import AllNamespaces, Cluster, Session, named_targets
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.resource import Object
+    from decube.client.kubernetes.tables import ObjectTable
 
 app = App(name="events", version_flags=[])
 
@@ -18,7 +23,9 @@ app = App(name="events", version_flags=[])
 @app.default
 def events(
     *,
-    about: Annotated[str, Parameter(name="--for", help="Only those of one object: pod/web.")] = "",
+    about: Annotated[
+        str, Parameter(name="--for", help="Only events of this object: pod/web.")
+    ] = "",
     kind: Annotated[
         Literal["Normal", "Warning"] | None, Parameter(name="--type", help="Only this type.")
     ] = None,
@@ -26,7 +33,7 @@ def events(
     cluster: Cluster = Cluster(),
     output: Output = "table",
 ) -> None:
-    """Show what happened in the last hour, the newest last.
+    """Show the events of the last hour, the newest last.
 
     For example:
 
@@ -37,27 +44,80 @@ def events(
 
     async def work(session: Session) -> None:
         query = {}
-        place = "" if all_namespaces else session.namespace
+        namespace = "" if all_namespaces else session.namespace
         if about:
             (target, *others) = named_targets(await session.kinds(), [about])
             if others:
                 raise Invalid("--for accepts one object", field="for")
             query = events_of(target.kind.name, target.names[0])
             if not target.kind.is_namespaced:
-                place = ""
+                namespace = ""
         if kind:
-            chosen = [query.get("fieldSelector", ""), f"type={kind}"]
-            query["fieldSelector"] = ",".join(filter(None, chosen))
-        found = await read_events(session.api, place, query)
+            selectors = [query.get("fieldSelector", ""), f"type={kind}"]
+            query["fieldSelector"] = ",".join(filter(None, selectors))
+        table = await read_events(session.api, namespace, query)
         if output in ("json", "yaml"):
-            items = objects_of(found)
+            items = objects_of(table)
             print_object({"events": items, "count": len(items)}, output)
         elif output == "name":
-            for row in found.rows:
+            for row in table.rows:
                 print_line(f"event/{row.item['metadata']['name']}")
-        elif found.rows:
-            print_events(found, with_namespace=all_namespaces)
+        elif table.rows:
+            print_events(table, with_namespace=all_namespaces)
         else:
-            report("there are no events" + (f" in the namespace {place}" if place else ""))
+            report("there are no events" + (f" in the namespace {namespace}" if namespace else ""))
 
     cluster.run(work)
+
+
+def events_of(kind: str, name: str) -> dict[str, str]:
+    """Return the field selector for the events of an object."""
+    return {"fieldSelector": f"involvedObject.kind={kind},involvedObject.name={name}"}
+
+
+async def read_events(
+    api: "KubernetesClient", namespace: str, query: dict[str, str]
+) -> "ObjectTable":
+    """List the events of a namespace, or of all for "", the newest last."""
+    from decube.client.kubernetes.resource import Resource
+    from decube.client.kubernetes.tables import read_table
+
+    path = Resource("v1", "events").path(namespace)
+    table = await read_table(api, path, {**query, "includeObject": "Object"})
+    return table._replace(rows=sorted(table.rows, key=lambda row: _last_seen(row.item)))
+
+
+def objects_of(table: "ObjectTable") -> list["Object"]:
+    """Return the Event objects of a table, without `managedFields`."""
+    for row in table.rows:
+        row.item["metadata"].pop("managedFields", None)
+    return [row.item for row in table.rows]
+
+
+def print_events(
+    table: "ObjectTable", *, omitted: Sequence[str] = (), with_namespace: bool = False
+) -> None:
+    """Print events; messages are never shortened."""
+    shown = [
+        (index, name.upper())
+        for index, (name, priority) in enumerate(zip(table.columns, table.priorities, strict=True))
+        if not priority and name.upper() not in omitted
+    ]
+    rows = [
+        [row.item["metadata"].get("namespace", "")] * with_namespace
+        + [str(row.cells[index]) for index, _ in shown]
+        for row in table.rows
+    ]
+    print_table(["NAMESPACE"] * with_namespace + [name for _, name in shown], rows)
+
+
+def _last_seen(event: dict[str, Any]) -> str:
+    """Return the timestamp of an event's last occurrence, which sorts chronologically."""
+    series = event.get("series") or {}
+    timestamps = (
+        series.get("lastObservedTime"),
+        event.get("lastTimestamp"),
+        event.get("eventTime"),
+        event["metadata"]["creationTimestamp"],
+    )
+    return str(next(filter(None, timestamps)))

@@ -1,27 +1,33 @@
-"""`decube get`: objects as tables of the server, or complete."""
+"""`decube get`: lists or watches objects, as server-side tables or in full."""
 
-from dataclasses import replace
-from typing import TYPE_CHECKING, Annotated, Any
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.failures import report, report_error
-from decube.cli.orchestrator.cluster import (
+from decube.cli.orchestrator.options import (
     AllNamespaces,
     Cluster,
     Selector,
     Session,
+    Target,
+    Targets,
     WideOutput,
+    parse_targets,
 )
-from decube.cli.orchestrator.object_tables import Look, print_objects
-from decube.cli.orchestrator.targets import Target, Targets, parse_targets
-from decube.cli.output import print_line, print_object
-from decube.kit.errors import DecubeError, Invalid
+from decube.cli.terminal.errors import report, report_error
+from decube.cli.terminal.output import as_json, as_yaml, print_line, print_object
+from decube.cli.terminal.table import Columns, escape_controls, print_table
+from decube.kit.errors import Compacted, DecubeError, Invalid, Unavailable
 
 if TYPE_CHECKING:
-    from decube.client.kubernetes.tables import ObjectTable
+    from decube.client.kubernetes.discovery import ApiResource
+    from decube.client.kubernetes.tables import ObjectTable, Row
 
 app = App(name="get", version_flags=[])
+_GAP: Final = "  "
+EventPrinter = Callable[[str, dict[str, Any]], None]
 
 
 @app.default
@@ -40,7 +46,7 @@ def get(
     """Show objects of the orchestrator.
 
     Types have the names of Kubernetes: pods, po or pod; deployments or deploy.
-    `all` is the usual types of a namespace.
+    `all` stands for the common namespaced types.
 
     For example:
 
@@ -50,27 +56,27 @@ def get(
         decube get pods -A -l app=web --watch
     """
     query = {"labelSelector": selector, "fieldSelector": field_selector}
-    query = {name: text for name, text in query.items() if text}
-    look = Look(all_namespaces=all_namespaces, labels=show_labels, is_wide=output == "wide")
+    query = {name: value for name, value in query.items() if value}
+    layout = TableLayout(
+        all_namespaces=all_namespaces, labels=show_labels, is_wide=output == "wide"
+    )
 
     async def work(session: Session) -> int:
         targets = parse_targets(await session.kinds(), resources)
         if query and any(target.names for target in targets):
             raise Invalid("give either names or a selector", field="selector")
-        reading = Reading(session, query, all_namespaces=all_namespaces)
+        reader = TargetReader(session, query, all_namespaces=all_namespaces)
         if watch:
-            from decube.cli.orchestrator.watching import follow
-
-            return await follow(reading, targets, look, output)
+            return await _watch(reader, targets, layout, output)
         if output in ("table", "wide"):
-            return await _print_tables(reading, targets, look)
-        return await _print_complete(reading, targets, output)
+            return await _print_tables(reader, targets, layout)
+        return await _print_full(reader, targets, output)
 
     return cluster.run(work)
 
 
-class Reading:
-    """Reads the chosen objects."""
+class TargetReader:
+    """Gets or lists targets, and collects the exit codes of failed requests."""
 
     def __init__(self, session: Session, query: dict[str, str], *, all_namespaces: bool) -> None:
         self.session = session
@@ -89,77 +95,202 @@ class Reading:
         return self.session.namespace
 
     async def table(self, target: Target) -> "ObjectTable":
-        """Return objects as a table; names that do not exist are reported."""
+        """Return a target's objects as a server-side table, reporting missing names."""
         from decube.client.kubernetes.tables import ObjectTable, read_table
 
-        place, resource = self.namespace(target), target.kind.resource
+        namespace, resource = self.namespace(target), target.kind.resource
         if not target.names:
-            return await read_table(self.session.api, resource.path(place), self.query)
-        found = ObjectTable([], [], [])
+            return await read_table(self.session.api, resource.path(namespace), self.query)
+        table = ObjectTable([], [], [])
         for name in target.names:
             try:
-                one = await read_table(self.session.api, resource.path(place, name), {})
+                single = await read_table(self.session.api, resource.path(namespace, name), {})
             except DecubeError as error:
                 self.failures.append(report_error(error))
                 continue
-            found = one._replace(rows=found.rows + one.rows)
-        return found
+            table = single._replace(rows=table.rows + single.rows)
+        return table
 
     async def objects(self, target: Target) -> list[dict[str, Any]]:
-        """Return complete objects; names that do not exist are reported."""
+        """Return a target's full objects, reporting missing names."""
         return (await self.objects_and_version(target))[0]
 
     async def objects_and_version(self, target: Target) -> tuple[list[dict[str, Any]], str]:
-        """Return complete objects, and the version after which changes follow."""
-        place, kind, api = self.namespace(target), target.kind, self.session.api
-        head = {"apiVersion": kind.resource.api_version, "kind": kind.name}
+        """Return full objects, and the `resourceVersion` from which to watch."""
+        namespace, kind, api = self.namespace(target), target.kind, self.session.api
+        type_meta = {"apiVersion": kind.resource.api_version, "kind": kind.name}
         if not target.names:
-            items, version = await api.list(kind.resource, self.query, place)
-            return [{**head, **item} for item in items], version
-        found: list[dict[str, Any]] = []
+            items, version = await api.list(kind.resource, self.query, namespace)
+            return [{**type_meta, **obj} for obj in items], version
+        objects: list[dict[str, Any]] = []
         for name in target.names:
             try:
-                found.append(await api.call("GET", kind.resource.path(place, name)))
+                objects.append(await api.call("GET", kind.resource.path(namespace, name)))
             except DecubeError as error:
                 self.failures.append(report_error(error))
-        return found, found[-1]["metadata"]["resourceVersion"] if found else ""
+        return objects, objects[-1]["metadata"]["resourceVersion"] if objects else ""
 
 
-async def _print_tables(reading: Reading, targets: list[Target], look: Look) -> int:
+@dataclass(frozen=True, kw_only=True)
+class TableLayout:
+    """The optional columns of a table."""
+
+    all_namespaces: bool = False
+    labels: bool = False
+    is_wide: bool = False
+
+
+async def _print_tables(reader: TargetReader, targets: list[Target], layout: TableLayout) -> int:
     printed = 0
     for target in targets:
-        table = await reading.table(target)
+        table = await reader.table(target)
         if not table.rows:
             continue
         if printed:
             print_line("")
-        spread = look.all_namespaces and target.kind.is_namespaced
+        with_namespace = layout.all_namespaces and target.kind.is_namespaced
         kind = target.kind if len(targets) > 1 else None
-        print_objects(table, replace(look, all_namespaces=spread), kind)
+        print_objects(table, replace(layout, all_namespaces=with_namespace), kind)
         printed += len(table.rows)
-    if not printed and not reading.failures:
+    if not printed and not reader.failures:
         is_one = len(targets) == 1
-        what = targets[0].kind.plural if is_one else "objects of these types"
-        place = reading.namespace(targets[0])
+        plural = targets[0].kind.plural if is_one else "objects of these types"
+        namespace = reader.namespace(targets[0])
         report(
-            f"there are no {what}" + (f" in the namespace {place}" if place else ""),
-            "-A shows all namespaces" if place else None,
+            f"there are no {plural}" + (f" in the namespace {namespace}" if namespace else ""),
+            "-A shows all namespaces" if namespace else None,
         )
-    return reading.failures[0] if reading.failures else 0
+    return reader.failures[0] if reader.failures else 0
 
 
-async def _print_complete(reading: Reading, targets: list[Target], output: str) -> int:
-    found = [(target.kind, item) for target in targets for item in await reading.objects(target)]
-    for _, item in found:
+async def _print_full(reader: TargetReader, targets: list[Target], output: str) -> int:
+    objects = [(target.kind, obj) for target in targets for obj in await reader.objects(target)]
+    for _, obj in objects:
         # Only server-side apply needs them, and they are longer than the rest.
-        item["metadata"].pop("managedFields", None)
+        obj["metadata"].pop("managedFields", None)
     if output == "name":
-        for kind, item in found:
-            print_line(kind.reference(item["metadata"]["name"]))
+        for kind, obj in objects:
+            print_line(kind.reference(obj["metadata"]["name"]))
     elif len(targets) == 1 and len(targets[0].names) == 1:
-        for _, item in found:
-            print_object(item, output)
+        for _, obj in objects:
+            print_object(obj, output)
     else:
-        items = [item for _, item in found]
+        items = [obj for _, obj in objects]
         print_object({"apiVersion": "v1", "kind": "List", "items": items}, output)
-    return reading.failures[0] if reading.failures else 0
+    return reader.failures[0] if reader.failures else 0
+
+
+def _header(table: "ObjectTable", layout: TableLayout) -> list[str]:
+    shown = [table.columns[index].upper() for index in _visible_columns(table, layout)]
+    return ["NAMESPACE"] * layout.all_namespaces + shown + ["LABELS"] * layout.labels
+
+
+def _cells(
+    table: "ObjectTable", row: "Row", layout: TableLayout, kind: "ApiResource | None" = None
+) -> list[str]:
+    """Format a row. With `kind`, the name is prefixed by it, for output with several kinds."""
+    shown = [_format_cell(row.cells[index]) for index in _visible_columns(table, layout)]
+    if kind is not None:
+        shown[0] = kind.reference(shown[0])
+    metadata = row.item["metadata"]
+    labels = ",".join(f"{key}={text}" for key, text in (metadata.get("labels") or {}).items())
+    return (
+        [metadata.get("namespace", "")] * layout.all_namespaces
+        + shown
+        + [labels or "<none>"] * layout.labels
+    )
+
+
+def print_objects(
+    table: "ObjectTable", layout: TableLayout, kind: "ApiResource | None" = None
+) -> None:
+    """Print a server-side table."""
+    names = _header(table, layout)
+    required = len(names) if layout.is_wide or layout.labels else 1 + layout.all_namespaces
+    rows = [_cells(table, row, layout, kind) for row in table.rows]
+    print_table(Columns(tuple(names), required), rows)
+
+
+def _visible_columns(table: "ObjectTable", layout: TableLayout) -> list[int]:
+    return [
+        index for index, priority in enumerate(table.priorities) if layout.is_wide or not priority
+    ]
+
+
+def _format_cell(cell: object) -> str:
+    if cell is None:
+        return "<none>"
+    return str(cell).lower() if isinstance(cell, bool) else str(cell)
+
+
+async def _watch(
+    reader: TargetReader, targets: list[Target], layout: TableLayout, output: str
+) -> int:
+    """Print the objects of one kind, then each change, until Ctrl-C."""
+    from decube.client.kubernetes.tables import TABLE
+
+    if len(targets) != 1 or len(targets[0].names) > 1:
+        raise Invalid("--watch follows one type or one object", field="watch")
+    (target,) = targets
+    is_table = output in ("table", "wide")
+    show, version = await (_start_table if is_table else _start_objects)(
+        reader, target, layout, output
+    )
+    query = dict(reader.query)
+    if target.names:
+        query["fieldSelector"] = f"metadata.name={target.names[0]}"
+    accept = TABLE if is_table else "application/json"
+    namespace, api = reader.namespace(target), reader.session.api
+    while not reader.failures:
+        try:
+            async for events in api.watch(target.kind.resource, query, version, namespace, accept):
+                for event_type, obj in events:
+                    version = obj["metadata"]["resourceVersion"]
+                    if event_type != "BOOKMARK":
+                        show(event_type, obj)
+        except Compacted as error:
+            raise Unavailable(
+                "the history since the last change is gone", hint="run the command again"
+            ) from error
+    return reader.failures[0]
+
+
+async def _start_table(
+    reader: TargetReader, target: Target, layout: TableLayout, _output: str
+) -> tuple[EventPrinter, str]:
+    """Print the initial table; return a printer for watch events, and the `resourceVersion`."""
+    from decube.client.kubernetes.tables import rows_of
+
+    table = await reader.table(target)
+    print_objects(table, layout)
+    rows = [_cells(table, row, layout) for row in table.rows]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+
+    def show(event_type: str, changed: dict[str, Any]) -> None:
+        for row in rows_of(changed):
+            texts = [escape_controls(cell) for cell in _cells(table, row, layout)]
+            current = widths or [0] * len(texts)
+            widths[:] = [max(width, len(text)) for width, text in zip(current, texts, strict=True)]
+            line = _GAP.join(text.ljust(width) for text, width in zip(texts, widths, strict=True))
+            print_line(line.rstrip() + (f"{_GAP}(deleted)" if event_type == "DELETED" else ""))
+
+    return show, table.version
+
+
+async def _start_objects(
+    reader: TargetReader, target: Target, _layout: TableLayout, output: str
+) -> tuple[EventPrinter, str]:
+    """Print the initial objects; return a printer for watch events, and the `resourceVersion`."""
+
+    def show(event_type: str, obj: dict[str, Any]) -> None:
+        if output == "name":
+            print_line(target.kind.reference(obj["metadata"]["name"]))
+        elif output == "json":
+            print_line(as_json({"type": event_type, "object": obj}))
+        else:
+            print_line("---\n" + as_yaml({"type": event_type, "object": obj}).rstrip())
+
+    items, version = await reader.objects_and_version(target)
+    for obj in items:
+        show("ADDED", obj)
+    return show, version

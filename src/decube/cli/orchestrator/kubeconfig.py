@@ -1,4 +1,4 @@
-"""`decube kubeconfig`: the file with which kubectl reaches a server, as the current user."""
+"""`decube kubeconfig`: provides a kubeconfig for the current user."""
 
 import shlex
 from pathlib import Path
@@ -7,9 +7,9 @@ from urllib.parse import urlsplit
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Node, Output
-from decube.cli.orchestrator.access import MOUNT, Connection, connect, kubeconfig_in
-from decube.cli.output import print_line, print_object
+from decube.cli.options import Output, Server
+from decube.cli.orchestrator.connection import MOUNT, Connection, connect, kubeconfig_in
+from decube.cli.terminal.output import print_line, print_object
 from decube.client.kubernetes.kubeconfig_file import encode_pem_data, kubeconfig_of
 from decube.client.tokens import user_kubeconfig_file
 from decube.kit.errors import AlreadyExists, Invalid, system_reason
@@ -34,13 +34,13 @@ def kubeconfig(
     data_dir: Annotated[
         Path | None, Parameter(help="The data directory of a server: show its owner's file.")
     ] = None,
-    node: Node = Node(),
+    options: Server = Server(),
     output: Output = "table",
 ) -> None:
-    """Show the file with which kubectl reaches the orchestrator, as you.
+    """Show the kubeconfig with which kubectl reaches the orchestrator as you.
 
     After `decube login`, the file is in ~/.config/decube and has your token, so
-    kubectl may do what your roles allow, until the token ends. This works on every
+    kubectl may do what your roles allow, until the token expires. This works on every
     machine. Without a login, the owner of the server gets the file in its data
     directory, which has the certificate of an administrator.
 
@@ -56,12 +56,12 @@ def kubeconfig(
             f"{path} exists already", hint="choose another file, or remove this one first"
         )
     if data_dir is not None:
-        path = _owners(kubeconfig_in(data_dir), path, server)
-    elif (connection := connect(node)).owner_file is not None:
-        path = _owners(connection.owner_file, path, server)
+        path = _owner_kubeconfig(kubeconfig_in(data_dir), path, server)
+    elif (connection := connect(options)).owner_file is not None:
+        path = _owner_kubeconfig(connection.owner_file, path, server)
     else:
         path = path or user_kubeconfig_file(connection.client.address)
-        _write(path, _users(connection, node, server))
+        _write(path, _user_kubeconfig(connection, options, server))
     if output == "table":
         print_line(f"export KUBECONFIG={shlex.quote(str(path))}")
     elif output == "name":
@@ -70,8 +70,8 @@ def kubeconfig(
         print_object({"file": str(path)}, output)
 
 
-def _owners(own: Path, copy: Path | None, server: str) -> Path:
-    """Return the owner's file, or its copy."""
+def _owner_kubeconfig(original: Path, copy: Path | None, server: str) -> Path:
+    """Return the path of the admin kubeconfig, or of a new copy of it."""
     if server:
         raise Invalid(
             "--server is for the kubeconfig of a user who has logged in",
@@ -79,18 +79,18 @@ def _owners(own: Path, copy: Path | None, server: str) -> Path:
             hint="on another machine, run `decube login` and `decube kubeconfig`",
         )
     if copy is not None:
-        _write(copy, own.read_bytes())
-    return copy or own
+        _write(copy, original.read_bytes())
+    return copy or original
 
 
-def _users(connection: Connection, node: Node, server: str) -> bytes:
-    """Return the file of a user who has logged in."""
+def _user_kubeconfig(connection: Connection, options: Server, server: str) -> bytes:
+    """Return a kubeconfig with the credentials of a logged-in user."""
     client = connection.client
     is_reachable = client.is_local or not _is_loopback(connection.address)
     if client.token and (server or is_reachable):
         cluster = {
             "server": f"https://{(server or connection.address).removeprefix('https://')}",
-            "certificate-authority-data": encode_pem_data(connection.authority.encode()),
+            "certificate-authority-data": encode_pem_data(connection.ca.encode()),
         }
         return kubeconfig_of(cluster, {"token": client.token}, user=connection.user)
     # Only the REST port is reachable, or knows the CA of the user's certificate.
@@ -102,12 +102,12 @@ def _users(connection: Connection, node: Node, server: str) -> bytes:
             hint="an administrator sets orchestrator.address; for a tunnel, use --server HOST:PORT",
         )
     cluster = {"server": rest.address + rest.base + MOUNT}
-    if node.cacert is not None:
-        cluster["certificate-authority"] = str(node.cacert.expanduser().absolute())
+    if options.cacert is not None:
+        cluster["certificate-authority"] = str(options.cacert.expanduser().absolute())
     credentials = {"token": client.token} if client.token else {}
-    if node.cert is not None and node.key_file is not None:
-        credentials["client-certificate"] = str(node.cert.expanduser().absolute())
-        credentials["client-key"] = str(node.key_file.expanduser().absolute())
+    if options.cert is not None and options.key_file is not None:
+        credentials["client-certificate"] = str(options.cert.expanduser().absolute())
+        credentials["client-key"] = str(options.key_file.expanduser().absolute())
     return kubeconfig_of(cluster, credentials, user=connection.user)
 
 

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from cyclopts import Parameter
 
-from decube.cli.documents import read_manifests
+from decube.cli.terminal.inputs import read_manifests
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -25,93 +25,93 @@ Files = Annotated[
 Recursive = Annotated[
     bool, Parameter(name=["--recursive", "-R"], negative=(), help="Read subdirectories, too.")
 ]
-_ENDINGS: Final = (".yaml", ".yml", ".json")
+_SUFFIXES: Final = (".yaml", ".yml", ".json")
 
 
 class Manifest(NamedTuple):
-    """An object of a file, with its kind and its namespace."""
+    """An object from a file, with its resolved resource and namespace."""
 
     kind: "ApiResource"
     namespace: str
-    item: "Object"
+    obj: "Object"
     source: str
 
     @property
     def name(self) -> str:
         """The name of the object."""
-        return str(self.item["metadata"]["name"])
+        return str(self.obj["metadata"]["name"])
 
     @property
     def path(self) -> str:
-        """The path of the object."""
+        """The URL path of the object."""
         return self.kind.resource.path(self.namespace, self.name)
 
     @property
     def reference(self) -> str:
-        """The object as people type it."""
+        """The object's name with its type, as in `deployment.apps/web`."""
         return self.kind.reference(self.name)
 
 
 def read_objects(files: Sequence[Path], *, recursive: bool) -> list[tuple[str, "Object"]]:
-    """Return the objects of all files with the names of the files. Raises `Invalid`."""
+    """Return all objects of the files, each after its source for messages. Raises `Invalid`."""
     if not files:
         raise Invalid("--file is required", field="file")
-    found = []
-    for path in (one for file in files for one in _files(file, recursive=recursive)):
+    objects = []
+    for path in (entry for file in files for entry in _expand_directory(file, recursive=recursive)):
         source, documents = read_manifests(path)
-        for number, document in enumerate(documents, 1):
-            place = f"{source}, document {number}" if len(documents) > 1 else source
-            found += [(place, item) for item in _items(document, place)]
-    if not found:
+        for index, document in enumerate(documents, 1):
+            location = f"{source}, document {index}" if len(documents) > 1 else source
+            objects += [(location, obj) for obj in _flatten(document, location)]
+    if not objects:
         raise Invalid(f"{', '.join(map(str, files))}: there are no objects", field="file")
-    return found
+    return objects
 
 
-def with_kinds(
-    kinds: "ResourceMapper", objects: Sequence[tuple[str, "Object"]], given: str, usual: str
+def resolve_manifests(
+    kinds: "ResourceMapper", objects: Sequence[tuple[str, "Object"]], explicit: str, default: str
 ) -> list[Manifest]:
-    """Find the kind and namespace of each object. Raises `Invalid`.
+    """Resolve the resource and namespace of each object. Raises `Invalid`.
 
-    `given` is the namespace that the user typed, and `usual` the one for objects without.
+    `explicit` is the value of `--namespace`; `default` applies to objects without a namespace.
     """
     manifests = []
-    for source, item in objects:
-        kind = kinds.of(item)
+    for source, obj in objects:
+        kind = kinds.of(obj)
         if kind is None:
             raise Invalid(
-                f"{source}: the server has no {item['kind']} in {item['apiVersion']}",
+                f"{source}: the server has no {obj['kind']} in {obj['apiVersion']}",
                 hint="check apiVersion and kind; a custom resource needs its definition first",
             )
-        namespace = item["metadata"].get("namespace") or ""
-        if kind.is_namespaced and given and namespace and namespace != given:
+        namespace = obj["metadata"].get("namespace") or ""
+        if kind.is_namespaced and explicit and namespace and namespace != explicit:
             raise Invalid(
-                f'{source}: the namespace "{namespace}" does not match --namespace "{given}"',
+                f'{source}: the namespace "{namespace}" does not match --namespace "{explicit}"',
                 hint="change the file, or leave --namespace out",
             )
-        place = (namespace or given or usual) if kind.is_namespaced else ""
-        manifests.append(Manifest(kind, place, item, source))
+        namespace = (namespace or explicit or default) if kind.is_namespaced else ""
+        manifests.append(Manifest(kind, namespace, obj, source))
     return manifests
 
 
-def _files(file: Path, *, recursive: bool) -> Iterator[Path]:
+def _expand_directory(file: Path, *, recursive: bool) -> Iterator[Path]:
     if str(file) == "-" or not file.is_dir():
         yield file
         return
-    found = [
+    paths = [
         path
         for path in sorted(file.rglob("*") if recursive else file.iterdir())
-        if path.suffix.lower() in _ENDINGS and path.is_file()
+        if path.suffix.lower() in _SUFFIXES and path.is_file()
     ]
-    if not found:
+    if not paths:
         raise Invalid(
-            f"{file} has no files that end with {', '.join(_ENDINGS)}",
+            f"{file} has no files that end with {', '.join(_SUFFIXES)}",
             field="file",
             hint="" if recursive else "--recursive also reads its subdirectories",
         )
-    yield from found
+    yield from paths
 
 
-def _items(document: Any, source: str) -> Iterator["Object"]:  # noqa: ANN401 - what YAML holds
+def _flatten(document: Any, source: str) -> Iterator["Object"]:  # noqa: ANN401 - what YAML holds
     from decube.kit.documents.manifests import list_items
 
     if not isinstance(document, dict):
@@ -120,10 +120,10 @@ def _items(document: Any, source: str) -> Iterator["Object"]:  # noqa: ANN401 - 
         if not isinstance(document.get(field), str) or not document[field]:
             raise Invalid(f"{source}: {field} is missing", field="file")
     if (items := list_items(document)) is not None:
-        for item in items:
-            yield from _items(item, source)
+        for obj in items:
+            yield from _flatten(obj, source)
         return
     metadata = document.get("metadata")
     if not isinstance(metadata, dict) or not isinstance(metadata.get("name"), str):
-        raise Invalid(f"{source}: metadata.name is missing, or not text", field="file")
+        raise Invalid(f"{source}: metadata.name is missing, or not a string", field="file")
     yield document

@@ -1,31 +1,36 @@
-"""`decube rollout`: follows and changes rollouts of deployments, daemon sets and stateful sets."""
+"""`decube rollout`: watches and changes rollouts of Deployments, DaemonSets and StatefulSets."""
 
-from collections.abc import AsyncIterator, Callable, Sequence
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from collections.abc import AsyncIterator, Sequence
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from cyclopts import App, Parameter
 
 from decube.cli.options import Output
-from decube.cli.orchestrator.cluster import Cluster, Session, WaitingCluster
-from decube.cli.orchestrator.revisions import chosen, read_revisions
-from decube.cli.orchestrator.rollout_progress import progress_of
-from decube.cli.orchestrator.targets import Targets, named_targets
-from decube.cli.orchestrator.waiting import Awaited, each_met
-from decube.cli.output import print_line, print_object
-from decube.cli.table import print_table
+from decube.cli.orchestrator.options import (
+    STRATEGIC_MERGE_PATCH,
+    Cluster,
+    Session,
+    Targets,
+    WaitingCluster,
+    named_targets,
+)
+from decube.cli.orchestrator.wait import Awaited, Condition, ObjectRef, wait_for_each
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
-from decube.kit.errors import Invalid, NotFound
+from decube.kit.errors import Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
     from decube.client.kubernetes.discovery import ApiResource
     from decube.client.kubernetes.resource import Object
+    from decube.parts.orchestrator.model.api import PodTemplateSpec
 
-app = App(name="rollout", help="Follow, restart and undo rollouts.", version_flags=[])
-_LIMIT_S: Final = 600.0
+app = App(name="rollout", help="Watch, restart and undo rollouts.", version_flags=[])
+_TIMEOUT_S: Final = 600.0
 _KINDS: Final = ("Deployment", "DaemonSet", "StatefulSet")
-_STRATEGIC: Final = "application/strategic-merge-patch+json"
 _JSON_PATCH: Final = "application/json-patch+json"
-_RESTARTED: Final = "kubectl.kubernetes.io/restartedAt"
+_RESTARTED_AT: Final = "kubectl.kubernetes.io/restartedAt"
+_CHANGE_CAUSE: Final = "kubernetes.io/change-cause"
 
 
 @app.command
@@ -43,17 +48,16 @@ def status(
     """
 
     async def work(session: Session) -> None:
-        waits = [
-            Awaited(
-                kind, session.namespace, name, _finished(kind, name, is_shown=output == "table")
-            )
-            async for kind, name, _ in _objects(session, resources)
+        refs = [
+            ObjectRef(kind, session.namespace, name)
+            async for kind, name, _ in _workloads(session, resources)
         ]
+        waits = [Awaited(ref, _rollout_condition(ref, is_shown=output == "table")) for ref in refs]
         done = []
-        async for one in each_met(session, waits, "rolled out", cluster.limit_s(_LIMIT_S)):
-            done.append(one.reference)
+        async for ref in wait_for_each(session, waits, "rolled out", cluster.timeout_s(_TIMEOUT_S)):
+            done.append(ref.reference)
             if output == "name":
-                print_line(one.reference)
+                print_line(ref.reference)
         if output in ("json", "yaml"):
             print_object({"rolled_out": done, "count": len(done)}, output)
 
@@ -70,21 +74,24 @@ def history(*resources: Targets, cluster: Cluster = Cluster(), output: Output = 
     """
 
     async def work(session: Session) -> None:
-        found = {}
-        async for kind, name, item in _objects(session, resources):
-            revisions = await read_revisions(session, item)
-            found[kind.reference(name)] = [
-                {"revision": one.number, "images": one.images, "change_cause": one.cause}
-                for one in revisions
+        histories = {}
+        async for kind, name, obj in _workloads(session, resources):
+            revisions = await read_revisions(session, obj)
+            histories[kind.reference(name)] = [
+                {"revision": entry.number, "images": entry.images, "change_cause": entry.cause}
+                for entry in revisions
             ]
             if output == "name":
                 print_line(kind.reference(name))
             elif output == "table":
-                rows = [[str(one.number), one.images, one.cause or "<none>"] for one in revisions]
+                rows = [
+                    [str(entry.number), entry.images, entry.cause or "<none>"]
+                    for entry in revisions
+                ]
                 print_line(kind.reference(name))
                 print_table(("REVISION", "IMAGES", "CHANGE-CAUSE"), rows)
         if output in ("json", "yaml"):
-            print_object(found, output)
+            print_object(histories, output)
 
     cluster.run(work)
 
@@ -105,10 +112,10 @@ def undo(
     """
 
     async def work(session: Session) -> None:
-        async for kind, name, item in _objects(session, resources):
-            revision = chosen(await read_revisions(session, item), to_revision)
-            found = await _patched(session, kind, name, revision.patch)
-            _print_done(kind, found, f"rolled back to revision {revision.number}", output)
+        async for kind, name, obj in _workloads(session, resources):
+            revision = _find_revision(await read_revisions(session, obj), to_revision)
+            patched = await _patch(session, kind, name, revision.patch)
+            _print_done(kind, patched, f"rolled back to revision {revision.number}", output)
 
     cluster.run(work)
 
@@ -121,9 +128,13 @@ def restart(*resources: Targets, cluster: Cluster = Cluster(), output: Output = 
 
         decube rollout restart deploy/web
     """
-    notes = {_RESTARTED: SystemClock().now().isoformat(timespec="seconds")}
-    _change(
-        cluster, resources, {"template": {"metadata": {"annotations": notes}}}, "restarted", output
+    annotations = {_RESTARTED_AT: SystemClock().now().isoformat(timespec="seconds")}
+    _patch_spec(
+        cluster,
+        resources,
+        {"template": {"metadata": {"annotations": annotations}}},
+        "restarted",
+        output,
     )
 
 
@@ -135,7 +146,7 @@ def pause(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "t
 
         decube rollout pause deploy/web
     """
-    _change(cluster, resources, {"paused": True}, "paused", output)
+    _patch_spec(cluster, resources, {"paused": True}, "paused", output)
 
 
 @app.command
@@ -146,63 +157,61 @@ def resume(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "
 
         decube rollout resume deploy/web
     """
-    _change(cluster, resources, {"paused": None}, "resumed", output)
+    _patch_spec(cluster, resources, {"paused": None}, "resumed", output)
 
 
-def _finished(
-    kind: "ApiResource", name: str, *, is_shown: bool
-) -> Callable[["Object | None"], bool]:
-    """Return a check for the end of a rollout, which prints each new state."""
+def _rollout_condition(ref: ObjectRef, *, is_shown: bool) -> Condition:
+    """Return a condition for a finished rollout, which prints each change of progress."""
     last = ""
 
-    def is_finished(item: "Object | None") -> bool:
+    def is_finished(obj: "Object | None") -> bool:
         nonlocal last
-        if item is None:
-            raise NotFound(f"{kind.reference(name)} was deleted")
-        finished, text = progress_of(kind.name, item)
+        if obj is None:
+            raise NotFound(f"{ref.reference} was deleted")
+        finished, text = progress_of(ref.kind.name, obj)
         if is_shown and text != last:
-            print_line(f"{kind.reference(name)}: {text}")
+            print_line(f"{ref.reference}: {text}")
         last = text
         return finished
 
     return is_finished
 
 
-def _change(
-    cluster: Cluster, resources: Sequence[str], spec: dict[str, Any], done: str, output: str
+def _patch_spec(
+    cluster: Cluster, resources: Sequence[str], spec: dict[str, Any], verb: str, output: str
 ) -> None:
     async def work(session: Session) -> None:
-        async for kind, name, _ in _objects(session, resources):
+        async for kind, name, _ in _workloads(session, resources):
             if "paused" in spec and kind.name != "Deployment":
-                raise Invalid(f"{kind.reference(name)} cannot be {done}: only deployments can")
-            found = await _patched(session, kind, name, {"spec": spec})
-            _print_done(kind, found, done, output)
+                raise Invalid(f"{kind.reference(name)} cannot be {verb}: only deployments can")
+            patched = await _patch(session, kind, name, {"spec": spec})
+            _print_done(kind, patched, verb, output)
 
     cluster.run(work)
 
 
-async def _patched(
+async def _patch(
     session: Session, kind: "ApiResource", name: str, patch: "Object | list[Object]"
 ) -> "Object":
-    """Change an object with a JSON patch, which is a list, or a strategic merge patch."""
+    """Send a JSON patch (a list) or a strategic merge patch, and return the object."""
     path = kind.resource.path(session.namespace, name)
-    media = _JSON_PATCH if isinstance(patch, list) else _STRATEGIC
-    found: Object = await session.api.call("PATCH", path, patch, media_type=media)
-    return found
+    media_type = _JSON_PATCH if isinstance(patch, list) else STRATEGIC_MERGE_PATCH
+    patched: Object = await session.api.call("PATCH", path, patch, media_type=media_type)
+    return patched
 
 
-def _print_done(kind: "ApiResource", item: "Object", done: str, output: str) -> None:
+def _print_done(kind: "ApiResource", obj: "Object", verb: str, output: str) -> None:
     if output in ("json", "yaml"):
-        item["metadata"].pop("managedFields", None)
-        print_object(item, output)
+        obj["metadata"].pop("managedFields", None)
+        print_object(obj, output)
     else:
-        print_line(kind.reference(item["metadata"]["name"]) + f" {done}" * (output == "table"))
+        print_line(kind.reference(obj["metadata"]["name"]) + f" {verb}" * (output == "table"))
 
 
-async def _objects(
+async def _workloads(
     session: Session, resources: Sequence[str]
 ) -> AsyncIterator[tuple["ApiResource", str, "Object"]]:
-    """Yield the named objects, which must exist."""
+    """Yield the resource, name and object of each named workload, which must exist."""
     for kind, names in named_targets(await session.kinds(), resources):
         if kind.name not in _KINDS or kind.group != "apps":
             raise Invalid(
@@ -210,8 +219,98 @@ async def _objects(
                 hint="deployments, daemonsets and statefulsets have",
             )
         for name in names:
-            yield (
-                kind,
-                name,
-                await session.api.call("GET", kind.resource.path(session.namespace, name)),
+            yield kind, name, await session.api.get(kind.resource, session.namespace, name)
+
+
+def progress_of(kind: str, obj: dict[str, Any]) -> tuple[bool, str]:
+    """Return whether a rollout is finished, and a progress message, like `kubectl rollout status`.
+
+    Raises `Unavailable` if it exceeded its progress deadline.
+    """
+    spec, status = obj["spec"], obj.get("status") or {}
+    if obj["metadata"].get("generation", 0) > status.get("observedGeneration", 0):
+        return False, "the change is not processed yet"
+    for condition in status.get("conditions") or ():
+        if condition.get("reason") == "ProgressDeadlineExceeded":
+            raise Unavailable(
+                f"deployment {obj['metadata']['name']} exceeded its progress deadline",
+                hint="`decube describe` shows its pods' events; `decube rollout undo` goes back",
             )
+    if kind == "DaemonSet":
+        desired, updated_field = status.get("desiredNumberScheduled", 0), "updatedNumberScheduled"
+        available, partition = status.get("numberAvailable", 0), 0
+    else:
+        desired, updated_field = spec.get("replicas", 1), "updatedReplicas"
+        available, partition = status.get("availableReplicas", 0), 0
+        if kind == "StatefulSet":
+            # Pods below the partition stay as they are.
+            update = spec.get("updateStrategy", {}).get("rollingUpdate") or {}
+            partition = min(desired, update.get("partition") or 0)
+    updated = status.get(updated_field, 0)
+    if updated < desired - partition:
+        return False, f"{updated} of {desired - partition} pods are updated"
+    if kind == "Deployment" and (old := status.get("replicas", 0) - updated) > 0:
+        return False, f"{old} old pods still exist"
+    if available < desired:
+        return False, f"{available} of {desired} pods are available"
+    return True, f"all {desired} pods are " + (
+        "available" if partition else "updated and available"
+    )
+
+
+class Revision(NamedTuple):
+    """A rollout revision, with the patch that rolls back to it."""
+
+    number: int
+    cause: str
+    images: str
+    patch: "Object | list[Object]"
+
+
+async def read_revisions(session: Session, obj: "Object") -> list[Revision]:
+    """Return a workload's revisions from its ReplicaSets or ControllerRevisions, oldest first."""
+    from decube.client.kubernetes.resource import Resource
+
+    is_deployment = obj["kind"] == "Deployment"
+    resource = Resource("apps/v1", "replicasets" if is_deployment else "controllerrevisions")
+    candidates, _ = await session.api.list(resource, {}, obj["metadata"]["namespace"])
+    uid = obj["metadata"]["uid"]
+    owned = [
+        child
+        for child in candidates
+        if any(owner["uid"] == uid for owner in child["metadata"].get("ownerReferences") or ())
+    ]
+    return sorted(map(_from_replica_set if is_deployment else _from_controller_revision, owned))
+
+
+def _find_revision(revisions: list[Revision], number: int) -> Revision:
+    """Return a revision by its number; 0 is the previous one. Raises `NotFound`."""
+    if not number and len(revisions) > 1:
+        return revisions[-2]
+    for revision in revisions:
+        if revision.number == number:
+            return revision
+    raise NotFound(
+        f"there is no revision {number}" if number else "there is no previous revision",
+        hint="`decube rollout history` shows the revisions",
+    )
+
+
+def _from_replica_set(obj: "Object") -> Revision:
+    from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION, TEMPLATE_HASH_LABEL
+
+    annotations = obj["metadata"].get("annotations") or {}
+    template = obj["spec"]["template"]
+    template["metadata"]["labels"].pop(TEMPLATE_HASH_LABEL, None)
+    patch = [{"op": "replace", "path": "/spec/template", "value": template}]
+    number = int(annotations.get(REVISION_ANNOTATION, 0))
+    return Revision(number, annotations.get(_CHANGE_CAUSE, ""), _images(template), patch)
+
+
+def _from_controller_revision(obj: "Object") -> Revision:
+    cause = (obj["metadata"].get("annotations") or {}).get(_CHANGE_CAUSE, "")
+    return Revision(obj["revision"], cause, _images(obj["data"]["spec"]["template"]), obj["data"])
+
+
+def _images(template: "PodTemplateSpec") -> str:
+    return ",".join(container["image"] for container in template["spec"]["containers"])

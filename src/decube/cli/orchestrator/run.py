@@ -1,16 +1,19 @@
-"""`decube run`: starts an image, without a file."""
+"""`decube run`: creates a Pod or Deployment from an image."""
 
 import re
 import sys
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 from cyclopts import App, Parameter
 
 from decube.cli.options import Output
-from decube.cli.orchestrator.apply import MANAGER
-from decube.cli.orchestrator.cluster import Cluster, Session
-from decube.cli.output import print_line, print_object
+from decube.cli.orchestrator.apply import FIELD_MANAGER
+from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.model.api import Container, Deployment, EnvVar, Pod
 
 app = App(name="run", version_flags=[])
 _NAME_MAX: Final = 63
@@ -42,32 +45,36 @@ def run(
         decube run nginx --name web --replicas 3 --port 80
         decube run busybox -e DAY=monday -- sh -c 'echo $DAY'
     """
-    chosen = name or name_of(image)
-    container: dict[str, Any] = {"name": chosen, "image": image}
+    app_name = name or _name_from_image(image)
+    container: Container = {"name": app_name, "image": image}
     if command:
         container["args"] = list(command)
     if env:
-        container["env"] = [_variable(one) for one in env]
+        container["env"] = [_variable(variable) for variable in env]
     if port is not None:
         container["ports"] = [{"containerPort": port}]
-    item = _pod(chosen, container) if replicas is None else _deployment(chosen, container, replicas)
+    obj = (
+        _pod(app_name, container)
+        if replicas is None
+        else _deployment(app_name, container, replicas)
+    )
 
     async def work(session: Session) -> None:
         kind = (await session.kinds()).named("pods" if replicas is None else "deployments.apps")[0]
-        path = f"{kind.resource.path(session.namespace)}?fieldManager={MANAGER}"
-        found = await session.api.call("POST", path, item)
+        path = f"{kind.resource.path(session.namespace)}?fieldManager={FIELD_MANAGER}"
+        created = await session.api.call("POST", path, obj)
         if output in ("json", "yaml"):
-            print_object(found, output)
+            print_object(created, output)
             return
-        print_line(kind.reference(chosen) + " created" * (output == "table"))
+        print_line(kind.reference(app_name) + " created" * (output == "table"))
         if output == "table" and sys.stdout.isatty():
-            print_line(f"`decube describe {kind.reference(chosen)}` shows how it starts")
+            print_line(f"`decube describe {kind.reference(app_name)}` shows how it starts")
 
     cluster.run(work)
 
 
-def name_of(image: str) -> str:
-    """Return a name for what runs an image: `web` for `example.org/team/web:1@sha256:...`."""
+def _name_from_image(image: str) -> str:
+    """Derive an object name from an image: `web` from `example.org/team/web:1@sha256:...`."""
     last = image.partition("@")[0].rpartition("/")[2].partition(":")[0]
     name = re.sub(r"[^a-z0-9]+", "-", last.lower()).strip("-")[:_NAME_MAX].rstrip("-")
     if not name:
@@ -75,14 +82,14 @@ def name_of(image: str) -> str:
     return name
 
 
-def _variable(text: str) -> dict[str, str]:
+def _variable(text: str) -> "EnvVar":
     key, equals, value = text.partition("=")
     if not equals or not key:
         raise Invalid(f'--env "{text}" is not KEY=VALUE', field="env")
     return {"name": key, "value": value}
 
 
-def _pod(name: str, container: dict[str, Any]) -> dict[str, Any]:
+def _pod(name: str, container: "Container") -> "Pod":
     return {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -91,12 +98,15 @@ def _pod(name: str, container: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def _deployment(name: str, container: dict[str, Any], replicas: int) -> dict[str, Any]:
+def _deployment(name: str, container: "Container", replicas: int) -> "Deployment":
     labels = {"app": name}
-    pod = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
     return {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
         "metadata": {"name": name, "labels": labels},
-        "spec": {"replicas": replicas, "selector": {"matchLabels": labels}, "template": pod},
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": {"containers": [container]}},
+        },
     }

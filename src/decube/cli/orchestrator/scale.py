@@ -1,14 +1,13 @@
-"""`decube scale`: changes the number of pods."""
+"""`decube scale`: sets the replica count through the `scale` subresource."""
 
 from typing import Annotated
 
 from cyclopts import App, Parameter
 
-from decube.cli.failures import report_error
 from decube.cli.options import Output
-from decube.cli.orchestrator.cluster import Cluster, Session
-from decube.cli.orchestrator.targets import Targets, named_targets
-from decube.cli.output import print_line, print_object
+from decube.cli.orchestrator.options import Cluster, Session, Targets, named_targets
+from decube.cli.terminal.errors import report_error
+from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import DecubeError, Invalid
 
 app = App(name="scale", version_flags=[])
@@ -40,15 +39,15 @@ def scale(
                     hint="deployments, replicasets and statefulsets can",
                 )
             for name in names:
-                change = {"spec": {"replicas": replicas}}
+                patch = {"spec": {"replicas": replicas}}
                 try:
-                    found = await session.api.patch(
-                        kind.resource, session.namespace, name, change, "scale"
+                    result = await session.api.patch(
+                        kind.resource, session.namespace, name, patch, "scale"
                     )
                 except DecubeError as error:
                     codes.append(report_error(error))
                     continue
-                scaled.append(found)
+                scaled.append(result)
                 if output in ("table", "name"):
                     print_line(kind.reference(name) + " scaled" * (output == "table"))
         if output in ("json", "yaml"):

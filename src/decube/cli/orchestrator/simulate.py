@@ -1,45 +1,53 @@
-"""`decube simulate`: nodes without machines."""
+"""`decube simulate`: simulated nodes, a throwaway cluster, and a fake container runtime."""
 
 import asyncio
-from collections.abc import Callable
-from contextlib import suppress
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 from cyclopts import App, Parameter
 
-from decube.cli.options import Node, Output
-from decube.cli.orchestrator.access import find_access
+from decube.cli.options import Output, Server
 from decube.cli.orchestrator.apply import apply_one
-from decube.cli.orchestrator.manifests import Files, Recursive, read_objects, with_kinds
-from decube.cli.orchestrator.simulated_runtime import runtime
-from decube.cli.orchestrator.simulation_report import print_report
-from decube.cli.orchestrator.trial_server import trial_server
-from decube.cli.output import print_line, print_object
-from decube.cli.program_log import log_to_stderr
-from decube.cli.progress import progress_bar
-from decube.kit.errors import AlreadyExists, Invalid
+from decube.cli.orchestrator.connection import find_client_config
+from decube.cli.orchestrator.manifests import Files, Recursive, read_objects, resolve_manifests
+from decube.cli.terminal.output import log_to_stderr, print_line, print_object
+from decube.cli.terminal.progress import pause, progress_bar
+from decube.cli.terminal.table import print_table
+from decube.kit.errors import AlreadyExists, Invalid, Unavailable
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.simulation.nodes import NodeShape
     from decube.parts.orchestrator.simulation.trial import TrialResult
 
 app = App(name="simulate", help="Try the orchestrator without machines.", version_flags=[])
-app.command(runtime)
+_ANY_PORT: Final = "127.0.0.1:0"
+_SETTINGS: Final = (
+    f"orchestrator.address={_ANY_PORT}",
+    "api.grpc.enabled=false",
+    "jobs.enabled=false",
+)
+_START_S_MAX: Final = 60.0
+_STOP_S_MAX: Final = 10.0
 
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class Shape:
-    """What each simulated node has."""
+class NodeSize:
+    """The capacity of each simulated node."""
 
-    cpus: Annotated[int, Parameter(help="The processors of each node.")] = 16
+    cpus: Annotated[int, Parameter(help="The CPUs of each node.")] = 16
     memory_gib: Annotated[int, Parameter(help="The memory of each node.")] = 64
     max_pods: Annotated[int, Parameter(help="The pods that fit on a node.")] = 110
 
-    def checked(self, count: int, name: str = "simulated") -> "NodeShape":
-        """Return the shape of this number of nodes. Raises `Invalid`."""
+    def validated(self, count: int, name: str = "simulated") -> "NodeShape":
+        """Validate the capacity and the node count, and return a `NodeShape`. Raises `Invalid`."""
         from decube.parts.orchestrator.simulation.nodes import NODES_MAX, PODS_MAX, NodeShape
 
         for option, value, limit in (
@@ -57,13 +65,13 @@ class Shape:
 def nodes(
     *,
     count: Annotated[int, Parameter(help="The number of nodes.")] = 3,
-    shape: Shape = Shape(),
-    name: Annotated[str, Parameter(help="The start of the nodes' names.")] = "simulated",
+    shape: NodeSize = NodeSize(),
+    name: Annotated[str, Parameter(help="The prefix of the node names.")] = "simulated",
     kubeconfig: Annotated[
         Path | None,
         Parameter(help="The cluster; by default $KUBECONFIG, else the DeCube server."),
     ] = None,
-    node: Node = Node(),
+    server: Server = Server(),
 ) -> int:
     """Run nodes that only pretend to run pods, until SIGTERM or Ctrl-C.
 
@@ -85,8 +93,8 @@ def nodes(
     from decube.parts.orchestrator.simulation.cluster import run
 
     log_to_stderr()
-    wanted = shape.checked(count, name)
-    access = find_access(node, kubeconfig)
+    node_shape = shape.validated(count, name)
+    access = find_client_config(server, kubeconfig)
     with progress_bar("registering nodes", in_bytes=False) as report:
 
         def registered(number: int) -> None:
@@ -94,25 +102,25 @@ def nodes(
             if number == count:
                 print_line(f"{count} nodes are ready at {access.destination.address}")
 
-        return run(access, wanted, count, registered)
+        return run(access, node_shape, count, registered)
 
 
 @app.command
 def cluster(
     *,
     count: Annotated[int, Parameter(help="The number of nodes.")] = 1000,
-    shape: Shape = Shape(),
+    shape: NodeSize = NodeSize(),
     file: Files = (),
     recursive: Recursive = False,
     pods: Annotated[int, Parameter(help="Without files: the pods of one deployment.")] = 1000,
-    cpu: Annotated[str, Parameter(help="What each of them requests.")] = "500m",
-    memory: Annotated[str, Parameter(help="What each of them requests.")] = "512Mi",
+    cpu: Annotated[str, Parameter(help="The CPU request of each pod.")] = "500m",
+    memory: Annotated[str, Parameter(help="The memory request of each pod.")] = "512Mi",
     output: Output = "table",
 ) -> None:
     """Try objects on a cluster that exists only for this command, and report the result.
 
-    It shows which pods find a place, how fast, how full the nodes are, and why
-    pods wait. It needs no server, and no other cluster is used.
+    It shows which pods are scheduled, how fast, how full the nodes are, and why
+    pods are pending. It needs no server, and no other cluster is used.
 
     For example:
 
@@ -120,32 +128,88 @@ def cluster(
         decube simulate cluster --count 20 --cpus 8 --memory-gib 32 -f manifests/
     """
     log_to_stderr()
-    wanted = shape.checked(count)
-    objects = read_objects(file, recursive=recursive) if file else [_load(pods, cpu, memory)]
-    with progress_bar("registering nodes", in_bytes=False) as report, trial_server() as kubeconfig:
-        found = asyncio.run(
-            _try_out(kubeconfig, wanted, count, objects, lambda done: report(done, count))
+    node_shape = shape.validated(count)
+    objects = (
+        read_objects(file, recursive=recursive) if file else [_load_deployment(pods, cpu, memory)]
+    )
+    with (
+        progress_bar("registering nodes", in_bytes=False) as report,
+        _temporary_server() as kubeconfig,
+    ):
+        result = asyncio.run(
+            _simulate(kubeconfig, node_shape, count, objects, lambda done: report(done, count))
         )
     if output == "table":
-        print_report(found)
+        _print_report(result)
     else:
         import msgspec
 
-        print_object({"seconds": found.seconds, **msgspec.to_builtins(found.usage)}, output)
+        print_object({"seconds": result.seconds, **msgspec.to_builtins(result.usage)}, output)
 
 
-def _load(pods: int, cpu: str, memory: str) -> tuple[str, dict[str, Any]]:
-    """Return a deployment of pods that request this much."""
+@app.command
+def runtime(
+    *,
+    socket: Annotated[Path, Parameter(help="The socket at which agents find the runtime.")] = Path(
+        "decube-runtime.sock"
+    ),
+    images: Annotated[
+        Path | None, Parameter(help="A file with images; by default every name can be pulled.")
+    ] = None,
+    faults: Annotated[
+        Path | None, Parameter(help="A file with errors and delays, which can change at any time.")
+    ] = None,
+    cni_dir: Annotated[
+        Path | None,
+        Parameter(help="The network configuration; by default pods have the machine's network."),
+    ] = None,
+) -> None:
+    """Run a container runtime for tests of node agents, until SIGTERM or Ctrl-C.
+
+    It speaks the Container Runtime Interface, version 1. A container with a
+    command is a process that sees the files of this machine, and changes only its
+    own copy. Without a command it needs no process, so thousands fit on a machine.
+    Containers are not protected from each other. It needs root.
+
+    The file of images says what can be pulled:
+
+        - names: [localhost/web:1]
+          root: /srv/web                  # by default the files of this machine
+          command: [httpd, -f]
+          environment: {PATH: /bin}
+          user: "1000"
+
+    The file of faults names calls of the interface:
+
+        RunPodSandbox: {message: no address is left}    # fails
+        PullImage: {seconds: 5}                         # is slow
+        StartContainer: {code: UNAVAILABLE, times: 2}   # fails twice
+
+    For example:
+
+        decube simulate runtime --socket /run/simulated.sock
+        decube agent --containerd /run/simulated.sock
+    """
+    from decube.containers.simulated.server import SimulatedRuntimeOptions, serve
+    from decube.kit.process.signals import run_until_signal
+
+    log_to_stderr()
+    options = SimulatedRuntimeOptions(socket=socket, images=images, faults=faults, cni=cni_dir)
+    run_until_signal(serve(options, lambda: print_line(f"the runtime is ready at {socket}")))
+
+
+def _load_deployment(pods: int, cpu: str, memory: str) -> tuple[str, dict[str, Any]]:
+    """Return a Deployment with this replica count and these requests, after its source name."""
     labels = {"app": "load"}
     requests = {"requests": {"cpu": cpu, "memory": memory}}
     container = {"name": "load", "image": "load", "resources": requests}
     template = {"metadata": {"labels": labels}, "spec": {"containers": [container]}}
     spec = {"replicas": pods, "selector": {"matchLabels": labels}, "template": template}
-    item = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "load"}}
-    return "the deployment", {**item, "spec": spec}
+    header = {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "load"}}
+    return "the deployment", {**header, "spec": spec}
 
 
-async def _try_out(
+async def _simulate(
     kubeconfig: Path,
     shape: "NodeShape",
     count: int,
@@ -159,10 +223,12 @@ async def _try_out(
 
     api = KubernetesClient(load_client_config(kubeconfig))
     await wait_until_ready(api)
-    manifests = with_kinds(await discover_resources(api), objects, "", "default")
+    manifests = resolve_manifests(await discover_resources(api), objects, "", "default")
 
     async def create() -> None:
-        for namespace in dict.fromkeys(one.namespace for one in manifests if one.namespace):
+        for namespace in dict.fromkeys(
+            manifest.namespace for manifest in manifests if manifest.namespace
+        ):
             with suppress(AlreadyExists):
                 await api.call("POST", "/api/v1/namespaces", {"metadata": {"name": namespace}})
         for manifest in manifests:
@@ -172,3 +238,54 @@ async def _try_out(
         return await run_trial(api, shape, count, create, registered)
     finally:
         api.close()
+
+
+def _print_report(trial: "TrialResult") -> None:
+    """Print how many pods were scheduled, how full the nodes are, and why pods are pending."""
+    usage, seconds = trial
+    scheduled = usage.running + usage.ended
+    rate = f", {scheduled / seconds:,.0f} a second" if seconds else ""
+    print_line(f"{scheduled:,} of {usage.pods:,} pods ran within {seconds:.1f} s{rate}")
+    print_line("")
+    rows = [
+        (name, *(f"{100 * part:.0f} %" for part in (share.total, share.fullest, share.emptiest)))
+        for name, share in usage.shares.items()
+    ]
+    print_table((f"{usage.nodes:,} NODES", "REQUESTED", "FULLEST", "EMPTIEST"), rows)
+    if usage.waiting:
+        print_line("")
+        print_table(
+            ("WAITING", "REASON"),
+            [(f"{count:,}", reason) for reason, count in usage.waiting.items()],
+        )
+
+
+@contextmanager
+def _temporary_server() -> Iterator[Path]:
+    """Run a throwaway server with the orchestrator; yield its kubeconfig. Raises `Unavailable`."""
+    with TemporaryDirectory(prefix="decube-simulation-") as directory:
+        data, log = Path(directory) / "data", Path(directory) / "log"
+        command = [sys.executable, sys.argv[0], "up", "--orchestrator", "--data-dir", str(data)]
+        command += ["--rest-address", _ANY_PORT, "--etcd-address", _ANY_PORT]
+        command += [f"--set={setting}" for setting in _SETTINGS]
+        with log.open("wb") as output:
+            process = subprocess.Popen(command, stdout=output, stderr=output)  # noqa: S603 - itself
+        try:
+            yield _wait_for_kubeconfig(process, data / "kubernetes" / "kubeconfig", log)
+        finally:
+            process.terminate()
+            try:
+                process.wait(_STOP_S_MAX)
+            except subprocess.TimeoutExpired:
+                process.kill()
+                process.wait()
+
+
+def _wait_for_kubeconfig(process: "subprocess.Popen[bytes]", file: Path, log: Path) -> Path:
+    deadline = time.monotonic() + _START_S_MAX
+    while not file.exists():
+        if process.poll() is not None or time.monotonic() > deadline:
+            last = log.read_text(errors="replace").strip().rpartition("\n")[2]
+            raise Unavailable(f"the server of the simulation did not start: {last}")
+        pause()
+    return file

@@ -1,23 +1,27 @@
-"""`decube top`: the state of a server, and what nodes and pods use."""
+"""`decube top`: the state of a server, and the resource usage of nodes and pods."""
 
-from typing import Annotated
+from collections.abc import Iterable, Mapping
+from typing import Annotated, Any, Final, Literal, NamedTuple
 
 from cyclopts import App, Parameter
 
-from decube.cli.failures import report
-from decube.cli.options import Node, Output
-from decube.cli.orchestrator.cluster import AllNamespaces, Cluster, Selector, Session
-from decube.cli.orchestrator.usage import SortBy, Usage, in_order, node_row, pod_row, usage_of
-from decube.cli.output import print_line, print_object
-from decube.cli.table import print_table
+from decube.cli.options import Output, Server
+from decube.cli.orchestrator.options import AllNamespaces, Cluster, Selector, Session
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.kit.errors import NotFound, Unimplemented
 
 app = App(name="top", version_flags=[])
-Sorting = Annotated[SortBy, Parameter(help="The order; the largest use is first.")]
+SortBy = Literal["name", "cpu", "memory"]
+Sorting = Annotated[SortBy, Parameter(help="The order; the highest usage is first.")]
+Metrics = Mapping[str, Any]
+_MILLI: Final = 10**6
+_MEBIBYTE: Final = 1024**2 * 10**9
 
 
 @app.default
-def top(*, node: Node = Node(), output: Output = "table") -> None:
+def top(*, server: Server = Server(), output: Output = "table") -> None:
     """Show the live state of a server: its store, unhealthy pods, nodes and failed runs.
 
     On a terminal, it stays until Ctrl-C. Elsewhere it prints the state once.
@@ -29,14 +33,14 @@ def top(*, node: Node = Node(), output: Output = "table") -> None:
         decube top nodes
         decube top pods -A
     """
-    from decube.cli.overview import follow_overview, read_overview
+    from decube.cli.server.dashboard import follow_overview, read_overview
 
     if output == "table":
-        follow_overview(node)
+        follow_overview(server)
     elif output == "name":
-        print_line(read_overview(node)["state"]["node"]["node_id"])
+        print_line(read_overview(server)["state"]["node"]["node_id"])
     else:
-        print_object(read_overview(node), output)
+        print_object(read_overview(server), output)
 
 
 @app.command(name="nodes")
@@ -47,7 +51,7 @@ def nodes(
     cluster: Cluster = Cluster(),
     output: Output = "table",
 ) -> None:
-    """Show the processor time and memory that nodes use, and their share of the node.
+    """Show the CPU and memory usage of nodes, also relative to what is allocatable.
 
     For example:
 
@@ -56,12 +60,12 @@ def nodes(
     """
 
     async def work(session: Session) -> None:
-        if not (uses := await _read(session, "nodes", "", selector, sort_by, output)):
+        if not (usages := await _read_usages(session, "nodes", "", selector, sort_by, output)):
             return
         (kind,) = (await session.kinds()).named("nodes")
-        found, _ = await session.api.list(kind.resource, {}, "")
-        sizes = {one["metadata"]["name"]: one["status"].get("allocatable", {}) for one in found}
-        rows = [node_row(one, sizes.get(one.name, {})) for one in uses]
+        objects, _ = await session.api.list(kind.resource, {}, "")
+        sizes = {obj["metadata"]["name"]: obj["status"].get("allocatable", {}) for obj in objects}
+        rows = [node_row(usage, sizes.get(usage.name, {})) for usage in usages]
         print_table(("NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"), rows)
 
     cluster.run(work)
@@ -76,7 +80,7 @@ def pods(
     cluster: Cluster = Cluster(),
     output: Output = "table",
 ) -> None:
-    """Show the processor time and memory that pods use.
+    """Show the CPU and memory usage of pods.
 
     For example:
 
@@ -85,36 +89,97 @@ def pods(
     """
 
     async def work(session: Session) -> None:
-        place = "" if all_namespaces else session.namespace
-        if uses := await _read(session, "pods", place, selector, sort_by, output):
-            heads = ("NAMESPACE",) * all_namespaces + ("NAME", "CPU(cores)", "MEMORY(bytes)")
-            print_table(heads, [(one.namespace,) * all_namespaces + pod_row(one) for one in uses])
+        namespace = "" if all_namespaces else session.namespace
+        if usages := await _read_usages(session, "pods", namespace, selector, sort_by, output):
+            header = ("NAMESPACE",) * all_namespaces + ("NAME", "CPU(cores)", "MEMORY(bytes)")
+            print_table(
+                header, [(row.namespace,) * all_namespaces + pod_row(row) for row in usages]
+            )
 
     cluster.run(work)
 
 
-async def _read(  # noqa: PLR0917 - the options of both commands
-    session: Session, what: str, place: str, selector: str, sort_by: SortBy, output: Output
+class Usage(NamedTuple):
+    """The usage of a node or pod, in nanocores and billionths of a byte."""
+
+    namespace: str
+    name: str
+    cpu: int
+    memory: int
+
+
+async def _read_usages(  # noqa: PLR0917 - the options of both commands
+    session: Session, plural: str, namespace: str, selector: str, sort_by: SortBy, output: Output
 ) -> list[Usage]:
-    """Return what to show in a table. Prints other forms, and returns nothing then."""
+    """List metrics for a table. For other output formats, print them and return nothing."""
     try:
-        (kind,) = (await session.kinds()).named(f"{what}.metrics.k8s.io")
+        (kind,) = (await session.kinds()).named(f"{plural}.metrics.k8s.io")
     except NotFound as error:
         raise Unimplemented(
             "the nodes of this cluster do not report what they use",
             hint="`decube describe node NAME` shows what its pods reserve",
         ) from error
     query = {"labelSelector": selector} if selector else {}
-    found, _ = await session.api.list(kind.resource, query, place)
-    items = in_order(found, sort_by)
-    uses = [*map(usage_of, items)]
+    metrics, _ = await session.api.list(kind.resource, query, namespace)
+    items = sort_metrics(metrics, sort_by)
+    usages = [*map(usage_of, items)]
     if output in ("json", "yaml"):
-        print_object({what: items, "count": len(items)}, output)
+        print_object({plural: items, "count": len(items)}, output)
         return []
     if output == "name":
-        for one in uses:
-            print_line(f"{what.removesuffix('s')}/{one.name}")
+        for usage in usages:
+            print_line(f"{plural.removesuffix('s')}/{usage.name}")
         return []
-    if not uses:
-        report(f"no {what} report what they use yet")
-    return uses
+    if not usages:
+        report(f"no {plural} report what they use yet")
+    return usages
+
+
+def usage_of(metrics: Metrics) -> Usage:
+    """Return the usage in a NodeMetrics, or the sum over the containers of a PodMetrics."""
+    measured = [metrics] if "usage" in metrics else metrics["containers"]
+    cpu, memory = (
+        sum(_nano(part["usage"][name]) for part in measured) for name in ("cpu", "memory")
+    )
+    metadata = metrics["metadata"]
+    return Usage(metadata.get("namespace", ""), metadata["name"], cpu, memory)
+
+
+def sort_metrics(all_metrics: Iterable[Metrics], sort_by: SortBy) -> list[Metrics]:
+    """Sort metrics by name, or by descending usage."""
+
+    def sort_key(metrics: Metrics) -> tuple[int, Usage]:
+        usage = usage_of(metrics)
+        return 0 if sort_by == "name" else -getattr(usage, sort_by), usage
+
+    return sorted(all_metrics, key=sort_key)
+
+
+def pod_row(usage: Usage) -> tuple[str, ...]:
+    """Return the cells of a pod after its namespace."""
+    return usage.name, _cores(usage), _mebibytes(usage)
+
+
+def node_row(usage: Usage, allocatable: Mapping[str, str]) -> tuple[str, ...]:
+    """Return the cells of a node, with percentages of its allocatable resources."""
+    cpu, memory = (_nano(allocatable.get(name, "0")) for name in ("cpu", "memory"))
+    shares = _percent(usage.cpu, cpu), _percent(usage.memory, memory)
+    return usage.name, _cores(usage), shares[0], _mebibytes(usage), shares[1]
+
+
+def _nano(quantity: str) -> int:
+    from decube.parts.orchestrator.model.quantities import parse_quantity
+
+    return parse_quantity(quantity).nano
+
+
+def _cores(usage: Usage) -> str:
+    return f"{-(-usage.cpu // _MILLI)}m"  # rounded up, like kubectl does
+
+
+def _mebibytes(usage: Usage) -> str:
+    return f"{usage.memory // _MEBIBYTE}Mi"
+
+
+def _percent(used: int, total: int) -> str:
+    return f"{100 * used // total}%" if total else "<unknown>"

@@ -1,10 +1,11 @@
-"""The local volumes of a cluster: those that have a PersistentVolume, and the orphans."""
+"""Lists the local volumes of a cluster: PersistentVolumes and orphaned directories."""
 
 from typing import Final, NamedTuple
 
 from decube.client.kubernetes.client import KubernetesClient
-from decube.client.kubernetes.resource import Object, Resource
 from decube.kit.errors import Invalid, NotFound
+from decube.parts.orchestrator.model.api import PersistentVolume
+from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
 from decube.parts.orchestrator.model.local_volumes import (
     DirectoryState,
     VolumeRecord,
@@ -17,10 +18,8 @@ from decube.parts.orchestrator.model.local_volumes import (
     record_of,
     state_of,
 )
+from decube.parts.orchestrator.model.metadata import name_of
 
-VOLUMES: Final = Resource("v1", "persistentvolumes")
-CLAIMS: Final = Resource("v1", "persistentvolumeclaims")
-_NODES: Final = Resource("v1", "nodes")
 _UNKNOWN_SIZE: Final = "1Gi"
 """Local volumes have no quota, so the size only informs."""
 
@@ -31,11 +30,11 @@ class LocalVolume(NamedTuple):
     name: str
     node: str
     record: VolumeRecord
-    volume: Object | None
+    volume: PersistentVolume | None
 
     @property
     def is_bound(self) -> bool:
-        """Whether a claim has it."""
+        """Whether it is bound to a claim."""
         return self.volume is not None and self.volume["status"].get("phase") == "Bound"
 
     @property
@@ -49,7 +48,7 @@ class LocalVolume(NamedTuple):
             return "Missing"
         return str(self.volume["status"].get("phase", "Pending"))
 
-    def new_volume(self, policy: str) -> Object:
+    def new_volume(self, policy: str) -> PersistentVolume:
         """Return a PersistentVolume for an orphan."""
         return {
             "metadata": local_volume_metadata(
@@ -57,7 +56,7 @@ class LocalVolume(NamedTuple):
             ),
             "spec": {
                 "capacity": {"storage": self.record.capacity or _UNKNOWN_SIZE},
-                "accessModes": self.record.access_modes or ["ReadWriteOnce"],
+                "accessModes": list(self.record.access_modes) or ["ReadWriteOnce"],
                 "storageClassName": self.record.storage_class or "local",
                 "persistentVolumeReclaimPolicy": policy,
                 **local_volume_source(self.node, self.name),
@@ -67,36 +66,37 @@ class LocalVolume(NamedTuple):
 
 async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:
     """Return all local volumes, by node and name. Raises `DecubeError`."""
-    volumes, _ = await api.list(VOLUMES, {})
-    nodes, _ = await api.list(_NODES, {})
-    found = [
-        LocalVolume(volume["metadata"]["name"], node_of_volume(volume), record_of(volume), volume)
+    volumes, _ = await api.list(PERSISTENT_VOLUMES, {})
+    nodes, _ = await api.list(NODES, {})
+    inventory = [
+        LocalVolume(name_of(volume), node_of_volume(volume), record_of(volume), volume)
         for volume in filter(is_local, volumes)
     ]
     # An agent reports an adoption a moment later, and not at all one by a hand-written volume.
     used = {(node_of_volume(volume), _directory_name(volume)) for volume in volumes}
     for node in nodes:
-        node_name = node["metadata"]["name"]
-        found += (
+        node_name = name_of(node)
+        inventory += (
             LocalVolume(name, node_name, record, None)
             for name, record in orphans_of(node).items()
             if used.isdisjoint({(node_name, name), ("", name)})
         )
-    return sorted(found, key=lambda local: (local.node, local.name))
+    return sorted(inventory, key=lambda local: (local.node, local.name))
 
 
 async def find_volume(api: KubernetesClient, name: str, node: str = "") -> LocalVolume:
     """Return the local volume with a name. Raises `DecubeError`."""
     inventory = await read_inventory(api)
-    found = [local for local in inventory if local.name == name and node in ("", local.node)]
-    if not found:
+    matches = [local for local in inventory if local.name == name and node in ("", local.node)]
+    if not matches:
         raise NotFound(f"there is no local volume {name}", hint="see `decube volumes list`")
-    if len(found) > 1:
-        nodes = ", ".join(local.node for local in found)
+    if len(matches) > 1:
+        nodes = ", ".join(local.node for local in matches)
         raise Invalid(f"several nodes have {name}: {nodes}", field="node", hint="add --node")
-    return found[0]
+    return matches[0]
 
 
-def _directory_name(volume: Object) -> str:
-    source = volume["spec"].get("local") or volume["spec"].get("hostPath") or {}
-    return str(source.get("path", "")).rstrip("/").rpartition("/")[2]
+def _directory_name(volume: PersistentVolume) -> str:
+    spec = volume["spec"]
+    path = spec.get("local", {}).get("path") or spec.get("hostPath", {}).get("path", "")
+    return path.rstrip("/").rpartition("/")[2]

@@ -5,17 +5,21 @@ from typing import TYPE_CHECKING, Annotated
 
 from cyclopts import App, Parameter
 
-from decube.cli.confirmation import Yes, confirm
 from decube.cli.options import Output
-from decube.cli.orchestrator.cluster import Cluster, Session
-from decube.cli.output import print_line, print_object
-from decube.cli.table import print_table
+from decube.cli.orchestrator.options import Cluster, Session
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.kit.errors import Conflict, Invalid, NotFound
 
 if TYPE_CHECKING:
     from decube.cli.orchestrator.volume_inventory import LocalVolume
     from decube.client.kubernetes.client import KubernetesClient
-    from decube.client.kubernetes.resource import Object
+    from decube.parts.orchestrator.model.api import (
+        ObjectReference,
+        PersistentVolume,
+        PersistentVolumeClaim,
+    )
 
 Name = Annotated[str, Parameter(help="The volume, as `decube volumes list` shows it.")]
 OnNode = Annotated[str, Parameter(help="The node, if several have a directory with this name.")]
@@ -111,24 +115,25 @@ def remove(
 
         decube volumes remove pvc-0a1b2c3d
     """
-    from decube.cli.orchestrator.volume_inventory import VOLUMES, find_volume
+    from decube.cli.orchestrator.volume_inventory import find_volume
+    from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
 
     local = cluster.run(lambda session: find_volume(session.api, name, node))
     _require_unbound(local)
     confirm(f"delete all files of {name} on the node {local.node}", yes=yes)
 
     async def work(session: Session) -> None:
-        path = VOLUMES.path(name=name)
+        path = PERSISTENT_VOLUMES.path(name=name)
         if local.volume is None:
             volume = local.new_volume("Delete")
             volume["spec"]["storageClassName"] = "being-removed"  # No claim must get it.
-            volume = await session.api.call("POST", VOLUMES.path(), volume)
+            volume = await session.api.create(PERSISTENT_VOLUMES, "", volume)
         else:
-            change = {
+            patch = {
                 "metadata": {"resourceVersion": local.volume["metadata"]["resourceVersion"]},
                 "spec": {"persistentVolumeReclaimPolicy": "Delete"},
             }
-            volume = await session.api.patch(VOLUMES, "", name, change)
+            volume = await session.api.patch(PERSISTENT_VOLUMES, "", name, patch)
         with suppress(NotFound):  # The new policy can have been enough.
             options = {"preconditions": {"uid": volume["metadata"]["uid"]}}
             await session.api.call("DELETE", path, options)
@@ -147,15 +152,16 @@ def recreate(name: Name, *, cluster: Cluster = Cluster(), output: Output = "tabl
 
         decube volumes recreate pvc-0a1b2c3d
     """
-    from decube.cli.orchestrator.volume_inventory import VOLUMES, find_volume
+    from decube.cli.orchestrator.volume_inventory import find_volume
+    from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUMES
     from decube.parts.orchestrator.model.local_volumes import STATE, DirectoryState
 
     async def work(session: Session) -> None:
         local = await find_volume(session.api, name)
         if local.status != "Missing":
             raise Conflict(f"the directory of {name} is not missing: its status is {local.status}")
-        change = {"metadata": {"annotations": {STATE: str(DirectoryState.PENDING)}}}
-        await session.api.patch(VOLUMES, "", name, change)
+        patch = {"metadata": {"annotations": {STATE: str(DirectoryState.PENDING)}}}
+        await session.api.patch(PERSISTENT_VOLUMES, "", name, patch)
 
     cluster.run(work)
     _print_result(name, "starts empty with its next pod", {}, output)
@@ -168,30 +174,34 @@ def _require_unbound(local: "LocalVolume") -> None:
 
 
 async def _bind(api: "KubernetesClient", local: "LocalVolume", namespace: str, name: str) -> None:
-    """Reserve a volume for a claim, and create that. Both steps can be repeated."""
-    from decube.cli.orchestrator.volume_inventory import CLAIMS, VOLUMES
+    """Pre-bind a volume to a claim, and create the claim. Both steps are idempotent."""
+    from decube.parts.orchestrator.model.kinds import PERSISTENT_VOLUME_CLAIMS, PERSISTENT_VOLUMES
 
     volume = local.volume or local.new_volume("Retain")
     claim = _claim_for(volume, name)
     try:
-        existing = await api.call("GET", CLAIMS.path(namespace, name))
+        existing = await api.get(PERSISTENT_VOLUME_CLAIMS, namespace, name)
     except NotFound:
         existing = None
-        await api.call("POST", f"{CLAIMS.path(namespace)}?dryRun=All", claim)
+        await api.call("POST", f"{PERSISTENT_VOLUME_CLAIMS.path(namespace)}?dryRun=All", claim)
     if existing is not None and existing["spec"].get("volumeName") != local.name:
         text = f"the claim {namespace}/{name} exists, and is not for {local.name}"
         raise Conflict(text, hint="delete that claim, or choose another one with --claim")
-    reference = {"kind": "PersistentVolumeClaim", "namespace": namespace, "name": name}
+    reference: ObjectReference = {
+        "kind": "PersistentVolumeClaim",
+        "namespace": namespace,
+        "name": name,
+    }
     spec = {**volume["spec"], "persistentVolumeReclaimPolicy": "Retain", "claimRef": reference}
     if local.volume is None:
-        await api.call("POST", VOLUMES.path(), {**volume, "spec": spec})
+        await api.call("POST", PERSISTENT_VOLUMES.path(), {**volume, "spec": spec})
     else:
-        await api.call("PUT", VOLUMES.path(name=local.name), {**volume, "spec": spec})
+        await api.call("PUT", PERSISTENT_VOLUMES.path(name=local.name), {**volume, "spec": spec})
     if existing is None:
-        await api.call("POST", CLAIMS.path(namespace), claim)
+        await api.call("POST", PERSISTENT_VOLUME_CLAIMS.path(namespace), claim)
 
 
-def _claim_for(volume: "Object", name: str) -> "Object":
+def _claim_for(volume: "PersistentVolume", name: str) -> "PersistentVolumeClaim":
     spec = volume["spec"]
     return {
         "metadata": {"name": name},

@@ -1,22 +1,33 @@
-"""`decube wait`: waits for a condition of objects."""
+"""`decube wait`, and the waiting that `delete`, `drain` and `rollout status` share."""
 
+import asyncio
 import re
-from collections.abc import Callable
-from typing import Annotated, Any, Final
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Annotated, Any, Final, NamedTuple
 
 from cyclopts import App, Parameter
 
 from decube.cli.options import Output
-from decube.cli.orchestrator.cluster import Selector, Session, WaitingCluster
-from decube.cli.orchestrator.targets import Targets, parse_targets
-from decube.cli.orchestrator.waiting import Awaited, each_met
-from decube.cli.output import print_line, print_object
-from decube.kit.errors import Invalid, NotFound
+from decube.cli.orchestrator.options import (
+    Selector,
+    Session,
+    Targets,
+    WaitingCluster,
+    parse_targets,
+)
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.progress import progress_bar
+from decube.kit.errors import Invalid, NotFound, Unavailable
+
+if TYPE_CHECKING:
+    from decube.client.kubernetes.discovery import ApiResource
 
 app = App(name="wait", version_flags=[])
-_LIMIT_S: Final = 30.0
+_TIMEOUT_S: Final = 30.0
 _STEP: Final = re.compile(r"\.([\w-]+)|\[(\d+)\]")
-Check = Callable[[dict[str, Any] | None], bool]
+Condition = Callable[[dict[str, Any] | None], bool]
+"""A predicate on an object, which is None if it does not exist."""
 
 
 @app.default
@@ -33,7 +44,7 @@ def wait(
     cluster: WaitingCluster = WaitingCluster(),
     output: Output = "table",
 ) -> None:
-    """Wait until objects are in a state, by default for at most 30 seconds.
+    """Wait until objects meet a condition, by default for at most 30 seconds.
 
     For example:
 
@@ -46,40 +57,36 @@ def wait(
 
     async def work(session: Session) -> None:
         waits = []
-        for kind, typed in parse_targets(await session.kinds(), resources):
-            place, names = session.namespace if kind.is_namespaced else "", typed
-            if not names:
-                query = {"labelSelector": selector} if selector else {}
-                found, _ = await session.api.list(kind.resource, query, place)
-                names = [one["metadata"]["name"] for one in found]
-            waits += [Awaited(kind, place, name, is_met) for name in names]
+        for target in parse_targets(await session.kinds(), resources):
+            namespace, names = await session.resolve(target, selector)
+            waits += [Awaited(ObjectRef(target.kind, namespace, name), is_met) for name in names]
         if not waits and until != "delete":
             raise NotFound("there are no such objects", hint="`decube get` shows what exists")
         met = []
-        async for one in each_met(session, waits, state, cluster.limit_s(_LIMIT_S)):
-            met.append(one.reference)
+        async for ref in wait_for_each(session, waits, state, cluster.timeout_s(_TIMEOUT_S)):
+            met.append(ref.reference)
             if output in ("table", "name"):
-                print_line(one.reference + f": {state}" * (output == "table"))
+                print_line(ref.reference + f": {state}" * (output == "table"))
         if output in ("json", "yaml"):
             print_object({"met": met, "count": len(met)}, output)
 
     cluster.run(work)
 
 
-def parse_condition(text: str) -> tuple[str, Check]:
-    """Return the state for messages, and its check. Raises `Invalid`."""
-    what, equals, rest = text.partition("=")
+def parse_condition(text: str) -> tuple[str, Condition]:
+    """Parse `--for` into a description and a condition. Raises `Invalid`."""
+    form, equals, rest = text.partition("=")
     if text == "delete":
-        return "gone", lambda item: item is None
+        return "gone", lambda obj: obj is None
     if text == "create":
-        return "created", lambda item: item is not None
-    if what == "condition" and rest:
-        name, _, wanted = rest.partition("=")
-        return rest, _condition(name.lower(), (wanted or "true").lower())
-    if what == "jsonpath" and equals:
-        path, _, wanted = rest.partition("}=") if "}=" in rest else rest.partition("=")
-        path, wanted = path.strip("'{}"), wanted.strip("'\"")
-        return f"{path}={wanted}", _field(path, wanted)
+        return "created", lambda obj: obj is not None
+    if form == "condition" and rest:
+        name, _, expected = rest.partition("=")
+        return rest, _has_condition(name.lower(), (expected or "true").lower())
+    if form == "jsonpath" and equals:
+        path, _, expected = rest.partition("}=") if "}=" in rest else rest.partition("=")
+        path, expected = path.strip("'{}"), expected.strip("'\"")
+        return f"{path}={expected}", _has_field(path, expected)
     raise Invalid(
         f'--for "{text}" is not a state',
         field="for",
@@ -87,28 +94,77 @@ def parse_condition(text: str) -> tuple[str, Check]:
     )
 
 
-def _condition(name: str, wanted: str) -> Check:
-    def is_met(item: dict[str, Any] | None) -> bool:
-        found = (item or {}).get("status", {}).get("conditions") or ()
-        states = {one["type"].lower(): str(one["status"]).lower() for one in found}
-        return states.get(name) == wanted
+def _has_condition(name: str, expected: str) -> Condition:
+    def is_met(obj: dict[str, Any] | None) -> bool:
+        conditions = (obj or {}).get("status", {}).get("conditions") or ()
+        states = {entry["type"].lower(): str(entry["status"]).lower() for entry in conditions}
+        return states.get(name) == expected
 
     return is_met
 
 
-def _field(path: str, wanted: str) -> Check:
+def _has_field(path: str, expected: str) -> Condition:
     steps = _STEP.findall(path)
-    if not steps or "".join(f".{name}" if name else f"[{at}]" for name, at in steps) != path:
+    if not steps or "".join(f".{name}" if name else f"[{index}]" for name, index in steps) != path:
         raise Invalid(f'"{path}" is not a path like .status.phase or .status.ports[0]', field="for")
 
-    def is_met(item: dict[str, Any] | None) -> bool:
-        value: Any = item
-        for name, place in steps:
+    def is_met(obj: dict[str, Any] | None) -> bool:
+        value: Any = obj
+        for name, index in steps:
             try:
-                value = value[name] if name else value[int(place)]
+                value = value[name] if name else value[int(index)]
             except (KeyError, IndexError, TypeError):
                 return False
         text = str(value).lower() if isinstance(value, bool) else str(value)
-        return text == wanted if wanted else value not in (None, "")
+        return text == expected if expected else value not in (None, "")
 
     return is_met
+
+
+class ObjectRef(NamedTuple):
+    """The resource, namespace and name of an object."""
+
+    kind: "ApiResource"
+    namespace: str
+    name: str
+
+    @property
+    def reference(self) -> str:
+        """The object's name with its type, as in `deployment.apps/web`."""
+        return self.kind.reference(self.name)
+
+
+class Awaited(NamedTuple):
+    """An object, and the condition to wait for."""
+
+    ref: ObjectRef
+    is_met: Condition
+
+
+def is_gone(uid: str) -> Condition:
+    """Return the condition that the object with this uid was deleted or replaced."""
+    return lambda obj: obj is None or obj["metadata"]["uid"] != uid
+
+
+async def wait_for_each(
+    session: Session, waits: Sequence[Awaited], state: str, timeout_s: float
+) -> AsyncIterator[ObjectRef]:
+    """Yield each object, in order, once it meets its condition. Raises `Unavailable` on timeout."""
+    from decube.client.kubernetes.informer import watch_object
+
+    deadline_s = asyncio.get_running_loop().time() + timeout_s
+    with progress_bar(f"waiting until {state}", in_bytes=False) as show:
+        for index, (ref, is_met) in enumerate(waits):
+            show(index, len(waits))
+            versions = watch_object(session.api, ref.kind.resource, ref.namespace, ref.name)
+            try:
+                async with asyncio.timeout_at(deadline_s), aclosing(versions):
+                    async for obj in versions:
+                        if is_met(obj):
+                            break
+            except TimeoutError as error:
+                raise Unavailable(
+                    f"{ref.reference} is not {state} after {timeout_s:g} s",
+                    hint=f"`decube describe {ref.reference}` shows why; --timeout waits longer",
+                ) from error
+            yield ref

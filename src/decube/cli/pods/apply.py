@@ -3,12 +3,12 @@
 from collections.abc import Mapping
 from typing import Any, Final, Literal
 
-from decube.cli.failures import report_error
-from decube.cli.options import Node, Output
-from decube.cli.output import print_object
-from decube.cli.pods.file import check_rules, read_pods
-from decube.cli.pods.options import Fields, PodFile, Scope, merged_with_options
+from decube.cli.options import Output, Server
+from decube.cli.pods.file import read_pods, validate_pod
+from decube.cli.pods.options import PodFields, PodFile, Scope, merged_with_options
 from decube.cli.pods.output import POD, Pod
+from decube.cli.terminal.errors import report_error
+from decube.cli.terminal.output import print_object
 from decube.client.rest import RestClient
 from decube.client.routes import PODS
 from decube.kit.errors import AlreadyExists, Conflict, Invalid, NotFound
@@ -23,7 +23,7 @@ def apply(
     *,
     file: PodFile = None,
     scope: Scope | None = None,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> int:
     """Create the pods of a file, or update them to match it.
@@ -43,15 +43,15 @@ def apply(
     pods = read_pods(file, for_apply=True)
     bodies = []
     for pod in pods:
-        with pod.named_in_errors():
-            body = merged_with_options(pod.pod, Fields(), scope)
-            check_rules(_as_created(body))
+        with pod.source_in_errors():
+            body = merged_with_options(pod.pod, PodFields(), scope)
+            validate_pod(_as_created(body))
         bodies.append(body)
-    client = node.client()
+    client = server.client()
     codes, applied = [], []
     for pod, body in zip(pods, bodies, strict=True):
         try:
-            with pod.named_in_errors():
+            with pod.source_in_errors():
                 outcome, result = _apply_one(client, body)
         except (AlreadyExists, Conflict, Invalid) as error:
             codes.append(report_error(error))
@@ -64,18 +64,18 @@ def apply(
     return codes[0] if codes else 0
 
 
-def changes(current: Pod, wanted: Mapping[str, Any]) -> Pod:
-    """Return the fields of a pod that differ from a file."""
+def changed_fields(current: Pod, desired: Mapping[str, Any]) -> Pod:
+    """Return the fields of `desired` that differ from the current pod."""
     changed: Pod = {}
-    for name, value in wanted.items():
+    for name, value in desired.items():
         if name in ("name", "namespace", "resource_version"):
             continue
-        present = current.get(name) or type(value)()
+        old = current.get(name) or type(value)()
         result = value
         if name in _MAPS:
-            merged = {**present, **value}
+            merged = {**old, **value}
             result = {key: text for key, text in merged.items() if text is not None}
-        if result != present:
+        if result != old:
             changed[name] = result
     return changed
 
@@ -86,7 +86,7 @@ def _apply_one(client: RestClient, body: Pod) -> tuple[Outcome, Pod]:
     for attempt in range(1, _TRIES_MAX + 1):
         try:
             current = client.call("GET", path, query=query)["pod"]
-            changed = changes(current, body)
+            changed = changed_fields(current, body)
             if not changed:
                 return "unchanged", current
             changed["resource_version"] = version or current["resource_version"]
@@ -104,7 +104,7 @@ def _apply_one(client: RestClient, body: Pod) -> tuple[Outcome, Pod]:
 
 
 def _as_created(body: Pod) -> Pod:
-    """Return the pod to create: without a version, and without labels that the file removes."""
+    """Return the body to create: without `resource_version` and null labels or annotations."""
     pod = {name: value for name, value in body.items() if name != "resource_version"}
     for name in _MAPS:
         if name in pod:

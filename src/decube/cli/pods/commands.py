@@ -4,23 +4,23 @@ from typing import Annotated
 
 from cyclopts import App, Parameter
 
-from decube.cli.failures import report_error
-from decube.cli.options import Consistency, Node, Output
-from decube.cli.output import print_line
-from decube.cli.paging import read_list
+from decube.cli.options import Consistency, Output, Server
 from decube.cli.pods.apply import apply
 from decube.cli.pods.delete import delete
-from decube.cli.pods.file import FilePod, check_rules, read_pods
+from decube.cli.pods.file import FilePod, read_pods, validate_pod
 from decube.cli.pods.options import (
-    Fields,
+    PodFields,
     PodFile,
     Scope,
     Selection,
+    consistency_query,
     merged_with_options,
-    reading,
 )
 from decube.cli.pods.output import POD
 from decube.cli.pods.watch import watch
+from decube.cli.resources import read_list
+from decube.cli.terminal.errors import report_error
+from decube.cli.terminal.output import print_line
 from decube.client.routes import PODS
 from decube.kit.errors import AlreadyExists, Conflict, Invalid
 
@@ -35,7 +35,7 @@ def list_pods(
     selection: Selection = Selection(),
     limit: Annotated[int, Parameter(help="The maximum number of pods; 0 lists all.")] = 0,
     consistency: Consistency = "strong",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """List pods.
@@ -46,8 +46,8 @@ def list_pods(
         decube pods list -l app=nginx -o name
         decube pods list --consistency local --address http://10.0.0.6:8080
     """
-    query = {**selection.query(), **reading(consistency)}
-    POD.print_listing(read_list(node.client(), PODS, query, limit), output)
+    query = {**selection.query(), **consistency_query(consistency)}
+    POD.print_listing(read_list(server.client(), PODS, query, limit), output)
 
 
 @app.command
@@ -57,7 +57,7 @@ def get(
     *,
     scope: Scope = Scope(),
     consistency: Consistency = "strong",
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Show one pod. Exit code 3 if it does not exist.
@@ -66,8 +66,8 @@ def get(
 
         decube pods get nginx-pod -o yaml
     """
-    query = {"namespace": scope.namespace, **reading(consistency)}
-    POD.print_one(node.client().call("GET", POD.path(name), query=query)["pod"], output)
+    query = {"namespace": scope.namespace, **consistency_query(consistency)}
+    POD.print_one(server.client().call("GET", POD.path(name), query=query)["pod"], output)
 
 
 @app.command
@@ -77,8 +77,8 @@ def create(
     *,
     file: PodFile = None,
     scope: Scope | None = None,
-    fields: Fields = Fields(),
-    node: Node = Node(),
+    fields: PodFields = PodFields(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> int:
     """Create a pod from options, or pods from a file. Exit code 4 if one exists.
@@ -97,16 +97,16 @@ def create(
     pods = [FilePod({"name": POD.parse(name)}, "")] if file is None else read_pods(file)
     bodies = []
     for pod in pods:
-        with pod.named_in_errors():
+        with pod.source_in_errors():
             body = merged_with_options(pod.pod, fields, scope)
             if file is not None:
-                check_rules(body)
+                validate_pod(body)
         bodies.append(body)
-    client = node.client()
+    client = server.client()
     codes: list[int] = []
     for pod, body in zip(pods, bodies, strict=True):
         try:
-            with pod.named_in_errors():
+            with pod.source_in_errors():
                 created = client.call("POST", PODS, body=body)["pod"]
         except (AlreadyExists, Invalid) as error:
             codes.append(report_error(error))
@@ -125,12 +125,12 @@ def update(
     name: str,
     /,
     *,
-    fields: Fields = Fields(),
+    fields: PodFields = PodFields(),
     resource_version: Annotated[
         str, Parameter(help="Update only this version of the pod, else exit code 5.")
     ] = "",
     scope: Scope = Scope(),
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Change fields of a pod. Other fields, labels and annotations stay as they are.
@@ -141,10 +141,10 @@ def update(
     """
     if not fields.applied_to({"labels": {}}):
         raise Invalid("nothing to change: give --status, --node-name, --label or --annotation")
-    client = node.client()
+    client = server.client()
     query = {"namespace": scope.namespace}
     for attempt in range(1, _UPDATE_TRIES_MAX + 1):
-        # Labels are edited in the present pod, so the write requires that it has not changed.
+        # Labels are edited in the current pod, so the write requires that it has not changed.
         current = client.call("GET", POD.path(name), query=query)["pod"]
         expected = resource_version or current["resource_version"]
         body = {**fields.applied_to(current), "resource_version": expected}

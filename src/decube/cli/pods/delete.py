@@ -4,12 +4,12 @@ from typing import Annotated, Final, Literal
 
 from cyclopts import Parameter
 
-from decube.cli.confirmation import Yes, confirm
-from decube.cli.options import Node, Output
-from decube.cli.output import OutputFormat, print_line, print_object
-from decube.cli.paging import read_list
+from decube.cli.options import Output, Server
 from decube.cli.pods.options import Selection
 from decube.cli.pods.output import POD, Pod
+from decube.cli.resources import read_list
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.client.rest import RestClient
 from decube.client.routes import PODS
 from decube.kit.errors import Conflict, DecubeError, Invalid
@@ -25,12 +25,12 @@ def delete(
         bool, Parameter(negative=(), help="Succeed also if a pod does not exist.")
     ] = False,
     yes: Yes = False,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Delete pods by name or by label. Exit code 3 if a named pod does not exist.
 
-    By label, it shows the number of pods and asks first; --yes answers for
+    By label, it shows the number of pods and asks first; --yes confirms in
     scripts. Each pod is deleted only if it still has the labels.
 
     For example:
@@ -39,7 +39,7 @@ def delete(
         decube pods delete -l app=web
         decube pods delete -l app=web -A --yes
     """
-    client = node.client()
+    client = server.client()
     if selection.selector:
         if names:
             raise Invalid("give either names or --selector", field="selector")
@@ -53,40 +53,40 @@ def delete(
     def delete_one(name: str) -> bool:
         return bool(client.call("DELETE", POD.path(name), query=query)["deleted"])
 
-    place = f" in namespace {selection.namespace}"
+    scope = f" in namespace {selection.namespace}"
     POD.delete_each(
-        identities, delete_one, ignore_not_found=ignore_not_found, output=output, place=place
+        identities, delete_one, ignore_not_found=ignore_not_found, output=output, scope=scope
     )
 
 
 def _delete_selected(
     client: RestClient, selection: Selection, output: OutputFormat, *, yes: bool
 ) -> None:
-    place = "all namespaces" if selection.all_namespaces else f"namespace {selection.namespace}"
-    found = read_list(client, PODS, selection.query()).items
-    if found:
-        shown = ", ".join(_place_of(pod) for pod in found[:_NAMES_SHOWN_MAX])
-        more = ", ..." if len(found) > _NAMES_SHOWN_MAX else ""
-        confirm(f"delete {_count(len(found))} in {place} ({shown}{more})", yes=yes)
-    uids = {pod["uid"] for pod in found}
+    scope = "all namespaces" if selection.all_namespaces else f"namespace {selection.namespace}"
+    pods = read_list(client, PODS, selection.query()).items
+    if pods:
+        listed = ", ".join(_qualified_name(pod) for pod in pods[:_NAMES_SHOWN_MAX])
+        more = ", ..." if len(pods) > _NAMES_SHOWN_MAX else ""
+        confirm(f"delete {_count(len(pods))} in {scope} ({listed}{more})", yes=yes)
+    uids = {pod["uid"] for pod in pods}
     deleted: list[str] = []
     try:
         for _attempt in range(_TRIES_MAX):
             changed = False
-            for pod in found:
+            for pod in pods:
                 outcome = _delete_version(client, pod)
                 changed = changed or outcome == "changed"
                 if outcome == "deleted":
-                    deleted.append(_place_of(pod))
+                    deleted.append(_qualified_name(pod))
                     if output in ("table", "name"):
                         print_line(f"pod/{pod['name']}" + (" deleted" if output == "table" else ""))
             if not changed:
                 break
             # Some pods changed after the list. Delete them only if they still match.
             listing = read_list(client, PODS, selection.query())
-            found = [pod for pod in listing.items if pod["uid"] in uids]
+            pods = [pod for pod in listing.items if pod["uid"] in uids]
         else:
-            raise Conflict(f"{_count(len(found))} changed during each attempt to delete them")
+            raise Conflict(f"{_count(len(pods))} changed during each attempt to delete them")
     except DecubeError as error:
         error.message = f"{error.message} ({_count(len(deleted))} deleted before)"
         raise
@@ -100,15 +100,15 @@ def _delete_version(client: RestClient, pod: Pod) -> Literal["deleted", "absent"
     """Delete a pod if it is still the listed version."""
     query = {"namespace": pod["namespace"], "resource_version": pod["resource_version"]}
     try:
-        answer = client.call("DELETE", POD.path(pod["name"]), query=query)
+        response = client.call("DELETE", POD.path(pod["name"]), query=query)
     except Conflict:
         return "changed"
-    return "deleted" if answer["deleted"] else "absent"
+    return "deleted" if response["deleted"] else "absent"
 
 
-def _place_of(pod: Pod) -> str:
+def _qualified_name(pod: Pod) -> str:
     return f"{pod['namespace']}/{pod['name']}"
 
 
-def _count(number: int) -> str:
-    return f"{number} pod" + ("" if number == 1 else "s")
+def _count(count: int) -> str:
+    return f"{count} pod" + ("" if count == 1 else "s")

@@ -9,33 +9,33 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from decube.cli.documents import read_documents
 from decube.cli.pods.output import Pod
+from decube.cli.terminal.inputs import read_documents
 from decube.kit.errors import AlreadyExists, Conflict, Invalid
 from decube.model.names import NAMESPACE_DEFAULT
 
 # The server sets these fields. `apply` uses the resource version of a file.
 _SERVER_FIELDS: Final = ("created_at", "updated_at", "uid", "generation")
 _VERSION: Final = "resource_version"
-_TEXTS: Final = ("name", "namespace", "status", "node_name")
+_STRING_FIELDS: Final = ("name", "namespace", "status", "node_name")
 _MAPS: Final = ("labels", "annotations")
 _YAML_TYPES: Final = {bool: "a boolean", int: "a number", float: "a number", list: "a list"}
 
 
 class FilePod(NamedTuple):
-    """A pod, and its place in the file for messages."""
+    """A pod from a file, with its source for error messages."""
 
     pod: Pod
-    place: str
+    source: str
 
     @contextmanager
-    def named_in_errors(self) -> Iterator[None]:
-        """Add the place of the pod to the message of an error."""
+    def source_in_errors(self) -> Iterator[None]:
+        """Prefix the message of an error with the pod's source."""
         try:
             yield
         except (Invalid, AlreadyExists, Conflict) as error:
-            if self.place:
-                error.message = f"{self.place}: {error.message}"
+            if self.source:
+                error.message = f"{self.source}: {error.message}"
             raise
 
 
@@ -45,8 +45,8 @@ def read_pods(file: Path, *, for_apply: bool = False) -> list[FilePod]:
     For `apply` a pod keeps its resource version, and labels can be null.
     """
     name, documents = read_documents(file)
-    found = list(_pods_of(documents))
-    if not all(isinstance(pod, dict) for pod in found) or not (found or documents):
+    entries = list(_pods_of(documents))
+    if not all(isinstance(pod, dict) for pod in entries) or not (entries or documents):
         raise Invalid(
             f"{name} does not contain pods: write name: ..., labels: ...",
             field="file",
@@ -61,18 +61,18 @@ def read_pods(file: Path, *, for_apply: bool = False) -> list[FilePod]:
                 for key, value in pod.items()
                 if key not in ignored
             },
-            _place(name, number, pod) if len(found) > 1 else name,
+            _source_of(name, index, pod) if len(entries) > 1 else name,
         )
-        for number, pod in enumerate(found, start=1)
+        for index, pod in enumerate(entries, start=1)
     ]
     for pod in pods:
-        with pod.named_in_errors():
-            _check_shape(pod.pod, for_apply=for_apply)
+        with pod.source_in_errors():
+            _validate_shape(pod.pod, for_apply=for_apply)
     return pods
 
 
-def check_rules(pod: Pod) -> None:
-    """Check the rules that a server has for a pod. Raises `Invalid`."""
+def validate_pod(pod: Pod) -> None:
+    """Validate a pod as the server would. Raises `Invalid`."""
     from decube.model.metadata import ObjectMeta
     from decube.parts.pods import types as model
 
@@ -90,23 +90,23 @@ def check_rules(pod: Pod) -> None:
     )
 
 
-def _check_shape(pod: Pod, *, for_apply: bool) -> None:
+def _validate_shape(pod: Pod, *, for_apply: bool) -> None:
     for key, value in pod.items():
-        if key in (*_TEXTS, _VERSION):
-            _check_text(key, value)
+        if key in (*_STRING_FIELDS, _VERSION):
+            _validate_string(key, value)
         elif key not in _MAPS:
-            known = ", ".join(_TEXTS + _MAPS)
-            raise Invalid(f'unknown field "{key}": known are {known}', field=str(key))
+            fields = ", ".join(_STRING_FIELDS + _MAPS)
+            raise Invalid(f'unknown field "{key}": known are {fields}', field=str(key))
         elif not isinstance(value, dict):
             raise Invalid(f"{key}: write KEY: VALUE below it", field=key)
         else:
             for inner, text in value.items():
-                _check_text(f"{key}.{inner}", inner)
+                _validate_string(f"{key}.{inner}", inner)
                 if text is not None or not for_apply:
-                    _check_text(f"{key}.{inner}", text)
+                    _validate_string(f"{key}.{inner}", text)
 
 
-def _check_text(field: str, value: object) -> None:
+def _validate_string(field: str, value: object) -> None:
     if value is None:
         raise Invalid(f'{field} is empty: write a value, or ""', field=field)
     if not isinstance(value, str):
@@ -117,13 +117,13 @@ def _check_text(field: str, value: object) -> None:
 
 def _pods_of(documents: Iterable[Any]) -> Iterator[Any]:
     for document in documents:
-        several = document.get("pods") if isinstance(document, dict) else document
-        if isinstance(several, list):
-            yield from several
+        items = document.get("pods") if isinstance(document, dict) else document
+        if isinstance(items, list):
+            yield from items
         else:
             yield document
 
 
-def _place(name: str, number: int, pod: Pod) -> str:
+def _source_of(name: str, index: int, pod: Pod) -> str:
     called = f" ({pod['name']})" if isinstance(pod.get("name"), str) else ""
-    return f"{name}, pod {number}{called}"
+    return f"{name}, pod {index}{called}"

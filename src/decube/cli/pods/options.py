@@ -1,4 +1,4 @@
-"""The options of `decube pods`: which pods, and their fields."""
+"""The options of `decube pods`: pod selection and pod fields."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -20,15 +20,15 @@ PodFile = Annotated[
 ]
 
 
-def reading(consistency: str) -> dict[str, str]:
-    """Return the query of a consistency; a strong read needs none."""
+def consistency_query(consistency: str) -> dict[str, str]:
+    """Return the query parameter for `--consistency`; a strong read needs none."""
     return {"consistency": consistency} if consistency == "local" else {}
 
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
 class Scope:
-    """One namespace."""
+    """The `--namespace` option of a command for one pod."""
 
     namespace: Annotated[
         str, Parameter(name=["--namespace", "-n"], help="The namespace of the pod.")
@@ -57,15 +57,15 @@ class Selection:
     ] = ""
 
     def query(self) -> dict[str, str]:
-        """Return the query of the API."""
+        """Return the query parameters of a list request."""
         query = {"namespace": "*" if self.all_namespaces else self.namespace}
         return {**query, "label_selector": self.selector} if self.selector else query
 
 
 @Parameter(name="*")
 @dataclass(frozen=True, kw_only=True)
-class Fields:
-    """Fields of a pod. Fields that are not given stay as they are."""
+class PodFields:
+    """Options that set fields of a pod. Other fields stay as they are."""
 
     status: Annotated[str | None, Parameter(help="The status, for example running.")] = None
     node_name: Annotated[str | None, Parameter(help="The node that runs the pod.")] = None
@@ -81,7 +81,7 @@ class Fields:
     ] = ()
 
     def applied_to(self, pod: Pod) -> Pod:
-        """Return the changed fields of a pod."""
+        """Return the fields that these options change in a pod."""
         changed: Pod = {}
         if self.status is not None:
             changed["status"] = self.status
@@ -93,7 +93,7 @@ class Fields:
         return changed
 
 
-def merged_with_options(pod: Pod, fields: Fields, scope: Scope | None) -> Pod:
+def merged_with_options(pod: Pod, fields: PodFields, scope: Scope | None) -> Pod:
     """Return the pod of a file with the fields that options add.
 
     Raises `Invalid` if an option contradicts the file: one of them would be ignored.

@@ -2,8 +2,8 @@
 
 from typing import Final
 
-from decube.cli.nouns import Noun, Object
-from decube.cli.table import Columns
+from decube.cli.resources import Object, RestResource
+from decube.cli.terminal.table import Columns
 from decube.client.routes import PODS
 
 Pod = Object
@@ -31,7 +31,7 @@ def _row(pod: Pod) -> list[str]:
     return [cells[column] for column in _COLUMNS]
 
 
-POD: Final = Noun(
+POD: Final = RestResource(
     name="pod",
     route=PODS,
     identity="name",

@@ -6,18 +6,20 @@ then prints only the differences from the pods that it printed before, deletions
 error that no retry can remove ends a watch that has begun.
 """
 
+import shutil
+import sys
 import threading
 from collections.abc import Iterator
-from typing import Annotated, Any, Final, Literal
+from typing import Annotated, Final, Literal
 
 from cyclopts import Parameter
 
-from decube.cli.failures import report
-from decube.cli.options import Node, Output
-from decube.cli.output import as_json, as_yaml, print_line
+from decube.cli.options import Output, Server
 from decube.cli.pods.options import Selection
-from decube.cli.pods.output import Pod
-from decube.cli.pods.watch_table import ChangeTable
+from decube.cli.pods.output import Pod, cells_of
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import as_json, as_yaml, print_line
+from decube.cli.terminal.table import truncate
 from decube.client.rest import RestClient
 from decube.client.routes import PODS
 from decube.kit.errors import (
@@ -31,13 +33,22 @@ from decube.kit.errors import (
     Unavailable,
 )
 
-_SILENCE_S_MAX: Final = 90.0
+_IDLE_TIMEOUT_S: Final = 90.0
 """An idle server sends a bookmark every 30 s. After a longer silence the connection is dead."""
-
-_TEMPORARY: Final = (Unavailable, NotLeader, Exhausted, Closed, Internal)
-"""What a server can answer while it starts, stops or is overloaded."""
-
+_RETRYABLE: Final = (Unavailable, NotLeader, Exhausted, Closed, Internal)
+"""The errors of a server that is starting, stopping or overloaded."""
 Change = tuple[Literal["ADDED", "MODIFIED", "DELETED"], Pod]
+_WIDTHS: Final = {
+    "EVENT": 8,
+    "NAMESPACE": 12,
+    "NAME": 20,
+    "STATUS": 9,
+    "NODE": 9,
+    "VERSION": 7,
+    "LABELS": 0,
+}
+"""Without the namespace, a line of 80 columns has room for some labels."""
+_LABELS_WIDTH_MIN: Final = 4
 
 
 def watch(
@@ -46,7 +57,7 @@ def watch(
     only_changes: Annotated[
         bool, Parameter(negative=(), help="Do not print the pods that exist at the start.")
     ] = False,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Print the pods, then every change as it happens, until Ctrl-C.
@@ -56,19 +67,19 @@ def watch(
         decube pods watch
         decube pods watch -A -l app=nginx -o json
     """
-    following = Following(node.client(), selection.query())
+    watcher = PodWatcher(server.client(), selection.query())
     table = ChangeTable(all_namespaces=selection.all_namespaces)
     if output == "table":
-        table.print_head()
-    for change in following.changes(only_changes=only_changes):
+        table.print_header()
+    for change in watcher.changes(only_changes=only_changes):
         if output == "table":
             table.print_change(*change)
         else:
             _print_change(change, output)
 
 
-class Following:
-    """One watch over any number of streams."""
+class PodWatcher:
+    """Watches pods across reconnects, and relists when the resource version is gone."""
 
     def __init__(self, client: RestClient, query: dict[str, str]) -> None:
         self._client = client
@@ -78,14 +89,14 @@ class Following:
         self._started = False
 
     def changes(self, *, only_changes: bool) -> Iterator[Change]:
-        """Yield changes without end. A server that cannot serve them is an error only at first."""
+        """Yield changes forever. Only the first connection fails on a retryable error."""
         from decube.kit.backoff import Backoff, BackoffPolicy
 
         # A short limit: a user is waiting for the server to return.
         backoff = Backoff(BackoffPolicy(max_s=2.0))
         while True:
             try:
-                for change in self._one_stream():
+                for change in self._stream():
                     backoff.reset()
                     if self._started or not only_changes:
                         yield change
@@ -95,22 +106,22 @@ class Following:
                     text = "the server does not have the history since the last change"
                     report(f"{text}; comparing with the present pods")
                     self._version = ""
-                elif not self._started or not isinstance(error, _TEMPORARY):
+                elif not self._started or not isinstance(error, _RETRYABLE):
                     raise
                 elif not backoff.failures:
                     report(f"{error.message}; trying again")
             threading.Event().wait(backoff.next_delay_s())
 
-    def _one_stream(self) -> Iterator[Change]:
+    def _stream(self) -> Iterator[Change]:
         query = {**self._query, "watch": "true"}
         if self._version:
             query["resource_version"] = self._version
         listed: set[tuple[str, str]] | None = None if self._version else set()
-        with self._client.stream(PODS, query, idle_timeout_s=_SILENCE_S_MAX) as lines:
+        with self._client.stream(PODS, query, idle_timeout_s=_IDLE_TIMEOUT_S) as lines:
             for line in lines:
                 if line["type"] == "BOOKMARK":
                     if listed is not None:
-                        yield from self._vanished(listed)
+                        yield from self._deletions(listed)
                         listed = None
                     self._started = True
                     self._version = line["resource_version"]
@@ -118,12 +129,12 @@ class Following:
                 pod = line["pod"]
                 if listed is None:
                     self._version = line["resource_version"]
-                    yield self._note(line["type"], pod)
+                    yield self._record(line["type"], pod)
                 else:
                     listed.add(_key(pod))
                     yield from self._difference(pod)
 
-    def _note(self, kind: Literal["ADDED", "MODIFIED", "DELETED"], pod: Pod) -> Change:
+    def _record(self, kind: Literal["ADDED", "MODIFIED", "DELETED"], pod: Pod) -> Change:
         if kind == "DELETED":
             self._printed.pop(_key(pod), None)
         else:
@@ -132,18 +143,18 @@ class Following:
 
     def _difference(self, pod: Pod) -> Iterator[Change]:
         """Yield a listed pod if it differs from the printed one."""
-        known = self._printed.get(_key(pod))
-        if known is None:
-            yield self._note("ADDED", pod)
-        elif known["uid"] != pod["uid"]:
-            yield self._note("DELETED", known)
-            yield self._note("ADDED", pod)
-        elif known["resource_version"] != pod["resource_version"]:
-            yield self._note("MODIFIED", pod)
+        previous = self._printed.get(_key(pod))
+        if previous is None:
+            yield self._record("ADDED", pod)
+        elif previous["uid"] != pod["uid"]:
+            yield self._record("DELETED", previous)
+            yield self._record("ADDED", pod)
+        elif previous["resource_version"] != pod["resource_version"]:
+            yield self._record("MODIFIED", pod)
 
-    def _vanished(self, present: set[tuple[str, str]]) -> Iterator[Change]:
+    def _deletions(self, present: set[tuple[str, str]]) -> Iterator[Change]:
         for key in [key for key in self._printed if key not in present]:
-            yield self._note("DELETED", self._printed[key])
+            yield self._record("DELETED", self._printed[key])
 
 
 def _lacks_history(error: DecubeError) -> bool:
@@ -159,9 +170,34 @@ def _key(pod: Pod) -> tuple[str, str]:
 def _print_change(change: Change, output: str) -> None:
     kind, pod = change
     if output == "json":
-        line: dict[str, Any] = {"type": kind, "pod": pod}
-        print_line(as_json(line))
+        print_line(as_json({"type": kind, "pod": pod}))
     elif output == "yaml":
         print_line("---\n" + as_yaml({"type": kind, "pod": pod}).rstrip("\n"))
     else:
         print_line(f"pod/{pod['name']}")
+
+
+class ChangeTable:
+    """The table of watch events. Its widths are fixed, and only the labels are truncated."""
+
+    def __init__(self, *, all_namespaces: bool) -> None:
+        self._columns = [
+            name for name in _WIDTHS if name != "LABELS" and (all_namespaces or name != "NAMESPACE")
+        ]
+        self._width = shutil.get_terminal_size().columns if sys.stdout.isatty() else None
+
+    def print_header(self) -> None:
+        """Print the names of the columns."""
+        self._print({column: column for column in _WIDTHS})
+
+    def print_change(self, kind: str, pod: Pod) -> None:
+        """Print one line."""
+        self._print({"EVENT": kind, **cells_of(pod)})
+
+    def _print(self, cells: dict[str, str]) -> None:
+        line = "".join(cells[column].ljust(_WIDTHS[column]) + "  " for column in self._columns)
+        labels = cells["LABELS"]
+        if self._width is not None:
+            room = self._width - len(line)
+            labels = truncate(labels, room) if room >= _LABELS_WIDTH_MIN else ""
+        print_line((line + labels).rstrip())

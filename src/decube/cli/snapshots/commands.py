@@ -4,16 +4,15 @@ from typing import Annotated
 
 from cyclopts import App, Parameter
 
-from decube.cli.confirmation import Yes, confirm
-from decube.cli.failures import report
-from decube.cli.options import Metadata, Node, Output, metadata_of
-from decube.cli.output import print_line, print_object
-from decube.cli.paging import read_list
+from decube.cli.options import Metadata, Output, Server, metadata_of
+from decube.cli.resources import read_list
 from decube.cli.snapshots.archive import download, upload
-from decube.cli.snapshots.output import SNAPSHOT, size_text
-from decube.cli.snapshots.progress import wait_until_completed, with_progress
+from decube.cli.snapshots.output import SNAPSHOT, wait_until_completed, with_progress
 from decube.cli.snapshots.restore import restore
-from decube.cli.table import print_table
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import print_line, print_object, size_text
+from decube.cli.terminal.table import print_table
 from decube.client.routes import SNAPSHOTS
 from decube.kit.errors import Damaged, Denied
 
@@ -29,7 +28,7 @@ def create(
     *,
     metadata: Metadata = (),
     wait: Annotated[bool, Parameter(help="Wait until the snapshot is complete.")] = True,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Create a snapshot. Exit code 5 while the server creates another one.
@@ -41,7 +40,7 @@ def create(
         decube snapshots create before-upgrade -m ticket=OPS-7
         decube snapshots create -o name
     """
-    client = node.client()
+    client = server.client()
     body = {"name": name, "metadata": metadata_of(metadata)}
     try:
         # Polling does not need a connection that stays open until a large snapshot is complete.
@@ -70,7 +69,7 @@ def create(
     if created.get("secret_id") and output == "table":
         report(
             f"a restore on a new machine also needs the cluster secret ({created['secret_id']})",
-            "`decube cluster-secret show` prints it on the server; keep it in another place",
+            "`decube cluster-secret show` prints it on the server; keep it separately",
         )
 
 
@@ -78,7 +77,7 @@ def create(
 def list_snapshots(
     *,
     limit: Annotated[int, Parameter(help="The maximum number of snapshots; 0 lists all.")] = 0,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """List the snapshots in the server's location, the newest first.
@@ -88,11 +87,11 @@ def list_snapshots(
         decube snapshots list
         decube snapshots list --limit 1 -o name
     """
-    SNAPSHOT.print_listing(read_list(node.client(), SNAPSHOTS, {}, limit), output)
+    SNAPSHOT.print_listing(read_list(server.client(), SNAPSHOTS, {}, limit), output)
 
 
 @app.command
-def get(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def get(snapshot: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """Show one snapshot, by its id or name. Exit code 3 if it does not exist.
 
     For example:
@@ -100,13 +99,13 @@ def get(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -> N
         decube snapshots get snap-20260131T120000000Z-1f2e3d4c -o yaml
         decube snapshots get before-upgrade
     """
-    client = node.client()
+    client = server.client()
     path = SNAPSHOT.path(SNAPSHOT.find_id(client, snapshot))
     SNAPSHOT.print_one(client.call("GET", path)["snapshot"], output)
 
 
 @app.command
-def verify(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -> None:
+def verify(snapshot: str, /, *, server: Server = Server(), output: Output = "table") -> None:
     """Read a snapshot and check all hashes. Exit code 12 if it is damaged.
 
     Exit code 11 if it needs a cluster secret or a key that the server does not have.
@@ -116,8 +115,8 @@ def verify(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -
         decube snapshots verify snap-20260131T120000000Z-1f2e3d4c
         decube snapshots verify before-upgrade
     """
-    snapshot_id = SNAPSHOT.find_id(node.client(), snapshot)
-    result = with_progress(node, snapshot_id, "verify", "verifying")
+    snapshot_id = SNAPSHOT.find_id(server.client(), snapshot)
+    result = with_progress(server, snapshot_id, "verify", "verifying")
     if output == "table":
         rows = [
             ("valid", "yes" if result["valid"] else "no"),
@@ -140,8 +139,8 @@ def verify(snapshot: str, /, *, node: Node = Node(), output: Output = "table") -
             hint="add it as a further line to the server's secret file, or give it to `decube "
             "snapshots restore --from` with --secret-file",
         )
-    if other := result.get("other_secret_id"):
-        report(f"on a new machine it needs the cluster secret {other}, not the current one")
+    if secret_id := result.get("other_secret_id"):
+        report(f"on a new machine it needs the cluster secret {secret_id}, not the current one")
 
 
 @app.command
@@ -151,7 +150,7 @@ def delete(
         bool, Parameter(negative=(), help="Succeed also if a snapshot does not exist.")
     ] = False,
     yes: Yes = False,
-    node: Node = Node(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     """Delete snapshots, by id or name. Exit code 3 if one does not exist.
@@ -163,10 +162,10 @@ def delete(
         decube snapshots delete snap-20260131T120000000Z-1f2e3d4c --yes
         decube snapshots delete before-upgrade
     """
-    client = node.client()
+    client = server.client()
     ids, missing = SNAPSHOT.find_ids(client, snapshots)
     if ids:
-        shown = ", ".join(f"{one} ({name})" if name else one for one, name in ids.items())
+        shown = ", ".join(f"{id_} ({name})" if name else id_ for id_, name in ids.items())
         confirm(f"delete {shown} at {client.address}", yes=yes)
 
     def delete_one(snapshot: str) -> bool:

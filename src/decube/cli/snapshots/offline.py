@@ -1,4 +1,4 @@
-"""`decube snapshots restore` without a server."""
+"""Restores without a server: into an empty etcd, or into a new data directory."""
 
 from __future__ import annotations
 
@@ -7,16 +7,16 @@ import contextlib
 import errno
 import shutil
 from datetime import UTC, datetime, timedelta
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Final
 
-from decube.cli.failures import report as write_message
 from decube.cli.kv.target import EtcdTarget, with_store
-from decube.cli.snapshots.places import find_snapshots
-from decube.cli.snapshots.recovery import OfflineRecovery, consequences_of
+from decube.cli.snapshots.recovery import OfflineRecovery, consequences_of, restored_tokens
 from decube.cli.snapshots.secret import RestoreSecret
-from decube.cli.snapshots.tokens import restored_tokens
+from decube.cli.terminal.errors import report as write_message
 from decube.kit.errors import (
     Conflict,
+    Corrupt,
+    DecubeError,
     Denied,
     Exhausted,
     Invalid,
@@ -25,35 +25,45 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.model.timestamps import rfc3339_micro
-from decube.parts.snapshots.offline import blocking_iterator, open_snapshot
+from decube.parts.snapshots.offline import blocking_iterator, find_snapshots, open_snapshot
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable
     from contextlib import AbstractAsyncContextManager
     from pathlib import Path
 
-    from decube.cli.options import Node
-    from decube.cli.progress import Report
-    from decube.cli.snapshots.restore import Offline
+    from decube.cli.options import Server
+    from decube.cli.snapshots.options import OfflineOptions
+    from decube.cli.terminal.progress import ProgressCallback
+    from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
     from decube.parts.snapshots.offline import OpenSnapshot
     from decube.store.embedded import EmbeddedOptions, ReplayLog, RestoredStore
     from decube.store.remote import RemoteStore
 
+# etcd finds out in the same way whether a file has a checksum: the database has only whole sectors.
+_SECTOR_SIZE, _CHECKSUM_SIZE = 512, 32
+_CHECKSUM_HINT: Final = (
+    "`etcdutl hashkv` changes a snapshot, but not its checksum. If that is the reason, remove the"
+    " checksum: truncate --size=-32 FILE"
+)
 
-async def fill_endpoint(offline: Offline, report: Report, node: Node) -> dict[str, Any]:
+
+async def fill_endpoint(
+    options: OfflineOptions, report: ProgressCallback, server: Server
+) -> dict[str, Any]:
     """Fill an empty etcd from a snapshot."""
     from decube.access.state import KEY
     from decube.store.remote.fill import Filling, check_sizes
     from decube.store.types import Put
 
-    index, (manifest, *_) = await find_snapshots(offline.from_place)
+    index, (manifest, *_) = await _find_snapshots(options.source)
 
     def opened() -> AbstractAsyncContextManager[OpenSnapshot]:
         reporter = _reporter(report, manifest)
-        return open_snapshot(index, manifest, offline.identity_file, reporter)
+        return open_snapshot(index, manifest, options.identity_file, reporter)
 
-    secret = RestoreSecret(offline)
+    secret = RestoreSecret(options)
 
     async def fill(store: RemoteStore) -> dict[str, Any]:
         await store.status()
@@ -62,9 +72,9 @@ async def fill_endpoint(offline: Offline, report: Report, node: Node) -> dict[st
         async with opened() as snapshot:
             await check_sizes(store, snapshot.dump)
         async with opened() as snapshot:
-            recovery = OfflineRecovery(offline, (index, manifest))
+            recovery = OfflineRecovery(options, (index, manifest))
             plan = await recovery.plan_dump(snapshot.dump, int(manifest.etcd_revision))
-        if offline.dry_run:
+        if options.dry_run:
             return consequences_of(plan)
         state = plan.writes.pop(KEY, None)
         async with opened() as snapshot:
@@ -77,70 +87,74 @@ async def fill_endpoint(offline: Offline, report: Report, node: Node) -> dict[st
                 " its own API",
                 "publish the jobs there, or restore the snapshot in place or with --data-dir",
             )
-        result = {"keys": keys, **await restored_tokens(store, end=offline.end_tokens)}
+        result = {"keys": keys, **await restored_tokens(store, end=options.end_tokens)}
         result |= await secret.finish_endpoint(store)
         if state := state or filling.omitted.get(KEY):
             await store.put(Put(KEY, state))
         return result | consequences_of(plan)
 
     target = EtcdTarget(
-        endpoints=offline.to_endpoint,
-        timeout=node.timeout,
-        cacert=node.cacert,
-        cert=node.cert,
-        key_file=node.key_file,
+        endpoints=options.to_endpoint,
+        timeout=server.timeout,
+        cacert=server.cacert,
+        cert=server.cert,
+        key_file=server.key_file,
     )
     result = await with_store(target, fill, chosen_by="--to-endpoint", patient=True)
-    return {"snapshot": manifest.id, "to": offline.to_endpoint, **result}
+    return {"snapshot": manifest.id, "to": options.to_endpoint, **result}
 
 
-async def fill_directory(offline: Offline, report: Report, _node: Node) -> dict[str, Any]:
-    """Make a new data directory from a snapshot, and replay a log on it if there is one."""
-    directory = offline.data_dir
+async def fill_directory(
+    options: OfflineOptions, report: ProgressCallback, _server: Server
+) -> dict[str, Any]:
+    """Create a data directory from a snapshot, and replay the log on it if one is given."""
+    directory = options.data_dir
     if directory is None:
         raise Invalid("--data-dir is needed", field="data_dir")
     directory = directory.expanduser().absolute()
-    replay = _replay(offline)
-    index, candidates = await find_snapshots(offline.from_place, _is_early_enough(replay))
-    secret = RestoreSecret(offline)
+    replay = _replay(options)
+    index, candidates = await _find_snapshots(options.source, _is_early_enough(replay))
+    secret = RestoreSecret(options)
     if replay is None:  # a log can change the keyring
         secret.check_manifest(candidates[0])
-    is_new = claim(directory)
+    is_new = _claim_directory(directory)
     try:
         for manifest in candidates:
             async with open_snapshot(
-                index, manifest, offline.identity_file, _reporter(report, manifest)
+                index, manifest, options.identity_file, _reporter(report, manifest)
             ) as snapshot:
                 try:
-                    made = await _make(directory, snapshot.dump, replay)
+                    restored = await _restore_store(directory, snapshot.dump, replay)
                 except Invalid as error:
-                    # The snapshot was started before the moment, but its data is from after it.
+                    # The snapshot was started before the target time, but its data is newer.
                     if manifest is candidates[-1] or not _is_too_new(error, manifest, replay):
-                        raise await asyncio.to_thread(_explained, error, replay) from error
+                        raise await asyncio.to_thread(
+                            _explain_replay_error, error, replay
+                        ) from error
                     continue
                 lost = await secret.finish_directory(manifest, directory)
-                recovery = OfflineRecovery(offline, (index, manifest), secret.encryption)
-                tokens = await recovery.recover_directory(directory, made.restored_revision)
-                if offline.dry_run:
-                    release(directory, is_new=is_new)
-                return {**_result(manifest, directory, made), **lost, **tokens}
+                recovery = OfflineRecovery(options, (index, manifest), secret.encryption)
+                tokens = await recovery.recover_directory(directory, restored.restored_revision)
+                if options.dry_run:
+                    _release_directory(directory, is_new=is_new)
+                return {**_result(manifest, directory, restored), **lost, **tokens}
     except BaseException:
-        release(directory, is_new=is_new)
+        _release_directory(directory, is_new=is_new)
         raise
     raise NotFound("there is no snapshot to restore")
 
 
-async def _make(
+async def _restore_store(
     directory: Path, dump: AsyncGenerator[bytes, None], replay: ReplayLog | None
 ) -> RestoredStore:
     from decube.store.embedded import restore_offline
 
-    options = new_store_options(directory)
+    options = _new_store_options(directory)
     with blocking_iterator(dump) as pieces:
         return await asyncio.to_thread(restore_offline, pieces, options, replay=replay)
 
 
-def new_store_options(directory: Path) -> EmbeddedOptions:
+def _new_store_options(directory: Path) -> EmbeddedOptions:
     """Create the directories of a new store, and return its options."""
     from decube.config.settings import Settings
     from decube.daemon.backends.stores import embedded_options
@@ -152,18 +166,18 @@ def new_store_options(directory: Path) -> EmbeddedOptions:
     return options
 
 
-def _replay(offline: Offline) -> ReplayLog | None:
-    """Return the log to replay and its last point."""
-    if offline.log_dir is None:
+def _replay(options: OfflineOptions) -> ReplayLog | None:
+    """Return the log to replay, with the revision or time to stop at."""
+    if options.log_dir is None:
         return None
     from decube.daemon.backends.stores import find_log_directory
     from decube.store.embedded import ReplayLog
     from decube.store.types import Revision
 
-    to_time_s = parse_moment(offline.to_time).timestamp() if offline.to_time else None
+    to_time_s = _parse_timestamp(options.to_time).timestamp() if options.to_time else None
     return ReplayLog(
-        log_dir=find_log_directory(offline.log_dir),
-        to_revision=None if offline.to_revision is None else Revision(offline.to_revision),
+        log_dir=find_log_directory(options.log_dir),
+        to_revision=None if options.to_revision is None else Revision(options.to_revision),
         to_time_s=to_time_s,
     )
 
@@ -176,13 +190,13 @@ def _is_early_enough(replay: ReplayLog | None) -> Callable[[Manifest], bool] | N
     def is_early_enough(manifest: Manifest) -> bool:
         if replay.to_revision is not None:
             return int(manifest.etcd_revision) <= replay.to_revision
-        return parse_moment(manifest.created_at).timestamp() <= (replay.to_time_s or 0.0)
+        return _parse_timestamp(manifest.created_at).timestamp() <= (replay.to_time_s or 0.0)
 
     return is_early_enough
 
 
 def _is_too_new(error: Invalid, manifest: Manifest, replay: ReplayLog | None) -> bool:
-    """Return whether the data of the snapshot is newer than the wanted moment."""
+    """Return whether the snapshot's data is newer than the target time."""
     if replay is None or replay.to_time_s is None or error.field != "to":
         return False
     made_s = error.details.get("time_s")
@@ -190,10 +204,10 @@ def _is_too_new(error: Invalid, manifest: Manifest, replay: ReplayLog | None) ->
     return of_dump and isinstance(made_s, int) and made_s >= int(replay.to_time_s)
 
 
-def _explained(error: Invalid, replay: ReplayLog | None) -> Invalid:
+def _explain_replay_error(error: Invalid, replay: ReplayLog | None) -> Invalid:
     """Return the error with the time of the last replayed write, and the right next step.
 
-    A log only has the times of writes. On a quiet store it ends before a later moment, although it
+    A log only has the times of writes. On a quiet store it ends before a later time, although it
     is complete. But a restore in place divides the log: the writes after it cannot be replayed on
     an earlier snapshot, and must not be dropped without notice.
     """
@@ -201,11 +215,11 @@ def _explained(error: Invalid, replay: ReplayLog | None) -> Invalid:
     if replay is None or not isinstance(reached_us, int) or not isinstance(revision, int):
         return error
     reached = datetime.fromtimestamp(0, UTC) + timedelta(microseconds=reached_us)
-    moment = rfc3339_micro(reached)
+    timestamp = rfc3339_micro(reached)
     if (last := _last_revision(replay.log_dir)) > revision:
         explained = Invalid(
-            f"the log cannot be replayed beyond revision {revision} ({moment}), because a snapshot "
-            f"was restored in place after it; the log continues to revision {last}",
+            f"the log cannot be replayed beyond revision {revision} ({timestamp}), because a "
+            f"snapshot was restored in place after it; the log continues to revision {last}",
             field=error.field,
         )
         hint = (
@@ -214,7 +228,7 @@ def _explained(error: Invalid, replay: ReplayLog | None) -> Invalid:
         )
         explained.details = {**error.details, "hint": hint}
         return explained
-    explained = Invalid(f"{error.message} (written at {moment})", field=error.field)
+    explained = Invalid(f"{error.message} (written at {timestamp})", field=error.field)
     explained.details = error.details
     is_before = reached.timestamp() < (replay.to_time_s or 0.0) or revision < (
         replay.to_revision or 0
@@ -231,71 +245,140 @@ def _last_revision(log_dir: Path) -> int:
 
     last = 0
 
-    def take(entry: LogEntry) -> None:
+    def visit(entry: LogEntry) -> None:
         nonlocal last
         last = max(last, entry.revision)
 
-    read_log(log_dir, take)
+    read_log(log_dir, visit)
     return last
 
 
-def _result(manifest: Manifest, directory: Path, made: RestoredStore) -> dict[str, Any]:
+def _result(manifest: Manifest, directory: Path, restored: RestoredStore) -> dict[str, Any]:
     return {
         "snapshot": manifest.id,
         "data_dir": str(directory),
-        "restored_revision": str(made.restored_revision),
-        "revision": str(made.revision),
-        "keys": made.keys,
-        "leases": made.leases,
+        "restored_revision": str(restored.restored_revision),
+        "revision": str(restored.revision),
+        "keys": restored.keys,
+        "leases": restored.leases,
     }
 
 
-def claim(directory: Path) -> bool:
-    """Create the directory if it is absent, and return whether it was. Refuse one with files."""
+def _claim_directory(directory: Path) -> bool:
+    """Create the directory if needed, and return whether it is new. It must be empty."""
     from decube.daemon.data_directory import contents
 
     try:
         is_new = not directory.exists()
         directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        held = next(contents(directory), None)
+        entry = next(contents(directory), None)
     except OSError as error:
         reason = system_reason(error)
         kind = {errno.ENOSPC: Exhausted, errno.EACCES: Denied}.get(error.errno or 0, Unavailable)
         raise kind(f"cannot use the data directory {directory}: {reason}") from error
-    if held is not None:
+    if entry is not None:
         raise Conflict(
-            f"the data directory {directory} is not empty: it has {held.name}",
+            f"the data directory {directory} is not empty: it has {entry.name}",
             hint="choose a new directory: existing files are never replaced",
         )
     return is_new
 
 
-def release(directory: Path, *, is_new: bool) -> None:
-    """Leave the directory as it was: empty or absent."""
+def _release_directory(directory: Path, *, is_new: bool) -> None:
+    """Return the directory to its original state: empty or absent."""
     from decube.daemon.data_directory import contents
 
-    for held in contents(directory):
-        if held.is_dir():
-            shutil.rmtree(held, ignore_errors=True)
+    for entry in contents(directory):
+        if entry.is_dir():
+            shutil.rmtree(entry, ignore_errors=True)
         else:
-            held.unlink(missing_ok=True)
+            entry.unlink(missing_ok=True)
     if is_new:
         # The cause of the failed restore is more important than this one.
         with contextlib.suppress(OSError):
             directory.rmdir()
 
 
-def parse_moment(text: str) -> datetime:
-    """Return a moment with its time zone. Raises `Invalid`."""
+def _parse_timestamp(text: str) -> datetime:
+    """Parse an ISO 8601 timestamp that has a time zone. Raises `Invalid`."""
     with contextlib.suppress(ValueError):
-        moment = datetime.fromisoformat(text)
-        if moment.tzinfo is not None:
-            return moment
+        timestamp = datetime.fromisoformat(text)
+        if timestamp.tzinfo is not None:
+            return timestamp
     raise Invalid(
         f'"{text}" is not a time with a time zone: write it like 2026-01-31T12:00:00Z',
         field="to_time",
     )
 
 
-def _reporter(report: Report, manifest: Manifest) -> Callable[[int, int], None]:
+def _reporter(report: ProgressCallback, manifest: Manifest) -> Callable[[int, int], None]:
     return lambda bytes_done, _chunks: report(bytes_done, manifest.size_bytes)
+
+
+async def fill_from_etcd(
+    options: OfflineOptions, _report: ProgressCallback, _server: Server
+) -> dict[str, Any]:
+    """Create a data directory from an etcd snapshot or the database of a stopped member."""
+    if options.from_etcd is None or options.data_dir is None:
+        raise Invalid("--from-etcd and --data-dir are needed", field="data_dir")
+    file = options.from_etcd.expanduser().absolute()
+    directory = options.data_dir.expanduser().absolute()
+    is_new = _claim_directory(directory)
+    try:
+        restored = await asyncio.to_thread(_import_etcd_file, file, directory)
+        tokens = await OfflineRecovery(options).recover_directory(directory, restored.revision)
+        if options.dry_run:
+            _release_directory(directory, is_new=is_new)
+    except BaseException:
+        _release_directory(directory, is_new=is_new)
+        raise
+    return {
+        "file": str(file),
+        "data_dir": str(directory),
+        "revision": str(restored.revision),
+        "keys": restored.keys,
+        "leases": restored.leases,
+        **tokens,
+    }
+
+
+def _import_etcd_file(file: Path, directory: Path) -> RestoredStore:
+    """Import the file into a new store. Every error names the file."""
+    from decube.store.embedded import import_etcd_file
+
+    try:
+        return import_etcd_file(file, _new_store_options(directory))
+    except FileNotFoundError as error:
+        raise NotFound(f"{file} does not exist") from error
+    except OSError as error:
+        raise Unavailable(f"cannot read {file}: {system_reason(error)}") from error
+    except Corrupt as error:
+        has_checksum = file.stat().st_size % _SECTOR_SIZE == _CHECKSUM_SIZE
+        hint = _CHECKSUM_HINT if has_checksum else ""
+        raise Corrupt(f"cannot restore {file}: {error.message}", hint=hint) from error
+    except (Invalid, Unavailable) as error:
+        raise type(error)(f"cannot restore {file}: {error.message}") from error
+
+
+async def _find_snapshots(
+    source: str, accepts: Callable[[Manifest], bool] | None = None
+) -> tuple[SnapshotIndex, list[Manifest]]:
+    """Return the snapshots of `--from LOCATION`, `LOCATION/ID` or `LOCATION/NAME`."""
+    try:
+        return await find_snapshots(source, accepts)
+    except (Invalid, NotFound) as error:
+        location, _, name = source.rstrip("/").rpartition("/")
+        if not location or not name:
+            raise
+        try:
+            index, named = await find_snapshots(location, lambda candidate: candidate.name == name)
+        except DecubeError:
+            raise error from None
+    if len(named) > 1:
+        ids = ", ".join(manifest.id for manifest in named[:5])
+        raise Invalid(
+            f'{len(named)} snapshots in {location} have the name "{name}"',
+            field="from",
+            hint=f"use an id, as in --from {location}/ID: {ids}",
+        )
+    return index, named

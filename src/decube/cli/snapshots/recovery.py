@@ -1,7 +1,7 @@
-"""The recovery of data that is restored without a server.
+"""Corrects data that was restored without a server.
 
-The snapshot cannot know what happened after it. The newest snapshot of the same store and the old
-log know a part: what they show as revoked stays revoked, and runs keep their results.
+A snapshot lacks later events. The newest snapshot of the same store and the old log have some of
+them: revocations there stay in force, and runs keep their results.
 """
 
 from __future__ import annotations
@@ -12,38 +12,42 @@ from typing import TYPE_CHECKING, Any
 
 import msgspec
 
-from decube.cli.failures import report
-from decube.cli.snapshots.consequences import print_consequences
-from decube.cli.snapshots.tokens import restored_tokens
+from decube.access.authentication.bearer_tokens.service import BearerTokens
+from decube.access.authentication.signed_tokens.service import revoke_all_tokens
+from decube.cli.snapshots.output import print_consequences
+from decube.cli.terminal.errors import report
 from decube.daemon.recovery.newer_snapshots import NewerSnapshots
 from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recovery
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Corrupt
+from decube.kit.ids import RandomIds
 from decube.model.recovery import TIMELINE_KEY, Rollback
+from decube.objects.unreadable import UnreadableRows
 from decube.store.embedded.log import Write, read_log
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Iterable
     from pathlib import Path
 
-    from decube.cli.snapshots.restore import Offline
+    from decube.cli.snapshots.options import OfflineOptions
     from decube.kit.crypto.encryption import Encryption
     from decube.model.recovery import RecoveryPlan, Rows
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
     from decube.store.embedded.log import LogEntry
+    from decube.store.protocol import Store
 
 
 class OfflineRecovery:
-    """Plans one restore. `source` is its snapshot, None for a file of etcd."""
+    """Plans the corrections of one restore. `source` is its snapshot, None for an etcd file."""
 
     def __init__(
         self,
-        offline: Offline,
+        options: OfflineOptions,
         source: tuple[SnapshotIndex, Manifest] | None = None,
         encryption: Encryption | None = None,
     ) -> None:
-        self._offline = offline
+        self._options = options
         self._source = source
         self._encryption = encryption
 
@@ -54,7 +58,7 @@ class OfflineRecovery:
         )
 
     async def recover_directory(self, directory: Path, revision: int) -> dict[str, Any]:
-        """Correct a new data directory with the data of a revision. Returns the result's fields."""
+        """Correct a new data directory restored at a revision; return fields for the result."""
         from decube.config.settings import Settings
         from decube.daemon.backends.stores import open_embedded
         from decube.store.embedded.dump_contents import scan_dump
@@ -69,7 +73,7 @@ class OfflineRecovery:
             has_timeline = (await store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
             if has_timeline or plan.writes != {TIMELINE_KEY: None}:
                 await apply_plan(plan, partial(store.txn, beyond_quota=True))
-            tokens = await restored_tokens(store, end=self._offline.end_tokens)
+            tokens = await restored_tokens(store, end=self._options.end_tokens)
         finally:
             await store.close()
         return {**tokens, **consequences_of(plan)}
@@ -77,30 +81,30 @@ class OfflineRecovery:
     async def _plan(
         self, rows: Rows, revision: int, etcd_users: Iterable[str] = ()
     ) -> RecoveryPlan:
-        later = None if self._offline.ignore_later else await self._later(rows, revision)
+        later = None if self._options.ignore_later else await self._newest_rows(rows, revision)
         rollback = Rollback(restored=rows, later=later, now=SystemClock().now())
-        plan = plan_recovery(rollback, end_tokens=self._offline.end_tokens)
+        plan = plan_recovery(rollback, end_tokens=self._options.end_tokens)
         for user in etcd_users:
             plan.report("etcd-user", user, "valid", "has the password and roles of the snapshot")
         print_consequences(msgspec.to_builtins(plan.consequences))
         return plan
 
-    async def _later(self, restored: Rows, revision: int) -> Rows | None:
+    async def _newest_rows(self, restored: Rows, revision: int) -> Rows | None:
         """Return the newest known rows, or None if nothing is known about later revisions."""
         if self._source is None or not restored:
             return None
-        offline, (index, manifest) = self._offline, self._source
+        options, (index, manifest) = self._options, self._source
         newer = NewerSnapshots(
-            index, manifest.cluster_id, offline.identity_file, self._encryption, report
+            index, manifest.cluster_id, options.identity_file, self._encryption, report
         )
-        found = await newer.read(restored, revision)
-        if offline.log_dir is None:
-            return None if found is None else found[0].rows
-        if found is None:
-            found = RowCollector(restored, self._encryption), revision
-            found[0].rows.update(restored)
-        await asyncio.to_thread(_follow_log, offline.log_dir, *found)
-        return found[0].rows
+        newest = await newer.read(restored, revision)
+        if options.log_dir is None:
+            return None if newest is None else newest[0].rows
+        if newest is None:
+            newest = RowCollector(restored, self._encryption), revision
+            newest[0].rows.update(restored)
+        await asyncio.to_thread(_replay_log, options.log_dir, *newest)
+        return newest[0].rows
 
 
 def consequences_of(plan: RecoveryPlan) -> dict[str, Any]:
@@ -108,11 +112,11 @@ def consequences_of(plan: RecoveryPlan) -> dict[str, Any]:
     return {"consequences": msgspec.to_builtins(plan.consequences)}
 
 
-def _follow_log(log_dir: Path, collector: RowCollector, after: int) -> None:
+def _replay_log(log_dir: Path, collector: RowCollector, after: int) -> None:
     """Apply the writes of a log after a revision to the collected rows."""
     from decube.daemon.backends.stores import find_log_directory
 
-    def take(entry: LogEntry) -> None:
+    def visit(entry: LogEntry) -> None:
         if entry.revision <= after or not isinstance(entry.logged, Write):
             return
         for change in entry.logged.changes:
@@ -122,6 +126,29 @@ def _follow_log(log_dir: Path, collector: RowCollector, after: int) -> None:
                 collector.put(change.kv.key, change.kv.value)
 
     try:
-        read_log(find_log_directory(log_dir), take)
+        read_log(find_log_directory(log_dir), visit)
     except Corrupt as error:
         report(f"revocations after the damage of the log are not known: {error.message}")
+
+
+async def restored_tokens(store: Store, *, end: bool) -> dict[str, Any]:
+    """List the tokens that a restore made valid again, or with `end` revoke and count them."""
+    if end:
+        return {"revoked_tokens": await revoke_all_tokens(store)}
+    tokens = BearerTokens(store, UnreadableRows(), clock=SystemClock(), ids=RandomIds())
+    listed: list[dict[str, Any]] = []
+    continue_token = ""
+    while True:
+        page = await tokens.list(continue_token=continue_token)
+        listed += [
+            {
+                "id": token.metadata.name,
+                "user": token.spec.user,
+                "groups": list(token.spec.groups),
+                "expires_at": token.spec.expires_at,
+            }
+            for token in page.items
+        ]
+        continue_token = page.continue_token
+        if not continue_token:
+            return {"tokens": listed}

@@ -1,123 +1,21 @@
 """`decube snapshots restore`: in place, into a new data directory, or into an empty etcd."""
 
 from collections.abc import Callable
-from dataclasses import dataclass, replace
-from pathlib import Path
+from dataclasses import replace
 from typing import Annotated, Any, Final
 
 from cyclopts import Parameter
 
-from decube.cli.confirmation import Yes, confirm
-from decube.cli.failures import report
-from decube.cli.options import Node, Output
-from decube.cli.output import OutputFormat, print_line, print_object
-from decube.cli.progress import Report, progress_bar
-from decube.cli.snapshots.consequences import print_consequences
-from decube.cli.snapshots.output import SNAPSHOT
-from decube.cli.snapshots.progress import with_progress
+from decube.cli.options import Output, Server
+from decube.cli.snapshots.options import OfflineOptions
+from decube.cli.snapshots.output import SNAPSHOT, print_consequences, with_progress
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import OutputFormat, print_line, print_object
+from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.kit.errors import Damaged, Invalid, Unavailable
 
-_GROUP: Final = "Without a server"
 _REVISION_MAX: Final = 2**63 - 1
-
-
-@Parameter(name="*")
-@dataclass(frozen=True, kw_only=True)
-class Offline:
-    """The source and the target of a restore without a server."""
-
-    from_place: Annotated[
-        str,
-        Parameter(
-            name="--from",
-            help="LOCATION, or LOCATION/ID or LOCATION/NAME: a folder, s3://, gs:// or az://. "
-            "Without an id or name, the newest snapshot is restored; it must be readable.",
-            group=_GROUP,
-        ),
-    ] = ""
-    from_etcd: Annotated[
-        Path | None,
-        Parameter(
-            help="A snapshot of `etcdctl snapshot save`, or the file member/snap/db of a stopped "
-            "member, of etcd 3.4 to 3.7. Needs --data-dir.",
-            group=_GROUP,
-        ),
-    ] = None
-    data_dir: Annotated[
-        Path | None,
-        Parameter(help="The new data directory; it must be empty or absent.", group=_GROUP),
-    ] = None
-    to_endpoint: Annotated[
-        str,
-        Parameter(help="The endpoints of an empty etcd to fill, by commas.", group=_GROUP),
-    ] = ""
-    identity_file: Annotated[
-        Path | None,
-        Parameter(help="The age identity that decrypts the snapshot.", group=_GROUP),
-    ] = None
-    secret_file: Annotated[
-        tuple[Path, ...],
-        Parameter(
-            negative=(),
-            help="A file with the cluster secret, which Secrets and secrets of jobs need; or "
-            "secret.key or jobs.key of an earlier version. Can be repeated. Default: "
-            "DECUBE_CLUSTER_SECRET or DECUBE_CLUSTER_SECRET_FILE.",
-            group=_GROUP,
-        ),
-    ] = ()
-    lost_secret: Annotated[
-        str,
-        Parameter(
-            help="Restore without a secret that is lost for good, by the id that a failed restore "
-            "names. Leaves out the values that it encrypts, and lists them.",
-            group=_GROUP,
-        ),
-    ] = ""
-    to_revision: Annotated[
-        int | None,
-        Parameter(help="With --log-dir: the last revision to restore.", group=_GROUP),
-    ] = None
-    to_time: Annotated[
-        str,
-        Parameter(
-            help="With --log-dir: the last moment to restore, like 2026-01-31T12:00:00Z.",
-            group=_GROUP,
-        ),
-    ] = ""
-    log_dir: Annotated[
-        Path | None,
-        Parameter(
-            help="The data directory of the old server, or the directory of its log.",
-            group=_GROUP,
-        ),
-    ] = None
-
-    end_tokens: Annotated[
-        bool,
-        Parameter(
-            negative=(),
-            help="Revoke all tokens that the snapshot brings back.",
-            group=_GROUP,
-        ),
-    ] = False
-
-    ignore_later: Annotated[
-        bool,
-        Parameter(
-            negative=(),
-            help="Do not take revocations and results of runs from newer snapshots and the log.",
-            group=_GROUP,
-        ),
-    ] = False
-    dry_run: Annotated[
-        bool,
-        Parameter(negative=(), help="Only list the affected runs, schedules and credentials."),
-    ] = False
-
-    @property
-    def is_given(self) -> bool:
-        """Whether any option was given that a restore in place does not have."""
-        return self != Offline(dry_run=self.dry_run)
 
 
 def restore(
@@ -128,8 +26,8 @@ def restore(
         bool, Parameter(negative=(), help="Do not compare the hashes of the chunks and the dump.")
     ] = False,
     yes: Yes = False,
-    offline: Offline = Offline(),
-    node: Node = Node(),
+    options: OfflineOptions = OfflineOptions(),
+    server: Server = Server(),
     output: Output = "table",
 ) -> None:
     r"""Restore a snapshot, by its id or name.
@@ -162,40 +60,43 @@ def restore(
         decube snapshots restore --from s3://backups --to-endpoint HOST:2379
         decube snapshots restore --from-etcd etcd.db --data-dir NEW
     """
-    if not offline.is_given:
+    if not options.is_given:
         body = {"skip_hash_check": skip_hash_check}
-        _print_result(_in_place(snapshot, node, body, dry_run=offline.dry_run, yes=yes), output)
+        _print_result(
+            _restore_in_place(snapshot, server, body, dry_run=options.dry_run, yes=yes), output
+        )
         return
-    if offline.from_etcd is not None:
-        _check_from_etcd(offline, snapshot)
+    if options.from_etcd is not None:
+        _validate_from_etcd(options, snapshot)
     else:
-        _check_offline(offline)
+        _validate_offline(options)
     if skip_hash_check:
         raise Invalid("without a server, hashes are always compared", field="skip_hash_check")
     if snapshot:
         name = snapshot.removeprefix("snapshot/")
-        offline = replace(offline, from_place=f"{offline.from_place.rstrip('/')}/{name}")
-    work = _chosen(offline)
+        options = replace(options, source=f"{options.source.rstrip('/')}/{name}")
+    work = _select_restore(options)
     with progress_bar("restoring", in_bytes=True) as draw:
-        result = _run(work, offline, draw, node)
-    _print_result({**result, "dry_run": True} if offline.dry_run else result, output)
+        result = _run(work, options, draw, server)
+    _print_result({**result, "dry_run": True} if options.dry_run else result, output)
 
 
-def _chosen(offline: Offline) -> Callable[..., Any]:
+def _select_restore(options: OfflineOptions) -> Callable[..., Any]:
     """Return the function that reads the source and fills the target."""
-    from decube.cli.snapshots import offline as without_node
-    from decube.cli.snapshots.from_etcd import fill_from_etcd
+    from decube.cli.snapshots.offline import fill_directory, fill_endpoint, fill_from_etcd
 
-    if offline.from_etcd is not None:
+    if options.from_etcd is not None:
         return fill_from_etcd
-    return without_node.fill_endpoint if offline.to_endpoint else without_node.fill_directory
+    return fill_endpoint if options.to_endpoint else fill_directory
 
 
-def _run(work: Callable[..., Any], offline: Offline, draw: Report, node: Node) -> dict[str, Any]:
+def _run(
+    work: Callable[..., Any], options: OfflineOptions, draw: ProgressCallback, server: Server
+) -> dict[str, Any]:
     import asyncio
 
     try:
-        result: dict[str, Any] = asyncio.run(work(offline, draw, node))
+        result: dict[str, Any] = asyncio.run(work(options, draw, server))
     except Unavailable as error:
         # The usual hint is about a server, which this command does not use.
         error.details = {"hint": "", **error.details}
@@ -207,8 +108,8 @@ def _run(work: Callable[..., Any], offline: Offline, draw: Report, node: Node) -
     return result
 
 
-def _in_place(
-    snapshot: str, node: Node, body: dict[str, bool], *, dry_run: bool, yes: bool
+def _restore_in_place(
+    snapshot: str, server: Server, body: dict[str, bool], *, dry_run: bool, yes: bool
 ) -> dict[str, Any]:
     if not snapshot:
         raise Invalid(
@@ -216,10 +117,12 @@ def _in_place(
             field="snapshot",
             hint="`decube snapshots list` shows the snapshots",
         )
-    client = node.client()
+    client = server.client()
     snapshot_id = SNAPSHOT.find_id(client, snapshot)
     try:
-        planned = with_progress(node, snapshot_id, "restore", "checking", {**body, "dry_run": True})
+        planned = with_progress(
+            server, snapshot_id, "restore", "checking", {**body, "dry_run": True}
+        )
     except Invalid as error:
         if dry_run or "dry_run" not in error.message:
             raise
@@ -229,10 +132,10 @@ def _in_place(
     if dry_run:
         return {"snapshot": snapshot_id, "dry_run": True, "consequences": consequences}
     confirm(f"replace all data of {client.address} with {snapshot_id}", yes=yes)
-    result = with_progress(node, snapshot_id, "restore", "restoring", body)
+    result = with_progress(server, snapshot_id, "restore", "restoring", body)
     # Runs may have advanced since the list was printed, so the later entry counts.
     both = (*consequences, *result.get("consequences", ()))
-    latest = list({(item["kind"], item["name"]): item for item in both}.values())
+    latest = list({(entry["kind"], entry["name"]): entry for entry in both}.values())
     return {
         "snapshot": snapshot_id,
         "revision": result["restored_revision"],
@@ -240,9 +143,9 @@ def _in_place(
     }
 
 
-def _check_from_etcd(offline: Offline, snapshot: str) -> None:
-    """Raise `Invalid` for options that do not go with --from-etcd."""
-    if offline.to_endpoint:
+def _validate_from_etcd(options: OfflineOptions, snapshot: str) -> None:
+    """Raise `Invalid` for options that conflict with `--from-etcd`."""
+    if options.to_endpoint:
         raise Invalid(
             "--from-etcd goes with --data-dir, not with --to-endpoint",
             field="to_endpoint",
@@ -250,17 +153,17 @@ def _check_from_etcd(offline: Offline, snapshot: str) -> None:
         )
     others = {
         "SNAPSHOT": snapshot,
-        "--from": offline.from_place,
-        "--identity-file": offline.identity_file,
-        "--lost-secret": offline.lost_secret,
-        "--log-dir": offline.log_dir,
-        "--to-revision": offline.to_revision,
-        "--to-time": offline.to_time,
+        "--from": options.source,
+        "--identity-file": options.identity_file,
+        "--lost-secret": options.lost_secret,
+        "--log-dir": options.log_dir,
+        "--to-revision": options.to_revision,
+        "--to-time": options.to_time,
     }
     for name, value in others.items():
         if value not in {None, ""}:
             raise Invalid(f"{name} does not go with --from-etcd", field="from_etcd")
-    if offline.data_dir is None:
+    if options.data_dir is None:
         raise Invalid(
             "--from-etcd needs --data-dir: the new data directory",
             field="data_dir",
@@ -269,24 +172,24 @@ def _check_from_etcd(offline: Offline, snapshot: str) -> None:
         )
 
 
-def _check_offline(offline: Offline) -> None:
-    """Raise `Invalid` for options that contradict each other."""
-    if not offline.from_place:
+def _validate_offline(options: OfflineOptions) -> None:
+    """Raise `Invalid` for conflicting or incomplete options."""
+    if not options.source:
         raise Invalid("--from LOCATION is required: the location of the snapshots", field="from")
-    if bool(offline.data_dir) == bool(offline.to_endpoint):
+    if bool(options.data_dir) == bool(options.to_endpoint):
         raise Invalid("give either --data-dir or --to-endpoint", field="data_dir")
-    by_revision = offline.to_revision is not None
-    if by_revision and offline.to_time:
+    by_revision = options.to_revision is not None
+    if by_revision and options.to_time:
         raise Invalid("give either --to-revision or --to-time", field="to_time")
-    if offline.to_revision is not None and not 0 < offline.to_revision <= _REVISION_MAX:
+    if options.to_revision is not None and not 0 < options.to_revision <= _REVISION_MAX:
         raise Invalid(
-            f"--to-revision {offline.to_revision} is not a revision: revisions start at 1",
+            f"--to-revision {options.to_revision} is not a revision: revisions start at 1",
             field="to_revision",
         )
-    point = by_revision or bool(offline.to_time)
-    if point and offline.to_endpoint:
+    point = by_revision or bool(options.to_time)
+    if point and options.to_endpoint:
         raise Invalid("a point in time can only be restored to --data-dir", field="to_endpoint")
-    if point != bool(offline.log_dir):
+    if point != bool(options.log_dir):
         raise Invalid("--log-dir goes with --to-revision or --to-time", field="log_dir")
 
 

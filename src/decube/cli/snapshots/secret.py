@@ -18,8 +18,8 @@ from decube.keyring import row as rows
 from decube.keyring import sources
 from decube.keyring.keys import JOBS, KUBERNETES, Keys, SecretMissing, key_id
 from decube.keyring.unlocking import (
-    Unlocked,
-    Wording,
+    ErrorHints,
+    UnlockedKeys,
     find_secret,
     keys_missing,
     keys_of_files,
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from contextlib import AbstractAsyncContextManager
 
-    from decube.cli.snapshots.restore import Offline
+    from decube.cli.snapshots.options import OfflineOptions
     from decube.keyring.values import EncryptedValue
     from decube.parts.snapshots.manifest import Manifest
     from decube.parts.snapshots.offline import OpenSnapshot
@@ -46,23 +46,23 @@ _KEY_FILES: Final = (sources.SECRET_FILE, sources.IDENTITY_FILE, sources.JOBS_FI
 
 
 class RestoreSecret:
-    """The secrets that one restore was given. Its checks raise `SecretMissing`."""
+    """The cluster secrets given to one restore. Its checks raise `SecretMissing`."""
 
-    def __init__(self, offline: Offline) -> None:
+    def __init__(self, options: OfflineOptions) -> None:
         """Read the files. Raises `Invalid`."""
-        self._lost_ids = frozenset(offline.lost_secret.split(",")) - {""}
+        self._lost_ids = frozenset(options.lost_secret.split(",")) - {""}
         self.encryption: Encryption | None = None
         """Decrypts the Secrets of a new data directory."""
         self._identities: list[str] = []
         self._groups = [_secrets_of_environment()]
         # A drill must not succeed with a wrong file because the right one is nearby.
-        self._supplied = self._read(list(offline.secret_file or _files_next_to(offline)))
+        self._supplied = self._read(list(options.secret_file or _nearby_key_files(options)))
 
     def check_manifest(self, manifest: Manifest) -> None:
         """Check the secret that a manifest names, if it names one."""
         needed = manifest.keyring.secret_id if manifest.keyring else ""
         if needed and needed not in self._lost_ids:
-            find_secret(needed, self._supplied, _wording(manifest))
+            find_secret(needed, self._supplied, _error_hints(manifest))
 
     async def check_snapshot(
         self, manifest: Manifest, opened: Callable[[], AbstractAsyncContextManager[OpenSnapshot]]
@@ -72,11 +72,11 @@ class RestoreSecret:
         if manifest.keyring is None:
             async with opened() as snapshot:
                 row, values = await read_dump(snapshot.dump)
-            self._plan(row, values, _wording(manifest))
+            self._plan(row, values, _error_hints(manifest))
 
     async def finish_endpoint(self, store: Store) -> dict[str, Any]:
         """Remove the lost values from an etcd that was filled from a checked snapshot."""
-        return (await self._finish(store, _wording(None)))[1] if self._lost_ids else {}
+        return (await self._finish(store, _error_hints(None)))[1] if self._lost_ids else {}
 
     async def finish_directory(self, manifest: Manifest, directory: Path) -> dict[str, Any]:
         """Check the store in a new data directory, and add the files that it needs."""
@@ -84,51 +84,55 @@ class RestoreSecret:
 
         store = await open_embedded(Settings(), directory)
         try:
-            unlocked, result = await self._finish(store, _wording(manifest))
+            unlocked, result = await self._finish(store, _error_hints(manifest))
         finally:
             await store.close()
         self.encryption = Encryption(unlocked.keys.kubernetes, KUBERNETES)
         try:
             if unlocked.secret or self._lost_ids:
-                sources.write_secrets(directory / sources.SECRET_FILE, self._with(unlocked.secret))
+                sources.write_secrets(
+                    directory / sources.SECRET_FILE, self._secrets_to_write(unlocked.secret)
+                )
             if not unlocked.secret:
                 _write_key_files(directory, unlocked.keys)
         except OSError as error:
             raise Unavailable(f"cannot write to {directory}: {system_reason(error)}") from error
         return result
 
-    def _with(self, secret: str) -> tuple[str, ...]:
+    def _secrets_to_write(self, secret: str) -> tuple[str, ...]:
         """Return the secrets for a new directory: after a rotation, the newer ones stay first."""
         if not secret:
             return self._groups[0] or (sources.new_secret(),)
         return next((group for group in self._groups if secret in group), (secret,))
 
-    async def _finish(self, store: Store, wording: Wording) -> tuple[Unlocked, dict[str, Any]]:
+    async def _finish(self, store: Store, hints: ErrorHints) -> tuple[UnlockedKeys, dict[str, Any]]:
         row = await rows.read_row(store)
         values = [] if row and not self._lost_ids else await values_in_store(store)
-        unlocked, lost = self._plan(row.value if row else None, values, wording)
+        unlocked, lost = self._plan(row.value if row else None, values, hints)
         await discard(store, store.txn, lost)
         if row and not unlocked.secret:
             await store.txn(Txn(success=(Delete(KeyRange(rows.KEY)),)))
         return unlocked, {"lost_values": [value.title for value in lost]} if self._lost_ids else {}
 
     def _plan(
-        self, row: bytes | None, values: list[EncryptedValue], wording: Wording
-    ) -> tuple[Unlocked, list[EncryptedValue]]:
-        """Return the keys that the data needs, and the values that the operator gave up."""
+        self, row: bytes | None, values: list[EncryptedValue], hints: ErrorHints
+    ) -> tuple[UnlockedKeys, list[EncryptedValue]]:
+        """Return the keys that the data needs, and the values whose key was declared lost."""
         is_lost = False
         try:
-            unlocked = unlock(row, self._supplied, wording)
+            unlocked = unlock(row, self._supplied, hints)
         except SecretMissing as error:
             if error.needed not in self._lost_ids:
                 raise
-            unlocked, is_lost = Unlocked(), True
+            unlocked, is_lost = UnlockedKeys(), True
         if not unlocked.secret:
-            unlocked = Unlocked(self._used_keys({value.key_id for value in values}))
+            unlocked = UnlockedKeys(self._used_keys({value.key_id for value in values}))
         missing = unreadable(values, unlocked.keys)
         lost = [value for value in missing if is_lost or value.key_id in self._lost_ids]
         if row is None and len(lost) < len(missing):
-            raise keys_missing([v for v in missing if v.key_id not in self._lost_ids], wording)
+            raise keys_missing(
+                [value for value in missing if value.key_id not in self._lost_ids], hints
+            )
         return unlocked, lost
 
     def _used_keys(self, used_ids: set[str]) -> Keys:
@@ -138,7 +142,7 @@ class RestoreSecret:
         jobs = [key for key in keys.jobs if key_id(key, JOBS) in used_ids]
         return Keys(tuple(used or self._identities[:1]), tuple(jobs))
 
-    def _read(self, files: list[Path]) -> sources.Supplied:
+    def _read(self, files: list[Path]) -> sources.SuppliedSecrets:
         """Read each file as every kind of secret: only the data can tell which one it is."""
         identities: dict[str, str] = {}
         for file in files:
@@ -153,7 +157,7 @@ class RestoreSecret:
             tuple(identities), tuple(key for key in lines if len(key.encode()) >= SECRET_BYTES_MIN)
         )
         derived = tuple(map(sources.derived_secret, (*keys.kubernetes, *keys.jobs)))
-        return sources.Supplied(lines, derived, keys, identities)
+        return sources.SuppliedSecrets(lines, derived, keys, identities)
 
 
 def _secrets_of_environment() -> tuple[str, ...]:
@@ -167,16 +171,16 @@ def _secrets_of_environment() -> tuple[str, ...]:
     return sources.configured_secrets(load(file=None, environment=environment).settings.cluster)
 
 
-def _files_next_to(offline: Offline) -> Iterator[Path]:
+def _nearby_key_files(options: OfflineOptions) -> Iterator[Path]:
     """Return the key files of the old data directory, if the snapshots or the log are in it."""
-    directories = [offline.log_dir.expanduser()] if offline.log_dir else []
-    if "://" not in offline.from_place:
+    directories = [options.log_dir.expanduser()] if options.log_dir else []
+    if "://" not in options.source:
         # DATA, DATA/snapshots, or one snapshot below either.
-        place = Path(offline.from_place).expanduser().absolute()
+        location = Path(options.source).expanduser().absolute()
         directories += [
-            each
-            for each in (place, *place.parents[:2])
-            if os.path.isdir(each / "snapshots")  # noqa: PTH112 - never raises
+            directory
+            for directory in (location, *location.parents[:2])
+            if os.path.isdir(directory / "snapshots")  # noqa: PTH112 - never raises
         ]
     files = (directory / name for directory in directories for name in _KEY_FILES)
     return (file for file in files if os.access(file, os.R_OK) and file.stat().st_size)
@@ -194,8 +198,8 @@ def _write_key_files(directory: Path, keys: Keys) -> None:
     sync_directory(directory)
 
 
-def _wording(manifest: Manifest | None) -> Wording:
-    return Wording(
+def _error_hints(manifest: Manifest | None) -> ErrorHints:
+    return ErrorHints(
         subject=f"snapshot {manifest.id}" if manifest else "the snapshot",
         supply_secret=f"give it with --secret-file or DECUBE_CLUSTER_SECRET: it is "
         f"{sources.SECRET_FILE} in the old data directory, or the setting cluster.secret",

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, Literal, NamedTuple
 
 from cyclopts import App, Parameter
 
-from decube.cli.configuration import ConfigFile
-from decube.cli.confirmation import Yes, confirm
-from decube.cli.failures import report
-from decube.cli.options import OUTPUT, Credentials
-from decube.cli.output import print_line, print_object
-from decube.cli.table import print_table
+from decube.cli.options import OUTPUT, Credentials, ObjectOutput
+from decube.cli.server.config import ConfigFile
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.table import print_table
 from decube.kit.errors import Corrupt, Invalid, Unavailable, system_reason
 
 if TYPE_CHECKING:
@@ -34,10 +34,7 @@ def dump_log(
     file: Annotated[
         Path | None, Parameter(help="A file of writes that were not replicated (tail-*.frames).")
     ] = None,
-    output: Annotated[
-        Literal["simple", "json"],
-        Parameter(name=["--output", "-o"], help="The output format."),
-    ] = "simple",
+    output: Annotated[Literal["simple", "json"], OUTPUT] = "simple",
 ) -> None:
     """Print the log of a store, one entry a line, the oldest first.
 
@@ -62,14 +59,14 @@ def dump_log(
     print_entry = print_json if output == "json" else print_simple
     match data_dir, file:
         case None, Path():
-            _check_ours(file)
-            place = file
+            _validate_frames_file(file)
+            path = file
         case Path(), None:
-            place = find_log_directory(data_dir)
+            path = find_log_directory(data_dir)
         case _:
             raise Invalid("give either --data-dir or --file", field="data_dir")
     try:
-        read_log(place, print_entry)
+        read_log(path, print_entry)
     except Unavailable as error:
         # The usual hint is about a server, which this command does not use.
         error.details = {"hint": "", **error.details}
@@ -91,7 +88,7 @@ def repair(
         bool, Parameter(negative=(), help="Only list the rows. Exit code 12 if there are any.")
     ] = False,
     yes: Yes = False,
-    output: Annotated[Literal["table", "json", "yaml"], OUTPUT] = "table",
+    output: ObjectOutput = "table",
 ) -> None:
     """List the rows of DeCube's objects that cannot be read, and repair them.
 
@@ -112,7 +109,7 @@ def repair(
 
     if endpoints and (data_dir or config):
         raise Invalid("give either --endpoints or a data directory", field="endpoints")
-    options = _Repair(dry_run=dry_run, yes=yes, is_table=output == "table")
+    options = _RepairOptions(dry_run=dry_run, yes=yes, is_table=output == "table")
     if endpoints:
         target = EtcdTarget(**vars(credentials), endpoints=endpoints)
         work = with_store(target, lambda store: _repair(store, store.txn, Path(), options))
@@ -135,21 +132,20 @@ def repair(
         raise Corrupt("the store has damaged rows", hint="run this command without --dry-run")
 
 
-class _Repair(NamedTuple):
+class _RepairOptions(NamedTuple):
     dry_run: bool
     yes: bool
     is_table: bool
 
 
 async def _repair_directory(
-    data_dir: Path | None, config: Path | None, options: _Repair
+    data_dir: Path | None, config: Path | None, options: _RepairOptions
 ) -> dict[str, Any]:
-    from decube.cli.start import Given
+    from decube.cli.server.start import load_settings
     from decube.daemon import data_directory
     from decube.daemon.backends.stores import find_log_directory, log_directories, open_embedded
 
-    given = (("--data-dir", str(data_dir)),) if data_dir is not None else ()
-    settings = Given(config, given).loaded().settings
+    settings = load_settings(config, data_dir)
     if settings.store.backend != "embedded":
         raise Invalid(
             f"the data of the backend {settings.store.backend} is not in the data directory",
@@ -166,23 +162,23 @@ async def _repair_directory(
 
 
 async def _repair(
-    store: "Store", write: "Write", directory: Path, options: _Repair
+    store: "Store", write: "Write", directory: Path, options: _RepairOptions
 ) -> dict[str, Any]:
     from decube.access.state import KEY
     from decube.cli.store.repair import find_damage, repair_rows, save_rows
 
     damaged = await find_damage(store)
-    rows = [item.view() for item in damaged]
+    rows = [damage.view() for damage in damaged]
     if rows and options.is_table:
         table = [(row["key"], row["repair"], row["problem"]) for row in rows]
         print_table(("KEY", "REPAIR", "PROBLEM"), table)
-    damaged = [item for item in damaged if item.is_repairable]
+    damaged = [damage for damage in damaged if damage.is_repairable]
     if options.dry_run or not damaged:
         return {"rows": rows, "repaired": False}
     confirm(f"repair the damaged rows ({len(damaged)})", yes=options.yes)
     file = save_rows(damaged, directory)
     await repair_rows(damaged, write)
-    if any(item.row.key == KEY for item in damaged):
+    if any(damage.row.key == KEY for damage in damaged):
         report(
             "access control is on",
             "on the running server, `decube access recover` creates a token and `decube access "
@@ -191,17 +187,16 @@ async def _repair(
     return {"rows": rows, "repaired": True, "saved_in": str(file)}
 
 
-def _check_ours(file: Path) -> None:
-    """Raise `Invalid` for a file that is not ours, instead of reporting damage."""
+def _validate_frames_file(file: Path) -> None:
+    """Raise `Invalid` for a file of another program, instead of reporting it as damaged."""
     if not file.is_file():
         raise Invalid(f"there is no file {file}", field="file")
     try:
         with file.open("rb") as opened:
-            begin = opened.read(len(_MAGIC))
+            magic = opened.read(len(_MAGIC))
     except OSError as error:
-        reason = system_reason(error)
-        raise Invalid(f"cannot read {file}: {reason}", field="file") from error
-    if begin != _MAGIC:
+        raise Invalid(f"cannot read {file}: {system_reason(error)}", field="file") from error
+    if magic != _MAGIC:
         raise Invalid(
             f"{file} is not a file of writes that were not replicated",
             field="file",

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Any
 
 from decube.cli.kv.output import as_object
-from decube.cli.output import as_json
+from decube.cli.terminal.output import as_json
 from decube.store.embedded import log
 from decube.store.types import lease_text
 
@@ -18,20 +18,24 @@ if TYPE_CHECKING:
 def print_json(entry: LogEntry) -> None:
     """Print an entry as one line of JSON."""
     kind, fields = _fields(entry)
-    head: dict[str, Any] = {"sequence": entry.sequence, "term": entry.term}
-    head |= {"written_at": _moment(entry.written_at_s), "revision": entry.revision, "kind": kind}
-    _print(as_json({**head, **fields}))
+    header: dict[str, Any] = {"sequence": entry.sequence, "term": entry.term}
+    header |= {
+        "written_at": _timestamp(entry.written_at_s),
+        "revision": entry.revision,
+        "kind": kind,
+    }
+    _print(as_json({**header, **fields}))
 
 
 def print_simple(entry: LogEntry) -> None:
-    """Print an entry as a line for people, without values."""
+    """Print an entry as one readable line, without values."""
     kind, fields = _fields(entry)
     if kind == "write":
-        text = ", ".join(_shown(change) for change in fields["changes"])
+        text = ", ".join(_format_change(change) for change in fields["changes"])
     else:
         text = " ".join(f"{name}={value}" for name, value in fields.items())
-    moment = _moment(entry.written_at_s)
-    _print(f"{entry.sequence} {moment} revision={entry.revision} {kind} {text}")
+    timestamp = _timestamp(entry.written_at_s)
+    _print(f"{entry.sequence} {timestamp} revision={entry.revision} {kind} {text}")
 
 
 def _print(line: str) -> None:
@@ -44,10 +48,10 @@ def _fields(entry: LogEntry) -> tuple[str, dict[str, Any]]:  # noqa: PLR0911 - o
         case log.Write(changes):
             return "write", {"changes": [_change(change) for change in changes]}
         case log.LeaseGrant(lease, ttl_s, expires_at_s):
-            ends = {"ttl_s": ttl_s, "expires_at": _moment(expires_at_s)}
-            return "lease_grant", {"lease": lease_text(lease), **ends}
+            expiry = {"ttl_s": ttl_s, "expires_at": _timestamp(expires_at_s)}
+            return "lease_grant", {"lease": lease_text(lease), **expiry}
         case log.LeaseKeepAlive(lease, expires_at_s):
-            renewed = {"lease": lease_text(lease), "expires_at": _moment(expires_at_s)}
+            renewed = {"lease": lease_text(lease), "expires_at": _timestamp(expires_at_s)}
             return "lease_keep_alive", renewed
         case log.LeaseEnd(lease):
             return "lease_end", {"lease": lease_text(lease)}
@@ -66,10 +70,10 @@ def _change(change: Change) -> dict[str, Any]:
     return {"type": "put", **kv}
 
 
-def _shown(change: dict[str, Any]) -> str:
+def _format_change(change: dict[str, Any]) -> str:
     key = change.get("key", change.get("key_base64"))
     return f"{change['type']} {key!r}"
 
 
-def _moment(time_s: float) -> str:
+def _timestamp(time_s: float) -> str:
     return f"{datetime.fromtimestamp(time_s, UTC):%Y-%m-%dT%H:%M:%S.%fZ}"

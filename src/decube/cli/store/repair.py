@@ -60,7 +60,7 @@ _KUBERNETES: Final = f"{ROOT}kubernetes/".encode()
 _NOT_OBJECTS: Final = (_KUBERNETES + b"reserved/", _KUBERNETES + b"servers/")
 _DECODERS: Final[dict[bytes, msgspec.json.Decoder[Any]]] = {
     KEY: msgspec.json.Decoder(AccessState),
-    keyring.KEY: msgspec.json.Decoder(keyring.Row),
+    keyring.KEY: msgspec.json.Decoder(keyring.KeyringRow),
     TIMELINE_KEY: msgspec.json.Decoder(Timeline),
     REVOCATIONS: msgspec.json.Decoder(int),
     **{kind.root.encode(): msgspec.json.Decoder(kind.type) for kind in _KINDS},
@@ -69,7 +69,7 @@ _DECODERS: Final[dict[bytes, msgspec.json.Decoder[Any]]] = {
         msgspec.json.Decoder(dict[str, msgspec.Raw]),
     ),
 }
-"""By the start of the key; the first one that fits counts."""
+"""Decoders by key or key prefix. The first match wins."""
 _CLOCK: Final = SystemClock()
 
 
@@ -82,11 +82,11 @@ class DamagedRow(NamedTuple):
 
     @property
     def is_repairable(self) -> bool:
-        """False for the keyring: deleting it gives up all encrypted values."""
+        """False for the keyring: deleting it would lose all encrypted values."""
         return self.row.key != keyring.KEY
 
     def view(self) -> dict[str, str]:
-        """Return what the command prints."""
+        """Return the key, problem and planned repair, for output."""
         repair = "delete" if self.value is None else "replace"
         key = escaped(self.row.key)
         return {
@@ -97,7 +97,7 @@ class DamagedRow(NamedTuple):
 
 
 async def find_damage(store: Store) -> list[DamagedRow]:
-    """Read all rows of DeCube's own objects. Raises what the store raises."""
+    """Return the rows of DeCube's own objects that cannot be decoded."""
     return [
         DamagedRow(row, problem, _replacement(row.key))
         async for row in read_all(store, KeyRange.prefix(ROOT.encode()))
@@ -108,8 +108,8 @@ async def find_damage(store: Store) -> list[DamagedRow]:
 def _problem_of(row: KeyValue) -> str:
     if row.key in SERVER_SECRETS or row.key.startswith(_NOT_OBJECTS):
         return ""
-    for start, decoder in _DECODERS.items():
-        if row.key.startswith(start) if start.endswith(b"/") else row.key == start:
+    for prefix, decoder in _DECODERS.items():
+        if row.key.startswith(prefix) if prefix.endswith(b"/") else row.key == prefix:
             try:
                 decoder.decode(row.value)
             except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
@@ -119,7 +119,7 @@ def _problem_of(row: KeyValue) -> str:
 
 
 def _replacement(key: bytes) -> bytes | None:
-    """Return the value that grants the least. For most rows that is their absence."""
+    """Return the replacement that grants the least access. None deletes the row."""
     now = _CLOCK.now()
     if key == KEY:
         state = AccessState(is_on=True, since=rfc3339(now), by="decube store repair")
@@ -131,8 +131,8 @@ def save_rows(damaged: Sequence[DamagedRow], directory: Path) -> Path:
     """Write the damaged rows to a new file, and return it. Raises `Unavailable`."""
     file = directory.absolute() / f"damaged-rows-{_CLOCK.now():%Y%m%dT%H%M%S%fZ}.json"
     rows = [
-        {**item.view(), "value_base64": base64.b64encode(item.row.value).decode()}
-        for item in damaged
+        {**damage.view(), "value_base64": base64.b64encode(damage.row.value).decode()}
+        for damage in damaged
     ]
     try:
         replace_file(file, msgspec.json.format(msgspec.json.encode(rows)))

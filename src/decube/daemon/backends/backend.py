@@ -74,12 +74,12 @@ async def open_backend(
         resources.push_async_callback(listeners.drain)
         return Backend(cluster, cluster)
     if settings.store.backend == "etcd":
-        from decube.access.exposure import warning_about  # noqa: PLC0415 - only this backend
+        from decube.access.external_etcd import exposure_warning  # noqa: PLC0415 - only this backend
 
         remote = await open_remote(settings)
         resources.push_async_callback(remote.close)
         resources.push_async_callback(listeners.drain)
-        return Backend(remote, remote, exposure=lambda: warning_about(remote))
+        return Backend(remote, remote, exposure=lambda: exposure_warning(remote))
     from decube.daemon.backends.core_logs import CoreLogRelay  # noqa: PLC0415 - not on the etcd backend
     from decube.daemon.health.checks import StoreHealth  # noqa: PLC0415
 

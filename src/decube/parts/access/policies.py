@@ -12,7 +12,7 @@ from decube.access.authorization.kinds import (
     CLUSTER_ROLES,
     ROLE_BINDINGS,
     ROLES,
-    with_groups,
+    with_default_api_groups,
 )
 from decube.access.authorization.types import ClusterRoleBinding, RoleBinding
 from decube.kit.clock import SystemClock
@@ -71,7 +71,7 @@ class Policies:
     async def apply(self, user: User, resource: str, item: AnyRole | AnyBinding) -> Applied:
         """Create or replace a role or binding. Raises `Invalid`, and `Denied` for an escalation."""
         if isinstance(item, RoleBinding | ClusterRoleBinding):
-            item = with_groups(item)
+            item = with_default_api_groups(item)
         KINDS[resource].check(item)
         objects, is_new = self._objects[resource], True
         async with self._control.authorization() as authorizer:

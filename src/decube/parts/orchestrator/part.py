@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
     from litestar.types import ASGIApp
 
-    from decube.access.always_on import AlwaysOn
+    from decube.access.control import AlwaysOnGuard
     from decube.kit.crypto.encryption import Encryption
     from decube.parts.orchestrator.controllers.runtime.controller import AnyController
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory
@@ -60,7 +60,7 @@ class OrchestratorPart(Part):
         self,
         store: Store,
         identity: ClusterIdentity,
-        guard: AlwaysOn,
+        guard: AlwaysOnGuard,
         drain: Drain,
         *,
         encryption: Encryption,

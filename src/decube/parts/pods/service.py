@@ -12,7 +12,7 @@ import msgspec
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from decube.access.guard import Open
+from decube.access.guard import OpenGuard
 from decube.access.users import ANONYMOUS, User
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.ids import Ids, RandomIds
@@ -105,7 +105,7 @@ class Pods:
         ids: Ids | None = None,
     ) -> None:
         unreadable = unreadable or UnreadableRows()
-        self._real_pods = real_pods or RealPods(Open())
+        self._real_pods = real_pods or RealPods(OpenGuard())
         clock, ids = clock or SystemClock(), ids or RandomIds()
         self._objects = Objects(store, PODS, unreadable, clock=clock, ids=ids)
         self._local = Objects(LocalReads(store), PODS, unreadable, clock=clock, ids=ids)

@@ -30,8 +30,7 @@ from decube.kit.text import read_text
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.access.authentication.issuers.configuration import Issuer
-    from decube.access.authentication.issuers.web_client import WebClient
+    from decube.access.authentication.issuers.configuration import Issuer, WebClient
     from decube.kit.clock import Clock
 
 REQUEST_S_MAX: Final = 10.0

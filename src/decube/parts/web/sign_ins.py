@@ -14,8 +14,8 @@ import hmac
 from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlencode, urlsplit
 
-from decube.access.authentication.jwt import read_jwt
-from decube.access.guard import Presented
+from decube.access.authentication.jwt import parse_jwt
+from decube.access.guard import RequestCredentials
 from decube.access.users import User
 from decube.access.web_sessions import Credential, WebSession, WebSessions
 from decube.kit.errors import Conflict, DecubeError, Invalid, NotFound, Unauthenticated, Unavailable
@@ -105,7 +105,7 @@ class SignIns:
         )
         if not tokens.id_token:
             raise Unauthenticated(f"{provider.name} responded without an ID token")
-        nonce = read_jwt(tokens.id_token).text_of("nonce")
+        nonce = parse_jwt(tokens.id_token).text_of("nonce")
         if not nonce or not hmac.compare_digest(nonce.encode(), callback.nonce.encode()):
             raise Unauthenticated(
                 f"the token of {provider.name} is for another sign-in", hint="sign in again"
@@ -121,12 +121,14 @@ class SignIns:
 
         Raises `Unauthenticated`, and names clock skew as a cause.
         """
-        jwt = read_jwt(token)
+        jwt = parse_jwt(token)
         authenticator = self._authenticator()
         if authenticator is None:
             raise Conflict("this server needs no sign-in: access control is off")
         try:
-            result = authenticator.authenticate(Presented(f"Bearer {token}", None, address))
+            result = authenticator.authenticate(
+                RequestCredentials(f"Bearer {token}", None, address)
+            )
             user = result if isinstance(result, User) else await result
         except Unauthenticated as error:
             issued_s, now_s = jwt.claims.get("iat"), self._clock.now().timestamp()

@@ -9,9 +9,9 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
-from decube.access.guard import ABSENT, Guard, Presented
+from decube.access.guard import ABSENT, Guard, RequestCredentials
 from decube.access.guarded_mode import GuardedMode, is_open
-from decube.access.permissions import PUBLIC, Attributes, namespace_wanted
+from decube.access.permissions import PUBLIC, Attributes, requested_namespace
 from decube.access.users import User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError, Denied, Unauthenticated, mapping_of
@@ -119,7 +119,7 @@ class AuthorizedCall:
         if self._is_public:
             return
         caller = self.caller
-        presented = Presented(caller.authorization, self.certificate, caller.address)
+        presented = RequestCredentials(caller.authorization, self.certificate, caller.address)
         if self._guard.is_on:
             user = self._guard.authenticate(presented)
             caller.user = user if isinstance(user, User) else await user
@@ -148,7 +148,7 @@ class AuthorizedCall:
                 request_id=self._request_id,
                 user=user,
                 address=self.caller.address,
-                wanted=attributes,
+                action=attributes,
                 is_allowed=self.is_allowed,
                 status=self.status,
                 reason=self.reason or _no_op_reason(self.response),
@@ -165,7 +165,7 @@ def _attributes_of(call: GrpcCall, request: Any) -> Attributes:  # noqa: ANN401 
     """Return the authorization attributes of a call: permission, namespace and name."""
     namespace = ""
     if call.namespace:
-        namespace = namespace_wanted(attrgetter(call.namespace)(request))
+        namespace = requested_namespace(attrgetter(call.namespace)(request))
     name = ""
     if call.name:
         name_of = attrgetter(call.name) if isinstance(call.name, str) else call.name

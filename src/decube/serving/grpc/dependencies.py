@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry
 
-from decube.access.guard import Guard, Open
+from decube.access.guard import Guard, OpenGuard
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -46,5 +46,5 @@ class GrpcDependencies:
     node: NodeInfoSource
     options: GrpcOptions
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
-    guard: Guard = field(default_factory=Open)
+    guard: Guard = field(default_factory=OpenGuard)
     guarded_mode: GuardedMode | None = None

@@ -10,7 +10,7 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.access.guard import ABSENT, Guard, Presented
+from decube.access.guard import ABSENT, Guard, RequestCredentials
 from decube.access.guarded_mode import GuardedMode, is_guarded, is_open
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS, OWNER, User
@@ -170,7 +170,7 @@ class RestAccess:
                 request_id=state[REQUEST_ID_KEY],
                 user=user,
                 address=address_of(scope),
-                wanted=attributes or _attributes_without_route(scope),
+                action=attributes or _attributes_without_route(scope),
                 is_allowed=is_allowed,
                 status=status,
                 reason=ABSENT if body == _NOT_DELETED else state.get(DENIAL_KEY, ""),
@@ -183,11 +183,11 @@ class RestAccess:
         )
 
 
-def _credentials_of(scope: Scope, headers: Mapping[bytes, bytes]) -> Presented:
+def _credentials_of(scope: Scope, headers: Mapping[bytes, bytes]) -> RequestCredentials:
     authorization = headers.get(b"authorization", b"").decode("latin-1")
     # A token takes precedence over the certificate.
     certificate = None if authorization else certificate_of(scope)
-    return Presented(authorization, certificate, address_of(scope))
+    return RequestCredentials(authorization, certificate, address_of(scope))
 
 
 async def _check_guarded_mode(mode: GuardedMode, scope: Scope) -> None:

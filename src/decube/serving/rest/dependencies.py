@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from prometheus_client import CollectorRegistry
 
-from decube.access.guard import Guard, Open
+from decube.access.guard import Guard, OpenGuard
 from decube.access.web_sessions import WebSessions
 from decube.config.sections.api import RestSettings
 from decube.kit.clock import Clock, SystemClock
@@ -60,7 +60,7 @@ class RestDependencies:
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
     clock: Clock = field(default_factory=SystemClock)
     ids: Ids = field(default_factory=RandomIds)
-    guard: Guard = field(default_factory=Open)
+    guard: Guard = field(default_factory=OpenGuard)
     guarded_mode: GuardedMode | None = None
     web_sessions: WebSessions = field(
         default_factory=lambda: WebSessions(SystemClock(), RandomIds())

@@ -13,7 +13,14 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from decube.access.permissions import GROUP, PUBLIC, Attributes, Permission, Verb, namespace_wanted
+from decube.access.permissions import (
+    GROUP,
+    PUBLIC,
+    Attributes,
+    Permission,
+    Verb,
+    requested_namespace,
+)
 from decube.serving.rest.bodies import to_utf8
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.parameters import is_false
@@ -79,7 +86,7 @@ async def attributes_of(required: RoutePermission, request: Request[Any, Any, An
             requested = await _namespace_in_body(request)
         elif required.namespace == "path":
             requested = str(request.path_params["namespace"])
-        namespace = namespace_wanted(requested)
+        namespace = requested_namespace(requested)
     name = str(request.path_params[required.name]) if required.name else ""
     return Attributes(permission, namespace, name)
 

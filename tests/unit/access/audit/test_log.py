@@ -53,7 +53,7 @@ def entry(number: int = 1, **fields: Any) -> AuditEntry:  # noqa: ANN401
         "request_id": f"r{number}",
         "user": user("jane", "ops"),
         "address": "10.0.0.7",
-        "wanted": action("delete pods", "team", "web"),
+        "action": action("delete pods", "team", "web"),
         "is_allowed": True,
         "status": 200,
         "duration_s": 0.0012345,
@@ -164,7 +164,7 @@ def test_lost_entries_are_reported_in_both_logs(normal_log: list[Any]) -> None:
     output.is_open.clear()
     log = AuditLog(output, METADATA)
     log.record(entry())
-    wait_until(lambda: not log._waiting, "the thread writes the first entry")
+    wait_until(lambda: not log._queue, "the thread writes the first entry")
     for number in range(ENTRIES_WAITING_MAX + 7):
         log.record(entry(number))
     assert log.entries_lost == 7

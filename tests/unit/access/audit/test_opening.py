@@ -11,7 +11,7 @@ from tests.support.access.policies import action, user
 from tests.support.waiting import wait_until
 
 from decube.access.audit.entries import AuditEntry
-from decube.access.audit.opening import open_audit_log
+from decube.access.audit.log import open_audit_log
 from decube.config.load import load
 from decube.kit.errors import Invalid
 from decube.kit.log_file import reopen_logs
@@ -33,7 +33,7 @@ def record(log: AuditLog, number: int = 1) -> None:
         request_id=f"r{number}",
         user=user("jane"),
         address="127.0.0.1",
-        wanted=action("create pods", "x"),
+        action=action("create pods", "x"),
         is_allowed=True,
         status=201,
         request_body=b'{"name": "web"}',

@@ -13,8 +13,8 @@ from tests.support.access.certificates import TestAuthority
 from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
-from decube.access.authentication.failures import FAILURES_MAX
-from decube.access.guard import Presented
+from decube.access.authentication.rate_limit import FAILURES_MAX
+from decube.access.guard import RequestCredentials
 from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Exhausted, Unauthenticated
 from decube.store.metered import MeteredStore
@@ -35,15 +35,15 @@ def certificate(tmp_path: Path) -> bytes:
 
 
 async def test_nothing_presented_is_anonymous(server: Server) -> None:
-    assert server.authenticator.authenticate(Presented("", None, "192.0.2.1")) is ANONYMOUS
+    assert server.authenticator.authenticate(RequestCredentials("", None, "192.0.2.1")) is ANONYMOUS
 
 
 async def test_known_credentials_need_no_task_switch(server: Server, certificate: bytes) -> None:
     new = await server.tokens.create(TokenSpec(user="ada"))
     for presented in (
-        Presented(f"Bearer {new.text}", None, ""),
-        Presented(f"bearer  {new.text} ", None, ""),
-        Presented("", certificate, ""),
+        RequestCredentials(f"Bearer {new.text}", None, ""),
+        RequestCredentials(f"bearer  {new.text} ", None, ""),
+        RequestCredentials("", certificate, ""),
     ):
         assert isinstance(server.authenticator.authenticate(presented), User)
 
@@ -61,7 +61,7 @@ async def test_a_token_counts_before_a_certificate(server: Server, certificate: 
 )
 async def test_another_form_is_refused(server: Server, authorization: str) -> None:
     with pytest.raises(Unauthenticated):
-        server.authenticator.authenticate(Presented(authorization, None, "192.0.2.1"))
+        server.authenticator.authenticate(RequestCredentials(authorization, None, "192.0.2.1"))
 
 
 async def test_many_failures_slow_down_only_wrong_credentials(server: Server) -> None:
@@ -98,4 +98,4 @@ async def test_an_address_with_many_failures_causes_no_reads() -> None:
 
 
 def test_representations_have_no_credential() -> None:
-    assert "secret" not in repr(Presented("Bearer secret", b"secret", "192.0.2.1"))
+    assert "secret" not in repr(RequestCredentials("Bearer secret", b"secret", "192.0.2.1"))

@@ -10,7 +10,7 @@ from tests.support.access.authentication import Server, authenticating
 from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.types import TOKENS, Token, TokenSpec
-from decube.access.authentication.revocation import end_all_tokens
+from decube.access.authentication.signed_tokens.service import revoke_all_tokens
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
 from decube.access.users import ADMINISTRATORS, AUTHENTICATED
 from decube.kit.errors import Invalid, Unauthenticated
@@ -153,7 +153,7 @@ async def test_the_last_use_is_written_once_an_hour(server: Server) -> None:
 async def test_all_tokens_can_be_ended(server: Server) -> None:
     texts = [(await server.tokens.create(ADA)).text for _ in range(3)]
     texts.append((await server.signed.issue(SignedTokenRequest(user="service"))).text)
-    assert await end_all_tokens(server.store) == 3
+    assert await revoke_all_tokens(server.store) == 3
     await server.settled()
     for text in texts:
         with pytest.raises(Unauthenticated):

@@ -29,7 +29,7 @@ from decube.access.authentication.issuers.configuration import (
 )
 from decube.access.authentication.issuers.keys import KEYS_VALID_S, READ_INTERVAL_S
 from decube.access.authentication.issuers.source import FRESH_S_MAX
-from decube.access.authentication.jwt import ALGORITHMS, read_jwt
+from decube.access.authentication.jwt import ALGORITHMS, parse_jwt
 from decube.access.users import AUTHENTICATED
 from decube.kit.errors import Unauthenticated, Unavailable
 
@@ -188,7 +188,7 @@ async def test_all_algorithms_of_kubernetes_are_accepted(issuer: OidcIssuer) -> 
     keys = {name: ECKey.generate_key(curve, {"kid": name}) for name, curve in curves.items()}
     issuer.pages[KEYS] = KeySet([rsa, *keys.values()]).as_dict(private=False)
     async with serving(trusting(issuer)) as server:
-        claims = read_jwt(issuer.token(server.clock.now(), tenant="one")).claims
+        claims = parse_jwt(issuer.token(server.clock.now(), tenant="one")).claims
         for algorithm in ALGORITHMS:
             key = keys.get(algorithm, rsa)
             token = jwt.encode(

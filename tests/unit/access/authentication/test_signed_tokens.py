@@ -13,7 +13,7 @@ from tests.support.store.backends import embedded
 from tests.support.waiting import wait_until_asleep
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
-from decube.access.authentication.jwt import read_jwt
+from decube.access.authentication.jwt import parse_jwt
 from decube.access.authentication.signed_tokens.keys import DAYS_MAX, SIGNING_KEYS
 from decube.access.authentication.signed_tokens.service import SignedTokens
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
@@ -37,7 +37,7 @@ async def test_every_server_verifies_a_token() -> None:
             assert (user.name, user.method) == ("system:node:one", "signed-token")
             assert user.groups == ("system:nodes", AUTHENTICATED)
         # A server that does not know the key yet reads it.
-        assert (await other.signed.verify_newer(read_jwt(token))).user.name == "system:node:one"
+        assert (await other.signed.verify_newer(parse_jwt(token))).user.name == "system:node:one"
 
 
 async def test_a_token_expires(server: Server) -> None:
@@ -68,9 +68,9 @@ async def test_keys_rotate_daily_with_an_overlap() -> None:
             await wait_until_asleep(clock)
             await keys.cache.wait_until((await store.status()).revision)
             # The key of yesterday still verifies the token that it signed.
-            assert signed.verify(read_jwt(previous)) is not None
+            assert signed.verify(parse_jwt(previous)) is not None
             previous = (await signed.issue(LONG)).text
-            names.add(read_jwt(previous).key_id)
+            names.add(parse_jwt(previous).key_id)
         for _ in range(3):  # a round does not see the keys that it has just created
             await wait_until_asleep(clock)
             await clock.advance(600)
@@ -116,7 +116,7 @@ async def test_neither_the_store_nor_representations_have_a_private_key(server: 
     assert b"PUBLIC KEY" in row.value
     assert "PRIVATE KEY" not in f"{row.value!r} {key}"
     token = (await server.signed.issue(NODE)).text
-    assert token not in repr(read_jwt(token))
+    assert token not in repr(parse_jwt(token))
 
 
 async def test_a_private_key_of_an_earlier_version_signs_nothing_and_is_deleted() -> None:

@@ -15,7 +15,7 @@ from decube.access.authorization.kinds import (
     CLUSTER_ROLES,
     ROLE_BINDINGS,
     ROLES,
-    with_groups,
+    with_default_api_groups,
 )
 from decube.access.authorization.rules import Rule
 from decube.access.authorization.types import (
@@ -161,6 +161,6 @@ def test_an_invalid_object_is_refused_with_its_field(
 
 def test_subjects_get_the_api_group_that_kubernetes_adds() -> None:
     given = RoleBinding(meta("a", "x"), role_ref=VIEW, subjects=(Subject("User", "jane"),))
-    assert with_groups(given).subjects == subjects("jane")
-    complete = with_groups(given)
-    assert with_groups(complete) is complete
+    assert with_default_api_groups(given).subjects == subjects("jane")
+    complete = with_default_api_groups(given)
+    assert with_default_api_groups(complete) is complete

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.cli.access.switch import recover
+from decube.cli.access.control import recover
 from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:

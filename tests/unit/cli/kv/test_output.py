@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.cli.kv.output import print_event_head, print_events, print_pairs
+from decube.cli.kv.output import print_event_header, print_events, print_pairs
 from decube.store.types import Event, KeyValue, Revision
 
 if TYPE_CHECKING:
@@ -33,7 +33,7 @@ def test_a_table_has_one_line_per_key_for_any_bytes(
 def test_the_header_of_a_table_of_events_is_aligned_with_its_columns(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    print_event_head("table")
+    print_event_header("table")
     kv = KeyValue(b"key", b"value", Revision(1), Revision(12), 1)
     print_events([Event(kv), Event(kv, deleted=True)], "table")
     head, put, delete = capsys.readouterr().out.splitlines()

@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.cli.pods.apply import changes
+from decube.cli.pods.apply import changed_fields
 from decube.cli.pods.file import read_pods
-from decube.cli.pods.options import Fields, Scope, merged_with_options
+from decube.cli.pods.options import PodFields, Scope, merged_with_options
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -63,13 +63,17 @@ def test_an_ambiguous_file_is_refused_with_the_cause(
 @pytest.mark.parametrize(
     ("fields", "scope", "message"),
     [
-        (Fields(), Scope(namespace="staging"), 'namespace "prod" in the file does not match'),
-        (Fields(label=("app=x",)), None, r'labels.app "é" in the file does not match --label "x"'),
-        (Fields(label=("app-",)), None, r'labels.app "é" in the file does not match --label'),
+        (PodFields(), Scope(namespace="staging"), 'namespace "prod" in the file does not match'),
+        (
+            PodFields(label=("app=x",)),
+            None,
+            r'labels.app "é" in the file does not match --label "x"',
+        ),
+        (PodFields(label=("app-",)), None, r'labels.app "é" in the file does not match --label'),
     ],
 )
 def test_an_option_that_contradicts_the_file_is_refused(
-    fields: Fields, scope: Scope | None, message: str
+    fields: PodFields, scope: Scope | None, message: str
 ) -> None:
     """`-n staging` created a pod in staging although its file had `namespace: prod`."""
     with pytest.raises(Invalid, match=message):
@@ -77,9 +81,9 @@ def test_an_option_that_contradicts_the_file_is_refused(
 
 
 def test_an_option_adds_to_a_file_and_can_repeat_it() -> None:
-    merged = merged_with_options(POD, Fields(label=("tier=x",)), Scope(namespace="prod"))
+    merged = merged_with_options(POD, PodFields(label=("tier=x",)), Scope(namespace="prod"))
     assert merged == {**POD, "labels": {"app": "é", "tier": "x"}}
-    assert merged_with_options({"name": "a"}, Fields(), Scope(namespace="b")) == {
+    assert merged_with_options({"name": "a"}, PodFields(), Scope(namespace="b")) == {
         "name": "a",
         "namespace": "b",
     }
@@ -93,7 +97,9 @@ def test_a_key_without_a_value_has_no_labels(tmp_path: Path) -> None:
 
 def test_apply_changes_only_the_fields_that_differ() -> None:
     current = {"name": "a", "status": "x", "node_name": "n", "labels": {"a": "1", "b": "2"}}
-    assert changes(current, {"name": "a", "status": "x", "labels": {"a": "1"}}) == {}
-    assert changes(current, {"name": "a", "status": "y"}) == {"status": "y"}
-    assert changes(current, {"labels": {"a": None, "c": "3"}}) == {"labels": {"b": "2", "c": "3"}}
-    assert changes(current, {"resource_version": "7", "annotations": {"k": None}}) == {}
+    assert changed_fields(current, {"name": "a", "status": "x", "labels": {"a": "1"}}) == {}
+    assert changed_fields(current, {"name": "a", "status": "y"}) == {"status": "y"}
+    assert changed_fields(current, {"labels": {"a": None, "c": "3"}}) == {
+        "labels": {"b": "2", "c": "3"}
+    }
+    assert changed_fields(current, {"resource_version": "7", "annotations": {"k": None}}) == {}

@@ -10,7 +10,7 @@ from urllib.parse import parse_qs, urlsplit
 import pytest
 from tests.support.network.http_server import responding
 
-from decube.cli.pods.watch import Following
+from decube.cli.pods.watch import PodWatcher
 from decube.client.rest import RestClient
 from decube.kit.errors import Conflict, Denied, Unavailable
 
@@ -66,7 +66,7 @@ def serving(*streams: list[Line]) -> Iterator[tuple[RestClient, list[dict[str, s
 def next_changes(
     client: RestClient, count: int, *, only_changes: bool = False
 ) -> list[tuple[str, str]]:
-    changes = Following(client, {}).changes(only_changes=only_changes)
+    changes = PodWatcher(client, {}).changes(only_changes=only_changes)
     return [(kind, one["name"]) for kind, one in (next(changes) for _ in range(count))]
 
 

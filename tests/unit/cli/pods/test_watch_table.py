@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-from decube.cli.pods.watch_table import ChangeTable
+from decube.cli.pods.watch import ChangeTable
 
 if TYPE_CHECKING:
     import pytest
@@ -22,7 +22,7 @@ POD = {
 
 def test_cells_are_aligned_with_the_header(capsys: pytest.CaptureFixture[str]) -> None:
     table = ChangeTable(all_namespaces=True)
-    table.print_head()
+    table.print_header()
     table.print_change("MODIFIED", POD)
     head, row = capsys.readouterr().out.splitlines()
     assert head.split() == ["EVENT", "NAMESPACE", "NAME", "STATUS", "NODE", "VERSION", "LABELS"]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from tests.support.network.http_server import responding, send
 
-from decube.cli.options import Node
+from decube.cli.options import Server
 from decube.cli.snapshots.archive import download
 from decube.kit.durations import Duration
 
@@ -28,6 +28,6 @@ def respond_late(request: BaseHTTPRequestHandler) -> None:
 def test_a_download_waits_longer_than_the_timeout_of_other_requests(tmp_path: Path) -> None:
     target = tmp_path / "archive.tar"
     with responding(respond_late) as address:
-        node = Node(address=address, timeout=Duration.of_seconds(TIMEOUT_S))
-        download(SNAPSHOT, target, node=node)
+        node = Server(address=address, timeout=Duration.of_seconds(TIMEOUT_S))
+        download(SNAPSHOT, target, server=node)
     assert target.read_bytes() == b"an archive"

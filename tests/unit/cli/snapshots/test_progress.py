@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from tests.support.network.http_server import responding, send
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.cli.options import Node
+from decube.cli.options import Server as Node
 from decube.cli.snapshots.commands import create, verify
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ def test_a_result_is_reported_although_its_progress_was_not(
     """One lost request for the progress ended the command, while the server continued."""
     server = Server()
     with responding(server.respond) as address:
-        verify(SNAPSHOT, node=Node(address=address))
+        verify(SNAPSHOT, server=Node(address=address))
     assert "yes" in capsys.readouterr().out
 
 
@@ -59,6 +59,6 @@ def test_a_snapshot_is_awaited_although_its_status_was_not_reported(
     """One lost request for the status was reported as a failed snapshot."""
     server = Server()
     with responding(server.respond) as address:
-        create(node=Node(address=address))
+        create(server=Node(address=address))
     assert server.dropped == 2
     assert capsys.readouterr().out == f"snapshot/{SNAPSHOT} created\n"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.store.backends import embedded
 
-from decube.access.guard import Open
+from decube.access.guard import OpenGuard
 from decube.access.users import OWNER
 from decube.kit.errors import Conflict, Denied, Invalid
 from decube.model.resource_versions import parse_resource_version
@@ -83,7 +83,7 @@ async def test_pods_with_containers_do_not_change_without_the_orchestrator() -> 
     """Under access control, a server without the orchestrator wrote them without admission."""
     pod = {"metadata": {"name": "a", "namespace": "default"}, "spec": {"containers": [{}]}}
     put = Put(b"/decube/pods/default/a", json.dumps(pod).encode())
-    guard = Open()
+    guard = OpenGuard()
     guard.is_on = True
     async with embedded() as store:
         pods = Pods(store, real_pods=RealPods(guard))

@@ -19,9 +19,9 @@ from decube.access.authentication.issuers.configuration import (
     Issuer,
     JwtAuthenticator,
     PrefixedClaim,
+    WebClient,
 )
-from decube.access.authentication.issuers.web_client import WebClient
-from decube.access.authentication.jwt import read_jwt
+from decube.access.authentication.jwt import parse_jwt
 from decube.access.web_sessions import WebSession, WebSessions
 from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.ids import RandomIds
@@ -110,7 +110,7 @@ async def serving(provider: OidcProvider, directory: Path) -> AsyncIterator[Page
 
 
 async def test_a_session_stands_for_the_token_of_the_provider(page: Page) -> None:
-    claims = read_jwt(await page.token(await page.sign_in())).claims
+    claims = parse_jwt(await page.token(await page.sign_in())).claims
     assert (claims["iss"], claims["sub"]) == (page.provider.url, "ada")
 
 

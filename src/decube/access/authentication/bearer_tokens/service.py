@@ -1,7 +1,7 @@
 """Creates, lists and revokes bearer tokens, and finds the user of one.
 
-All servers find tokens in a cache that one watch feeds, so each honours a change within
-milliseconds. A token that the cache lacks may be newer than the cache: it is read from the store.
+Each server looks tokens up in a watch cache, so it sees a change within milliseconds. A token that
+the cache lacks may be newer than the cache, and is read from the store.
 """
 
 from __future__ import annotations
@@ -9,17 +9,21 @@ from __future__ import annotations
 import asyncio
 import re
 from contextlib import suppress
+from datetime import timedelta
 from hmac import compare_digest
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
+import structlog
 
 from decube.access.authentication.bearer_tokens.types import (
     PREFIX,
     TOKENS,
     Token,
     TokenSpec,
+    TokenStatus,
     digest_of,
+    seconds_of,
 )
 from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Corrupt, DecubeError, Invalid, NotFound, Unauthenticated
@@ -33,7 +37,7 @@ from decube.objects.objects import Objects
 from decube.store.types import RangeRequest, Revision
 
 if TYPE_CHECKING:
-    from datetime import timedelta
+    from datetime import datetime
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
@@ -43,15 +47,18 @@ if TYPE_CHECKING:
     from decube.store.types import KeyValue
 
 ID_LENGTH: Final = 12
-_FORM: Final = re.compile(rf"{PREFIX}([0-9a-f]{{{ID_LENGTH}}})_[A-Za-z0-9_-]+")
+_PATTERN: Final = re.compile(rf"{PREFIX}([0-9a-f]{{{ID_LENGTH}}})_[A-Za-z0-9_-]+")
 _ROOT: Final = TOKENS.root.encode()
 _SETTLE_S_MAX: Final = 1.0
 _DECODER: Final = msgspec.json.Decoder(Token)
 _UNKNOWN: Final = "the token is refused: it is wrong or was revoked"
+PRECISION: Final = timedelta(hours=1)
+_INTERVAL_S: Final = 60.0
+_log = structlog.get_logger("decube.access")
 
 
 class NewToken(NamedTuple):
-    """A token, and the text that its user presents. Nothing can show that text again."""
+    """A stored token and its secret text, which cannot be retrieved later."""
 
     token: Token
     text: str
@@ -60,12 +67,12 @@ class NewToken(NamedTuple):
         return f"NewToken({self.token.metadata.name})"
 
 
-class KnownToken(msgspec.Struct, frozen=True):
-    """What the cache has of a token."""
+class CachedToken(msgspec.Struct, frozen=True):
+    """The cache's view of a token: its user and digest."""
 
     user: User
     digest: bytes
-    is_by_stranger: bool
+    has_anonymous_creator: bool
 
 
 class BearerTokens:
@@ -90,11 +97,11 @@ class BearerTokens:
             expires_at = "" if duration is None else rfc3339(now + duration)
         except OverflowError as error:
             raise Invalid("expiry is too far in the future", field="expires_at") from error
-        identity = Name(self._ids.request_id()[-ID_LENGTH:])
-        text = f"{PREFIX}{identity}_{self._ids.token()}"
+        token_id = Name(self._ids.request_id()[-ID_LENGTH:])
+        text = f"{PREFIX}{token_id}_{self._ids.token()}"
         stored = msgspec.structs.replace(spec, expires_at=expires_at, digest=digest_of(text).hex())
-        token = await self.objects.create(Token(ObjectMeta(name=identity), stored))
-        await self._settle(token.metadata.resource_version)
+        token = await self.objects.create(Token(ObjectMeta(name=token_id), stored))
+        await self._wait_for_cache(token.metadata.resource_version)
         return NewToken(token, text)
 
     async def list(self, limit: int = 0, continue_token: str = "") -> Page[Token]:
@@ -102,12 +109,12 @@ class BearerTokens:
         query = ListQuery(namespace=None, limit=limit, continue_token=continue_token)
         return await self.objects.list(query)
 
-    async def revoke(self, identity: str) -> bool:
+    async def revoke(self, token_id: str) -> bool:
         """Delete a token; return whether there was one. Raises `Invalid`."""
-        existed = await self.objects.delete("", identity)
+        existed = await self.objects.delete("", token_id)
         with suppress(DecubeError):  # the token is deleted, whatever happens now
             after = await self._store.range(RangeRequest(range=TOKENS.scope(), limit=1))
-            await self._settle(after.revision)
+            await self._wait_for_cache(after.revision)
         return existed
 
     def user_of(self, text: str) -> User | None:
@@ -116,36 +123,36 @@ class BearerTokens:
         Raises `Unauthenticated` for a malformed token and for a wrong secret.
         """
         entry = self.cache.get(_key_of(text))
-        return None if entry is None else _checked(entry.view, text)
+        return None if entry is None else _verify(entry.view, text)
 
     async def newer_user_of(self, text: str) -> User:
         """Return the user of a token that the cache does not know yet. Raises `Unauthenticated`."""
-        identity = _key_of(text).removeprefix(_ROOT).decode()
+        token_id = _key_of(text).removeprefix(_ROOT).decode()
         try:
-            known = _known(await self.objects.get("", identity))
+            cached = _to_cached(await self.objects.get("", token_id))
         except (NotFound, Corrupt) as error:
             raise Unauthenticated(_UNKNOWN) from error
-        return _checked(known, text)
+        return _verify(cached, text)
 
-    def knows(self, identity: str) -> bool:
+    def knows(self, token_id: str) -> bool:
         """Return whether the cache has a token with this id, which was not revoked."""
-        entry = self.cache.get(_ROOT + identity.encode())
+        entry = self.cache.get(_ROOT + token_id.encode())
         return entry is not None and bool(entry.view.digest)
 
-    def is_by_stranger(self, identity: str) -> bool:
+    def has_anonymous_creator(self, token_id: str) -> bool:
         """Return whether an anonymous client created the cached token with this id."""
-        entry = self.cache.get(_ROOT + identity.encode())
-        return entry is not None and entry.view.is_by_stranger
+        entry = self.cache.get(_ROOT + token_id.encode())
+        return entry is not None and entry.view.has_anonymous_creator
 
-    async def exists(self, identity: str) -> bool:
+    async def exists(self, token_id: str) -> bool:
         """Return whether the store has a token with this id, which was not revoked."""
         try:
-            return bool(_known(await self.objects.get("", identity)).digest)
+            return bool(_to_cached(await self.objects.get("", token_id)).digest)
         except (NotFound, Corrupt):
             return False
 
-    async def _settle(self, revision: int) -> None:
-        """Wait a moment until the cache of this server has a change."""
+    async def _wait_for_cache(self, revision: int) -> None:
+        """Wait briefly until this server's cache has reached a revision."""
         if self.cache.revision:
             with suppress(TimeoutError):
                 async with asyncio.timeout(_SETTLE_S_MAX):
@@ -153,31 +160,71 @@ class BearerTokens:
 
 
 def _key_of(text: str) -> bytes:
-    found = _FORM.fullmatch(text)
-    if found is None:
+    match = _PATTERN.fullmatch(text)
+    if match is None:
         raise Unauthenticated("the token is refused: it is incomplete or has other characters")
-    return _ROOT + found[1].encode()
+    return _ROOT + match[1].encode()
 
 
-def _checked(known: KnownToken, text: str) -> User:
-    if not compare_digest(known.digest, digest_of(text)):
+def _verify(cached: CachedToken, text: str) -> User:
+    if not compare_digest(cached.digest, digest_of(text)):
         raise Unauthenticated(_UNKNOWN)
-    return known.user
+    return cached.user
 
 
-def _view_of(row: KeyValue) -> KnownToken:
-    """Read a row. Raises `Corrupt`."""
+def _view_of(row: KeyValue) -> CachedToken:
+    """Decode a row for the cache. Raises `Corrupt`."""
     try:
-        return _known(_DECODER.decode(row.value))
+        return _to_cached(_DECODER.decode(row.value))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"stored token {escaped(row.key)} is unreadable: {error}") from error
 
 
-def _known(token: Token) -> KnownToken:
-    """Return what a request needs of a token. Raises `Corrupt`."""
+def _to_cached(token: Token) -> CachedToken:
+    """Return the cache's view of a token. Raises `Corrupt`."""
     is_deleted = token.metadata.deletion_timestamp is not None
     try:
         digest = b"" if is_deleted else bytes.fromhex(token.spec.digest)
-        return KnownToken(token.user, digest, token.spec.created_by == ANONYMOUS.name)
+        return CachedToken(token.user, digest, token.spec.created_by == ANONYMOUS.name)
     except ValueError as error:
         raise Corrupt(f"stored token {token.metadata.name} is unreadable: {error}") from error
+
+
+class LastUseRecorder:
+    """Records when each bearer token was last used, with at most one write an hour per token."""
+
+    def __init__(self, objects: Objects[Token], clock: Clock) -> None:
+        self._objects = objects
+        self._clock = clock
+        self._used: set[str] = set()
+
+    def record(self, token_id: str) -> None:
+        """Remember that a valid token was used."""
+        self._used.add(token_id)
+
+    async def run(self) -> None:
+        """Write the last use of tokens, until cancelled."""
+        recorded: dict[str, datetime] = {}
+        while True:
+            await self._clock.sleep(_INTERVAL_S)
+            now = self._clock.now()
+            recorded = {name: time for name, time in recorded.items() if now - time < PRECISION}
+            used, self._used = self._used, set()
+            for token_id in used - recorded.keys():
+                try:
+                    await self._write(token_id, now)
+                except NotFound:  # it was revoked
+                    continue
+                except DecubeError as error:
+                    _log.debug("the use of a token is not recorded", id=token_id, error=str(error))
+                    continue
+                recorded[token_id] = now
+
+    async def _write(self, token_id: str, now: datetime) -> None:
+        def used(token: Token) -> Token:
+            last = token.status.last_used_at
+            if last and now.timestamp() - seconds_of(last) < PRECISION.total_seconds():
+                return token
+            return msgspec.structs.replace(token, status=TokenStatus(last_used_at=rfc3339(now)))
+
+        await self._objects.update("", token_id, used)

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from decube.access.users import User, groups_of_user, name_fault
+from decube.access.users import User, groups_of_user, name_error
 from decube.kit.errors import Invalid
 from decube.model.metadata import Resource
 from decube.objects.kind import ROOT, Kind
@@ -57,12 +57,12 @@ class Token(Resource, frozen=True, rename="camel", omit_defaults=True):
         )
 
 
-def check_token(token: Token) -> None:
-    """Raise `Invalid` if a token breaks a rule."""
+def validate_token(token: Token) -> None:
+    """Validate a token's user, groups and note. Raises `Invalid`."""
     spec = token.spec
-    for field, text in (("user", spec.user), *(("groups", group) for group in spec.groups)):
-        if fault := name_fault(text):
-            raise Invalid(f"{field} {fault}", field=field)
+    for field, name in (("user", spec.user), *(("groups", group) for group in spec.groups)):
+        if error := name_error(name):
+            raise Invalid(f"{field} {error}", field=field)
     if len(spec.note) > NOTE_LENGTH_MAX:
         raise Invalid(f"note has more than {NOTE_LENGTH_MAX} characters", field="note")
     if not spec.note.isprintable():
@@ -70,7 +70,7 @@ def check_token(token: Token) -> None:
 
 
 def digest_of(token: str) -> bytes:
-    """Return what the store keeps of a token, in hexadecimal digits."""
+    """Return the SHA-256 of a token, which the store keeps instead of the token."""
     return sha256(token.encode()).digest()
 
 
@@ -83,7 +83,7 @@ TOKENS: Final = Kind(
     resource="tokens",
     noun="token",
     type=Token,
-    check=check_token,
+    check=validate_token,
     is_namespaced=False,
     root=f"{ROOT}access/tokens/",
 )

@@ -1,1 +1,1 @@
-"""JWT of other issuers, usually over OpenID Connect, with Kubernetes' configuration."""
+"""Authenticates JWTs of external (OIDC) issuers, from Kubernetes' configuration file."""

@@ -1,4 +1,4 @@
-"""The issuers of JWT that are accepted: a file in the shape of Kubernetes.
+"""Reads and validates Kubernetes' `AuthenticationConfiguration`: the accepted JWT issuers.
 
     apiVersion: apiserver.config.k8s.io/v1
     kind: AuthenticationConfiguration
@@ -21,30 +21,56 @@ for that are accepted. An unsupported field is refused by name.
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, Literal
+from urllib.parse import urlsplit
 
 import msgspec
 
-from decube.access.authentication.issuers.faults import faults_of
-from decube.access.authentication.issuers.web_client import WebClient, with_absolute_path
+from decube.kit.crypto.certificates import read_certificates
 from decube.kit.documents.yaml_reader import YamlError, parse_document
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import Invalid
 from decube.kit.text import read_text
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
     from pathlib import Path
 
 LEEWAY_DEFAULT: Final = parse_duration("30s")
+VERSIONS: Final = tuple(
+    f"apiserver.config.k8s.io/{version}" for version in ("v1", "v1beta1", "v1alpha1")
+)
+ISSUERS_MAX: Final = 64
+LEEWAY_MAX: Final = parse_duration("10m")
+ALWAYS_APPLIED: Final = frozenset(
+    {
+        "!user.username.startsWith('system:')",
+        "user.groups.all(group, !group.startsWith('system:'))",
+    }
+)
+_UNSUPPORTED: Final = "is not supported"
 
 
-class _Fields(
+class _ConfigStruct(
     msgspec.Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True
 ):
-    """A group of fields."""
+    """The base of all structs of the file."""
 
 
-class Issuer(_Fields, frozen=True, kw_only=True):
-    """Where tokens and their keys come from."""
+class WebClient(_ConfigStruct, frozen=True, kw_only=True):
+    """The OIDC client with which the web page signs users in at an issuer.
+
+    `scopes` are requested in addition to `openid`. `token_url` is for an issuer whose token
+    endpoint is on another host.
+    """
+
+    client_id: str = msgspec.field(name="clientID")
+    client_secret_file: str = ""
+    scopes: tuple[str, ...] = ("profile", "email")
+    token_url: str = msgspec.field(name="tokenURL", default="")
+
+
+class Issuer(_ConfigStruct, frozen=True, kw_only=True):
+    """An issuer's URL, accepted audiences and source of keys."""
 
     url: str
     audiences: tuple[str, ...]
@@ -58,8 +84,8 @@ class Issuer(_Fields, frozen=True, kw_only=True):
     web_client: WebClient | None = None
 
 
-class ClaimRule(_Fields, frozen=True, kw_only=True):
-    """A claim that a token must have."""
+class ClaimRule(_ConfigStruct, frozen=True, kw_only=True):
+    """A claim that a token must have, like `ClaimValidationRule`."""
 
     claim: str = ""
     required_value: str = ""
@@ -67,22 +93,22 @@ class ClaimRule(_Fields, frozen=True, kw_only=True):
     message: str = ""
 
 
-class PrefixedClaim(_Fields, frozen=True, kw_only=True):
-    """A claim, and the text before its value."""
+class PrefixedClaim(_ConfigStruct, frozen=True, kw_only=True):
+    """A claim and a prefix for its value, like `PrefixedClaimOrExpression`."""
 
     claim: str = ""
     prefix: str | None = None
     expression: str = ""
 
 
-class Claim(_Fields, frozen=True, kw_only=True):
-    """A claim."""
+class Claim(_ConfigStruct, frozen=True, kw_only=True):
+    """The name of a claim, like `ClaimOrExpression`."""
 
     claim: str = ""
     expression: str = ""
 
 
-class ClaimMappings(_Fields, frozen=True, kw_only=True):
+class ClaimMappings(_ConfigStruct, frozen=True, kw_only=True):
     """The claims that describe a user."""
 
     username: PrefixedClaim
@@ -91,15 +117,15 @@ class ClaimMappings(_Fields, frozen=True, kw_only=True):
     extra: tuple[Any, ...] = ()
 
 
-class UserRule(_Fields, frozen=True, kw_only=True):
+class UserRule(_ConfigStruct, frozen=True, kw_only=True):
     """A condition on the user, in CEL."""
 
     expression: str = ""
     message: str = ""
 
 
-class JwtAuthenticator(_Fields, frozen=True, kw_only=True):
-    """One issuer and the use of its tokens."""
+class JwtAuthenticator(_ConfigStruct, frozen=True, kw_only=True):
+    """An issuer, and how its tokens are validated and mapped to users."""
 
     issuer: Issuer
     claim_validation_rules: tuple[ClaimRule, ...] = ()
@@ -107,8 +133,8 @@ class JwtAuthenticator(_Fields, frozen=True, kw_only=True):
     user_validation_rules: tuple[UserRule, ...] = ()
 
 
-class AuthenticationConfiguration(_Fields, frozen=True, kw_only=True):
-    """The whole file."""
+class AuthenticationConfiguration(_ConfigStruct, frozen=True, kw_only=True):
+    """The top level of the configuration file."""
 
     api_version: str
     kind: Literal["AuthenticationConfiguration"]
@@ -117,35 +143,139 @@ class AuthenticationConfiguration(_Fields, frozen=True, kw_only=True):
 
 
 def read_configuration(path: Path) -> AuthenticationConfiguration:
-    """Read a file. Raises `Invalid` with the field that is wrong."""
+    """Read and validate the file. Raises `Invalid` with the first invalid field."""
     try:
         content = parse_document(read_text(path))
-        found = msgspec.convert(content, AuthenticationConfiguration, dec_hook=_read_duration)
+        config = msgspec.convert(content, AuthenticationConfiguration, dec_hook=_read_duration)
     except OSError as error:
         raise Invalid(f"cannot read {path}: {error.strerror}") from error
     except YamlError as error:
         raise Invalid(f"{path} is not valid YAML: {error}") from error
     except (msgspec.ValidationError, ValueError) as error:
         raise Invalid(f"{path}: {error}") from error
-    for field, reason in faults_of(found):
+    for field, reason in _validate(config):
         raise Invalid(f"{path}: {field} {reason}", field=field)
     # Relative to the file, so that the directory of the server does not matter.
     return msgspec.structs.replace(
-        found, jwt=tuple(_with_absolute_path(one, path.parent) for one in found.jwt)
+        config,
+        jwt=tuple(_with_absolute_path(authenticator, path.parent) for authenticator in config.jwt),
     )
 
 
-def _with_absolute_path(one: JwtAuthenticator, directory: Path) -> JwtAuthenticator:
-    keys_file, client = one.issuer.keys_file, one.issuer.web_client
-    issuer = msgspec.structs.replace(
-        one.issuer,
-        keys_file=str(directory / keys_file) if keys_file else "",
-        web_client=client and with_absolute_path(client, directory),
-    )
-    return msgspec.structs.replace(one, issuer=issuer)
+def _with_absolute_path(authenticator: JwtAuthenticator, directory: Path) -> JwtAuthenticator:
+    keys_file, client = authenticator.issuer.keys_file, authenticator.issuer.web_client
+    if client is not None and client.client_secret_file:
+        secret_file = str(directory / client.client_secret_file)
+        client = msgspec.structs.replace(client, client_secret_file=secret_file)
+    keys_file = str(directory / keys_file) if keys_file else ""
+    issuer = msgspec.structs.replace(authenticator.issuer, keys_file=keys_file, web_client=client)
+    return msgspec.structs.replace(authenticator, issuer=issuer)
 
 
 def _read_duration(kind: type, value: object) -> object:
     if kind is Duration and isinstance(value, str):
         return parse_duration(value)
     raise ValueError("expected a duration like 30s")
+
+
+def _validate_web_client(
+    client: WebClient | None, audiences: Sequence[str]
+) -> Iterator[tuple[str, str]]:
+    if client is None:
+        return
+    if client.client_id not in audiences:
+        yield ".webClient.clientID", "has to be one of the audiences, because tokens are for it"
+    if client.token_url and not client.token_url.startswith("https://"):
+        yield ".webClient.tokenURL", "has to begin with https://"
+    if any(not scope or " " in scope or not scope.isascii() for scope in client.scopes):
+        yield ".webClient.scopes", "has a scope that is empty or has characters that none can have"
+
+
+def _validate(config: AuthenticationConfiguration) -> Iterator[tuple[str, str]]:
+    """Yield the path and problem of each invalid or unsupported field."""
+    if config.api_version not in VERSIONS:
+        yield "apiVersion", f"is unknown: write {VERSIONS[0]}"
+    if config.anonymous is not None:
+        yield "anonymous", _UNSUPPORTED
+    if len(config.jwt) > ISSUERS_MAX:
+        yield "jwt", f"has more than {ISSUERS_MAX} issuers"
+    urls: set[str] = set()
+    for index, entry in enumerate(config.jwt):
+        path = f"jwt[{index}]"
+        if entry.issuer.url in urls:
+            yield f"{path}.issuer.url", "occurs twice"
+        urls.add(entry.issuer.url)
+        client = _validate_web_client(entry.issuer.web_client, entry.issuer.audiences)
+        for field, reason in (*_validate_issuer(entry.issuer), *client):
+            yield f"{path}.issuer{field}", reason
+        for field, reason in _validate_claim_mappings(entry.claim_mappings):
+            yield f"{path}.claimMappings.{field}", reason
+        for field, reason in _validate_rules(entry):
+            yield f"{path}.{field}", reason
+
+
+def _validate_issuer(issuer: Issuer) -> Iterator[tuple[str, str]]:
+    if issuer.egress_selector_type:
+        yield ".egressSelectorType", _UNSUPPORTED
+    for name, url in (
+        ("url", issuer.url),
+        ("discoveryURL", issuer.discovery_url),
+        ("keysURL", issuer.keys_url),
+    ):
+        if (url or name == "url") and (problem := url_error(url)):
+            yield f".{name}", problem
+    if not issuer.audiences or "" in issuer.audiences:
+        yield ".audiences", "needs the names for which tokens are accepted"
+    if len(issuer.audiences) > 1 and not issuer.audience_match_policy:
+        yield ".audienceMatchPolicy", "has to be MatchAny for several audiences"
+    if sum(map(bool, (issuer.discovery_url, issuer.keys_url, issuer.keys_file))) > 1:
+        yield "", "can have only one of discoveryURL, keysURL and keysFile"
+    if issuer.clock_leeway > LEEWAY_MAX:
+        yield ".clockLeeway", f"is longer than {LEEWAY_MAX}"
+    if issuer.certificate_authority:
+        try:
+            read_certificates(issuer.certificate_authority.encode())
+        except ValueError as error:
+            yield ".certificateAuthority", f"has to contain certificates in PEM: {error}"
+
+
+def _validate_claim_mappings(mappings: ClaimMappings) -> Iterator[tuple[str, str]]:
+    if mappings.extra:
+        yield "extra", _UNSUPPORTED
+    if not mappings.username.claim:
+        yield "username.claim", "is missing"
+    for name, claim in (("username", mappings.username), ("groups", mappings.groups)):
+        if claim.claim and claim.prefix is None:
+            yield f"{name}.prefix", 'is missing: write "" for no prefix'
+        if claim.expression:
+            yield f"{name}.expression", f"(CEL) {_UNSUPPORTED}: write claim"
+    if mappings.uid.expression:
+        yield "uid.expression", f"(CEL) {_UNSUPPORTED}: write claim"
+
+
+def _validate_rules(entry: JwtAuthenticator) -> Iterator[tuple[str, str]]:
+    for index, rule in enumerate(entry.claim_validation_rules):
+        path = f"claimValidationRules[{index}]"
+        if rule.expression or rule.message:
+            yield f"{path}.expression", f"(CEL) {_UNSUPPORTED}: write claim and requiredValue"
+        if not rule.claim:
+            yield f"{path}.claim", "is missing"
+    for index, condition in enumerate(entry.user_validation_rules):
+        if condition.expression not in ALWAYS_APPLIED:
+            yield f"userValidationRules[{index}].expression", f"(CEL) {_UNSUPPORTED}"
+
+
+def url_error(url: str) -> str:
+    """Return why a URL is not valid for an issuer, as in Kubernetes; "" if it is valid."""
+    try:
+        parts = urlsplit(url)
+        _ = parts.port
+    except ValueError:
+        return "is not a URL"
+    if parts.scheme != "https" or not parts.hostname:
+        return "has to begin with https://"
+    if "@" in parts.netloc or "?" in url or "#" in url:
+        return "cannot have a user, a query or a fragment"
+    if not url.isascii() or not url.isprintable() or " " in url:
+        return "has characters that a URL cannot have"
+    return ""

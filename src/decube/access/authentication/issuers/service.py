@@ -1,41 +1,44 @@
-"""Verifies JWT of the configured issuers."""
+"""Verifies the JWTs of the configured issuers, and maps their claims to users."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.access.authentication.issuers.claims import user_of
 from decube.access.authentication.issuers.keys import IssuerKeys
-from decube.access.authentication.jwt import refused
-from decube.access.authentication.verified import Verified
+from decube.access.authentication.jwt import token_error
+from decube.access.authentication.token_cache import VerifiedToken
+from decube.access.users import User, groups_of_user, name_error
 
 if TYPE_CHECKING:
     from decube.access.authentication.issuers.configuration import (
         AuthenticationConfiguration,
         JwtAuthenticator,
     )
-    from decube.access.authentication.issuers.key_set import KeySet
+    from decube.access.authentication.issuers.keys import KeySet
     from decube.access.authentication.jwt import Jwt
     from decube.kit.clock import Clock
 
+_SYSTEM: Final = "system:"
+_EMAIL: Final = "email"
 
-class _Trusted(NamedTuple):
-    rules: JwtAuthenticator
+
+class _TrustedIssuer(NamedTuple):
+    config: JwtAuthenticator
     keys: IssuerKeys
 
 
 class Issuers:
-    """All configured issuers. `run` until cancelled."""
+    """Verifies the JWTs of all configured issuers. `run` refreshes their keys."""
 
     def __init__(self, configuration: AuthenticationConfiguration | None, clock: Clock) -> None:
         self._clock = clock
         self._issuers = {
-            one.issuer.url: _Trusted(one, IssuerKeys(one.issuer, clock))
-            for one in (configuration.jwt if configuration is not None else ())
+            config.issuer.url: _TrustedIssuer(config, IssuerKeys(config.issuer, clock))
+            for config in (configuration.jwt if configuration is not None else ())
         }
 
-    def verify(self, token: Jwt) -> Verified | None:
+    def verify(self, token: Jwt) -> VerifiedToken | None:
         """Return the user of a token; None if its key is not known. Raises `Unauthenticated`."""
         trusted = self._issuer_of(token)
         keys = trusted.keys.current()
@@ -46,7 +49,7 @@ class Issuers:
             return None
         return self._verified(token, trusted, keys)
 
-    async def verify_newer(self, token: Jwt) -> Verified:
+    async def verify_newer(self, token: Jwt) -> VerifiedToken:
         """Return the user of a token after reading the keys of its issuer again.
 
         Raises `Unauthenticated`, and `Unavailable` if the keys cannot be read.
@@ -60,14 +63,53 @@ class Issuers:
             for url, trusted in self._issuers.items():
                 tasks.create_task(trusted.keys.run(), name=f"keys of {url}")
 
-    def _issuer_of(self, token: Jwt) -> _Trusted:
+    def _issuer_of(self, token: Jwt) -> _TrustedIssuer:
         trusted = self._issuers.get(token.text_of("iss"))
         if trusted is None:
-            raise refused("its issuer (iss) is not configured")
+            raise token_error("its issuer (iss) is not configured")
         return trusted
 
-    def _verified(self, token: Jwt, trusted: _Trusted, keys: KeySet) -> Verified:
+    def _verified(self, token: Jwt, trusted: _TrustedIssuer, keys: KeySet) -> VerifiedToken:
         if not keys.has_signed(token):
-            raise refused("its signature is wrong, or its issuer has replaced the key")
-        user = user_of(token, trusted.rules, self._clock.now().timestamp())
-        return Verified(user, trusted.keys, keys)
+            raise token_error("its signature is wrong, or its issuer has replaced the key")
+        user = _user_from_claims(token, trusted.config, self._clock.now().timestamp())
+        return VerifiedToken(user, trusted.keys, keys)
+
+
+def _user_from_claims(token: Jwt, config: JwtAuthenticator, now_s: float) -> User:
+    """Map the claims of a verified JWT to a user. Raises `Unauthenticated` if they are invalid."""
+    issuer, mappings = config.issuer, config.claim_mappings
+    expires_at_s = token.end_s(now_s, issuer.clock_leeway.seconds)
+    if token.text_of("iss") != issuer.url:
+        raise token_error("it is of another issuer")
+    if not set(issuer.audiences) & set(token.texts_of("aud")):
+        raise token_error("it is for another audience (aud)")
+    for rule in config.claim_validation_rules:
+        if rule.claim not in token.claims or token.text_of(rule.claim) != rule.required_value:
+            raise token_error(f"its claim {rule.claim} has not the required value")
+    claim = mappings.username.claim
+    if claim == _EMAIL and token.claims.get("email_verified", True) is not True:
+        raise token_error("its email address is not verified")
+    name = token.text_of(claim)
+    if not name:
+        raise token_error(f"its claim {claim} is missing, which names the user")
+    groups = token.texts_of(mappings.groups.claim) if mappings.groups.claim else []
+    return User(
+        name=_validated_name(f"{mappings.username.prefix or ''}{name}", "name"),
+        groups=groups_of_user(
+            _validated_name(f"{mappings.groups.prefix or ''}{group}", "group") for group in groups
+        ),
+        uid=token.text_of(mappings.uid.claim) if mappings.uid.claim else "",
+        method="jwt",
+        credential=f"{issuer.url} {token.text_of('jti')}".rstrip(),
+        expires_at_s=expires_at_s,
+    )
+
+
+def _validated_name(name: str, kind: str) -> str:
+    """Return a user or group name, unless it is invalid or reserved for DeCube."""
+    if name.startswith(_SYSTEM):
+        raise token_error(f"its {kind} begins with {_SYSTEM}, which is for DeCube's own users")
+    if error := name_error(name):
+        raise token_error(f"its {kind} {error}")
+    return name

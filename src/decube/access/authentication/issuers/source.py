@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from decube.access.authentication.issuers.faults import url_fault
+from decube.access.authentication.issuers.configuration import url_error
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
@@ -45,7 +45,7 @@ class _Discovery(msgspec.Struct):
 
 
 class KeyDocument(NamedTuple):
-    """A JSON Web Key Set, and for how long its issuer wants it to be used without a new read."""
+    """A JSON Web Key Set, and how long it may be cached."""
 
     content: bytes
     fresh_s: float
@@ -84,28 +84,28 @@ def discovery_address(issuer: Issuer) -> str:
 
 
 def is_on_own_host(issuer: Issuer, url: str) -> bool:
-    """Return whether an address of the discovery document is on a host of the configuration."""
+    """Return whether a discovered URL is on one of the issuer's configured hosts."""
     hosts = (_host(discovery_address(issuer)), _host(issuer.url))
-    return not url_fault(url) and _host(url) in hosts
+    return not url_error(url) and _host(url) in hosts
 
 
 def _download(issuer: Issuer) -> KeyDocument:
     tls = tls_context_for(issuer)
     if issuer.keys_url:
         return _get(tls, issuer.keys_url)
-    place = discovery_address(issuer)
+    url = discovery_address(issuer)
     try:
-        found = msgspec.json.decode(_get(tls, place).content, type=_Discovery)
+        discovery = msgspec.json.decode(_get(tls, url).content, type=_Discovery)
     except msgspec.DecodeError as error:
-        raise Unavailable(f"{place} is not a discovery document: {error}") from error
-    if found.issuer != issuer.url:
-        raise Unavailable(f"{place} is of another issuer than {issuer.url}")
-    if not is_on_own_host(issuer, found.jwks_uri):
+        raise Unavailable(f"{url} is not a discovery document: {error}") from error
+    if discovery.issuer != issuer.url:
+        raise Unavailable(f"{url} is of another issuer than {issuer.url}")
+    if not is_on_own_host(issuer, discovery.jwks_uri):
         raise Unavailable(
-            f"{place} names keys on another host: if {found.jwks_uri!a} is right, set it as"
+            f"{url} names keys on another host: if {discovery.jwks_uri!a} is right, set it as"
             " keysURL of the issuer"
         )
-    return _get(tls, found.jwks_uri)
+    return _get(tls, discovery.jwks_uri)
 
 
 def _get(tls: ssl.SSLContext, url: str) -> KeyDocument:
@@ -121,15 +121,15 @@ def _get(tls: ssl.SSLContext, url: str) -> KeyDocument:
         raise Unavailable(f"cannot read {url}: {error}") from error
 
 
-def _fresh_s(answer: HTTPResponse) -> float:
+def _fresh_s(response: HTTPResponse) -> float:
     """Return the `max-age` of a response within limits. Without one, it is read every second."""
-    wanted = _MAX_AGE.search(answer.headers.get("Cache-Control", ""))
-    return min(max(float(wanted[1]), FRESH_S_MIN), FRESH_S_MAX) if wanted else FRESH_S_MIN
+    max_age = _MAX_AGE.search(response.headers.get("Cache-Control", ""))
+    return min(max(float(max_age[1]), FRESH_S_MIN), FRESH_S_MAX) if max_age else FRESH_S_MIN
 
 
-def _body(answer: HTTPResponse, deadline_s: float) -> bytes:
+def _body(response: HTTPResponse, deadline_s: float) -> bytes:
     body = b""
-    while chunk := answer.read1(_CHUNK_BYTES):
+    while chunk := response.read1(_CHUNK_BYTES):
         body += chunk
         if len(body) > DOCUMENT_BYTES_MAX:
             raise ValueError(f"it has more than {DOCUMENT_BYTES_MAX} bytes")

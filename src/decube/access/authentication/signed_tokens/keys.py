@@ -4,7 +4,7 @@ The store has only the public keys, by which every server verifies the tokens of
 reader of the store or of a snapshot cannot sign, and no secret has to be shared for it. A server
 creates a key when it starts, on each new day, and when its key was deleted:
 
-    2026-01-01-5f0c1d2e   created on 1 January; its last tokens end on 2 January
+    2026-01-01-5f0c1d2e   created on 1 January; its last tokens expire on 2 January
 
 Only the keys of the `DAYS_MAX` most recent days stay. This counts days that have keys, in the order
 of their creation, so that a server with a wrong clock cannot delete those in use.
@@ -73,7 +73,7 @@ SIGNING_KEYS: Final = Kind(
 _DECODER: Final = msgspec.json.Decoder(SigningKey)
 
 
-class KnownKey(NamedTuple):
+class LoadedKey(NamedTuple):
     """A public key of the store, or the private key of this server."""
 
     name: str
@@ -88,17 +88,17 @@ class SigningKeys:
         self._store = store
         self._clock = clock
         self._ids = ids
-        self._own: KnownKey | None = None
+        self._private_key: LoadedKey | None = None
         self._creating = asyncio.Lock()
         self.objects = Objects(store, SIGNING_KEYS, unreadable, clock=clock, ids=ids)
         self.cache = Cache(store, SIGNING_KEYS.scope(), view=_view_of, clock=clock)
 
-    def find(self, key_id: str) -> KnownKey | None:
-        """Return a key that the cache has."""
+    def find(self, key_id: str) -> LoadedKey | None:
+        """Return a public key from the cache."""
         entry = self.cache.get(SIGNING_KEYS_PREFIX + key_id.encode(errors="replace"))
         return None if entry is None else entry.view
 
-    async def find_newer(self, key_id: str) -> KnownKey | None:
+    async def find_newer(self, key_id: str) -> LoadedKey | None:
         """Return a key that the cache does not have yet, from the store."""
         if not _NAME.fullmatch(key_id):
             return None
@@ -109,12 +109,12 @@ class SigningKeys:
 
     def trusts(self, key: object) -> bool:
         """Return whether a key is still in the store."""
-        entry = self.cache.get(key.row_key) if isinstance(key, KnownKey) else None
+        entry = self.cache.get(key.row_key) if isinstance(key, LoadedKey) else None
         return entry is not None and entry.view is key
 
-    async def current(self) -> KnownKey:
-        """Return the private key of this server, which is created unless the store knows it."""
-        return await self._ensure_own("")
+    async def current(self) -> LoadedKey:
+        """Return this server's private key, creating one if its public key is not stored."""
+        return await self._ensure_private_key("")
 
     async def run(self) -> None:
         """Replace this server's key each day, and delete obsolete keys."""
@@ -124,25 +124,29 @@ class SigningKeys:
             try:
                 # First, because a full store still deletes.
                 await self._delete_obsolete()
-                await self._ensure_own(self._today())
+                await self._ensure_private_key(self._today())
             except DecubeError as error:
                 _log.debug("the keys of signed tokens are not renewed", error=error.message)
                 pause_s = _RETRY_S
             await self._clock.sleep(pause_s)
 
-    async def _ensure_own(self, day: str) -> KnownKey:
-        """Return this server's key. Replaces one that was deleted, or is not of a given day."""
+    async def _ensure_private_key(self, day: str) -> LoadedKey:
+        """Return this server's key. Replaces one that was deleted or is from another day."""
         async with self._creating:
-            own = self._own
-            is_current = own is not None and own.name.startswith(day)
-            if own and is_current and (self.find(own.name) or await self.find_newer(own.name)):
-                return own
+            current = self._private_key
+            is_current = current is not None and current.name.startswith(day)
+            if (
+                current
+                and is_current
+                and (self.find(current.name) or await self.find_newer(current.name))
+            ):
+                return current
             name = f"{self._today()}-{self._ids.request_id()[-8:]}"
             key = ECKey.generate_key(_CURVE)
             spec = SigningKeySpec(key.as_pem(private=False).decode())
             await self.objects.create(SigningKey(ObjectMeta(name=Name(name)), spec))
-            self._own = KnownKey(name, SIGNING_KEYS_PREFIX + name.encode(), key)
-            return self._own
+            self._private_key = LoadedKey(name, SIGNING_KEYS_PREFIX + name.encode(), key)
+            return self._private_key
 
     async def _delete_obsolete(self) -> None:
         newest_first = sorted(self.cache.entries(), key=lambda entry: -entry.row.create_revision)
@@ -157,19 +161,19 @@ class SigningKeys:
         return f"{self._clock.now():%Y-%m-%d}"
 
 
-def _day_of(key: KnownKey) -> str:
+def _day_of(key: LoadedKey) -> str:
     return key.name.rpartition("-")[0]
 
 
-def _view_of(row: KeyValue) -> KnownKey | None:
-    """Read a row. Raises `Corrupt`."""
+def _view_of(row: KeyValue) -> LoadedKey | None:
+    """Decode a row for the cache. Raises `Corrupt`."""
     try:
         return _key_of(_DECODER.decode(row.value))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"stored signing key {escaped(row.key)} is unreadable") from error
 
 
-def _key_of(stored: SigningKey) -> KnownKey | None:
+def _key_of(stored: SigningKey) -> LoadedKey | None:
     """Return the public key, or None for a row of an earlier version. Raises `Corrupt`."""
     name = stored.metadata.name
     if not stored.spec.public_key:
@@ -178,4 +182,4 @@ def _key_of(stored: SigningKey) -> KnownKey | None:
         key = ECKey.import_key(stored.spec.public_key, {"kid": name, "use": "sig"})
     except (JoseError, ValueError, TypeError) as error:
         raise Corrupt(f"stored signing key {name} is unreadable") from error
-    return KnownKey(name, SIGNING_KEYS_PREFIX + name.encode(), key)
+    return LoadedKey(name, SIGNING_KEYS_PREFIX + name.encode(), key)

@@ -3,7 +3,7 @@
 They are JWT (ES256) of the issuer `decube`, which any server of the store can verify. A token names
 its audience, so that a service that receives one cannot use it elsewhere.
 
-A token ends with the credential that was exchanged for it: it never lives longer, and a token that
+A token is tied to the credential that was exchanged for it: it never lives longer, and a token that
 came from a bearer token names it in `parent` and is refused when that one is revoked. Signed tokens
 cannot be exchanged again, so no chain of them survives a revocation. One that came from a client
 certificate, or from the owner's socket, lasts until it expires; `end_all_tokens` ends all of them.
@@ -15,22 +15,24 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from joserfc import jwt
 
-from decube.access.authentication.jwt import refused
-from decube.access.authentication.signed_tokens.keys import SigningKeys
+from decube.access.authentication.bearer_tokens.types import TOKENS
+from decube.access.authentication.jwt import token_error
+from decube.access.authentication.signed_tokens.keys import SIGNING_KEYS, SigningKeys
 from decube.access.authentication.signed_tokens.types import (
     AUDIENCE,
     TTL_S_MAX,
     NewSignedToken,
-    check_request,
+    validate_request,
 )
-from decube.access.authentication.verified import Verified
+from decube.access.authentication.token_cache import VerifiedToken
 from decube.access.users import AUTHENTICATED, User, groups_of_user
 from decube.kit.errors import Denied, Unauthenticated
+from decube.store.types import Delete, DeleteResult, Txn
 
 if TYPE_CHECKING:
     from decube.access.authentication.bearer_tokens.service import BearerTokens
     from decube.access.authentication.jwt import Jwt
-    from decube.access.authentication.signed_tokens.keys import KnownKey
+    from decube.access.authentication.signed_tokens.keys import LoadedKey
     from decube.access.authentication.signed_tokens.types import SignedTokenRequest
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
@@ -39,21 +41,21 @@ if TYPE_CHECKING:
 
 ISSUER: Final = "decube"
 LEEWAY_S: Final = 10.0
-"""The difference that the clocks of servers may have."""
+"""The allowed clock skew between servers."""
 _ALGORITHM: Final = "ES256"
-_EXCHANGED: Final = frozenset({"token", "certificate", "socket"})
+_EXCHANGEABLE: Final = frozenset({"token", "certificate", "socket"})
 """The kinds of credentials that can be exchanged. Others are short-lived themselves."""
 
 
-class _Source(NamedTuple):
-    """What a token depends on: the key that signed it, and the id of its bearer token, or ""."""
+class _Provenance(NamedTuple):
+    """The key that signed a token, and the id of its parent bearer token, or ""."""
 
-    key: KnownKey
+    key: LoadedKey
     parent: str
 
 
 class SignedTokens:
-    """Issues tokens with the key of the day, and verifies those of all servers."""
+    """Issues short-lived JWTs with this server's key, and verifies the JWTs of all servers."""
 
     def __init__(
         self,
@@ -74,29 +76,29 @@ class SignedTokens:
 
         Raises `Invalid`, and `Denied` or `Unauthenticated` for an origin that cannot be exchanged.
         """
-        check_request(request)
+        validate_request(request)
         now_s = int(self._clock.now().timestamp())
         ttl_s, parent = request.ttl_s, ""
         if request.origin is not None:
-            ttl_s = min(ttl_s, _rest_s(request.origin, now_s))
+            ttl_s = min(ttl_s, _max_ttl_s(request.origin, now_s))
             parent = request.origin.credential if request.origin.method == "token" else ""
         key = await self.keys.current()
-        identity, ends_at_s = self._ids.request_id(), now_s + ttl_s
+        token_id, ends_at_s = self._ids.request_id(), now_s + ttl_s
         claims = {
             "iss": ISSUER,
             "sub": request.user,
             "groups": [group for group in request.groups if group != AUTHENTICATED],
             "aud": request.audience,
             "parent": parent,
-            "jti": identity,
+            "jti": token_id,
             "iat": now_s,
             "nbf": now_s,
             "exp": ends_at_s,
         }
         text = jwt.encode({"alg": _ALGORITHM, "kid": key.name}, claims, key.key)
-        return NewSignedToken(text, identity, ttl_s, ends_at_s)
+        return NewSignedToken(text, token_id, ttl_s, ends_at_s)
 
-    def verify(self, token: Jwt, audience: str = AUDIENCE) -> Verified | None:
+    def verify(self, token: Jwt, audience: str = AUDIENCE) -> VerifiedToken | None:
         """Return the user of a token. Raises `Unauthenticated`.
 
         Returns None if the caches lack its key or its bearer token, which can be newer.
@@ -107,30 +109,30 @@ class SignedTokens:
         verified = self._verified(token, key, audience)
         return verified if self.trusts(verified.key) else None
 
-    async def verify_newer(self, token: Jwt, audience: str = AUDIENCE) -> Verified:
+    async def verify_newer(self, token: Jwt, audience: str = AUDIENCE) -> VerifiedToken:
         """Return the user of a token for which `verify` returned None. Raises `Unauthenticated`."""
         key = await self.keys.find_newer(token.key_id)
         if key is None:
-            raise refused("its signature is wrong, or its key was deleted")
+            raise token_error("its signature is wrong, or its key was deleted")
         verified = self._verified(token, key, audience)
         parent = token.text_of("parent")
         if parent and not await self._bearer_tokens.exists(parent):
-            raise refused("the token from which it came was revoked")
+            raise token_error("the token from which it came was revoked")
         return verified
 
     def trusts(self, key: object) -> bool:
         """Return whether the caches have the key and the bearer token of a verified token."""
         return (
-            isinstance(key, _Source)
+            isinstance(key, _Provenance)
             and self.keys.trusts(key.key)
             and (not key.parent or self._bearer_tokens.knows(key.parent))
         )
 
-    def _verified(self, token: Jwt, key: KnownKey, audience: str) -> Verified:
+    def _verified(self, token: Jwt, key: LoadedKey, audience: str) -> VerifiedToken:
         if not token.is_signed_by(key.key):
-            raise refused("its signature is wrong, or its key was deleted")
+            raise token_error("its signature is wrong, or its key was deleted")
         if token.texts_of("aud") != [audience]:
-            raise refused(f"it is for another audience than {audience}")
+            raise token_error(f"it is for another audience than {audience}")
         user = User(
             name=token.text_of("sub"),
             groups=groups_of_user(token.texts_of("groups")),
@@ -138,22 +140,32 @@ class SignedTokens:
             credential=token.text_of("jti"),
             expires_at_s=token.end_s(self._clock.now().timestamp(), LEEWAY_S),
         )
-        return Verified(user, self, _Source(key, token.text_of("parent")))
+        return VerifiedToken(user, self, _Provenance(key, token.text_of("parent")))
 
 
-def _rest_s(origin: User, now_s: int) -> int:
-    """Return how long a token from this credential may live.
+def _max_ttl_s(origin: User, now_s: int) -> int:
+    """Return the longest TTL of a token exchanged for this credential.
 
-    Servers accept a token for the leeway after its end, so it ends this much earlier.
+    Servers accept a token for the leeway after its expiry, so it must expire that much earlier.
     """
-    if origin.method not in _EXCHANGED:
+    if origin.method not in _EXCHANGEABLE:
         raise Denied(
             "only a bearer token or a client certificate can be exchanged for a signed token",
             hint="use the credential from which it came",
         )
     if not origin.expires_at_s:
         return TTL_S_MAX
-    rest_s = int(origin.expires_at_s - LEEWAY_S) - now_s
-    if rest_s <= 0:
+    remaining_s = int(origin.expires_at_s - LEEWAY_S) - now_s
+    if remaining_s <= 0:
         raise Unauthenticated("the credential expires in a few seconds: get a new one")
-    return rest_s
+    return remaining_s
+
+
+async def revoke_all_tokens(store: Store) -> int:
+    """Delete all bearer tokens and the keys of all signed tokens.
+
+    Returns the number of bearer tokens, with unreadable ones. Servers create new keys.
+    """
+    both = (Delete(TOKENS.scope()), Delete(SIGNING_KEYS.scope()))
+    deleted = (await store.txn(Txn(success=both))).results[0]
+    return deleted.deleted if isinstance(deleted, DeleteResult) else 0

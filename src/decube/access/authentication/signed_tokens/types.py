@@ -1,4 +1,4 @@
-"""What a signed token contains, and its limits."""
+"""The request for a signed token, its result, and its limits."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from decube.access.users import AUTHENTICATED, User, name_fault
+from decube.access.users import AUTHENTICATED, User, name_error
 from decube.kit.errors import Invalid
 
 AUDIENCE: Final = "decube"
@@ -39,13 +39,13 @@ class NewSignedToken(NamedTuple):
         return f"NewSignedToken({self.id})"
 
 
-def check_request(request: SignedTokenRequest) -> None:
-    """Raise `Invalid` for names and times that no token has."""
+def validate_request(request: SignedTokenRequest) -> None:
+    """Validate the names and the TTL of a request. Raises `Invalid`."""
     names = [("user", request.user), ("audience", request.audience)]
     names += [("groups", group) for group in request.groups if group != AUTHENTICATED]
-    for field, text in names:
-        if fault := name_fault(text):
-            raise Invalid(f"{field} {fault}", field=field)
+    for field, name in names:
+        if error := name_error(name):
+            raise Invalid(f"{field} {error}", field=field)
     if not TTL_S_MIN <= request.ttl_s <= TTL_S_MAX:
         raise Invalid(
             f"a signed token lives {TTL_S_MIN} to {TTL_S_MAX} seconds, not {request.ttl_s}",

@@ -111,7 +111,7 @@ class RequestAudit:
                 user_agent=request.header(b"user-agent"),
                 request_uri=f"{request.path}?{query}" if query else request.path,
                 api_version=info.version,
-                wanted=attributes,
+                action=attributes,
                 is_allowed=is_allowed,
                 status=self._status,
                 reason=self.reason,

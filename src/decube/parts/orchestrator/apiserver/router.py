@@ -51,7 +51,7 @@ from decube.parts.orchestrator.model.version import GIT_VERSION
 from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore, RenewalCache
 
 if TYPE_CHECKING:
-    from decube.access.always_on import AlwaysOn
+    from decube.access.control import AlwaysOnGuard
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.policy_addresses.publisher import (
@@ -97,7 +97,7 @@ class Router:
         watch_caches: WatchCaches,
         *,
         listers: Listers,
-        guard: AlwaysOn,
+        guard: AlwaysOnGuard,
         clock: Clock,
         token_key: TokenKey,
         certificates: NodeCertificateSigner,

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
-from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, Jwt, read_jwt, refused
+from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, Jwt, parse_jwt, token_error
 from decube.access.users import User, groups_of_user
 from decube.parts.orchestrator.identity.token_key import ISSUER, TokenKey
 from decube.parts.orchestrator.model.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
@@ -84,7 +84,9 @@ class ServiceAccountAuthenticator:
         token_audiences = token.texts_of("aud") or [ISSUER]
         matched = tuple(audience for audience in token_audiences if audience in audiences)
         if not matched:
-            raise refused(f"it is for the audiences {token_audiences}, not for {list(audiences)}")
+            raise token_error(
+                f"it is for the audiences {token_audiences}, not for {list(audiences)}"
+            )
         if claims["iss"] == _LEGACY_ISSUER:
             return TokenIdentity(await self._user_of_legacy_token(claims, encoded), matched)
         expires_s = token.end_s(self._clock.now().timestamp(), _LEEWAY_S)
@@ -96,11 +98,11 @@ class ServiceAccountAuthenticator:
             return cached
         if encoded.count(".") != 2 or len(encoded) > TOKEN_LENGTH_MAX:  # noqa: PLR2004 - as in every JWT
             return None
-        token = read_jwt(encoded)
+        token = parse_jwt(encoded)
         if token.text_of("iss") not in (ISSUER, _LEGACY_ISSUER):
             return None
         if not self.key.has_signed(token):
-            raise refused("its signature is wrong")
+            raise token_error("its signature is wrong")
         if len(self._verified) >= _VERIFIED_MAX:
             self._verified.clear()
         self._verified[digest] = token
@@ -145,7 +147,7 @@ class ServiceAccountAuthenticator:
         secret = await self._listers.get(SECRETS, namespace, name)
         stored = "" if secret is None else secret.get("data", {}).get("token", "")
         if secret is None or not hmac.compare_digest(base64.b64decode(stored), encoded.encode()):
-            raise refused("its Secret does not have it any more")
+            raise token_error("its Secret does not have it any more")
         # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
@@ -161,9 +163,9 @@ class ServiceAccountAuthenticator:
     ) -> None:
         row = await self._listers.row(kind, namespace, reference["name"])
         if row is None or _DECODER.decode(row.value).metadata.uid != reference["uid"]:
-            raise refused(f"its {kind.singular} {reference['name']} does not exist any more")
+            raise token_error(f"its {kind.singular} {reference['name']} does not exist any more")
         if issued_s < await self._revocations.revoked_before_s(row):
-            raise refused(f"it was revoked before a restore brought its {kind.singular} back")
+            raise token_error(f"it was revoked before a restore brought its {kind.singular} back")
 
 
 def legacy_token(key: TokenKey, account: ServiceAccount, secret: str) -> str:

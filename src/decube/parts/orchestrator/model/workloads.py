@@ -8,6 +8,8 @@ TRACKING_FINALIZER: Final = "batch.kubernetes.io/job-tracking"
 """Keeps a Job's pod until the Job controller has counted it."""
 DAEMON_SET_GENERATION: Final = "deprecated.daemonset.template.generation"
 """The annotation that counts the changes of a DaemonSet's pod template."""
+REVISION_ANNOTATION: Final = "deployment.kubernetes.io/revision"
+TEMPLATE_HASH_LABEL: Final = "pod-template-hash"
 
 
 def parse_completion_indexes(text: str, completions: int) -> set[int]:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from decube.access.guard import Open
+from decube.access.guard import OpenGuard
 from decube.access.users import ADMINISTRATORS, User
 from decube.config.sections.api import ApiSettings, RestSettings
 from decube.config.sections.jobs import JobsSettings
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 EVERYWHERE = Address("0.0.0.0", 2379)  # noqa: S104 - nothing listens here
 
 
-class Controlled(Open):
+class Controlled(OpenGuard):
     """Access control that is on."""
 
     is_on = True
@@ -44,7 +44,7 @@ def token_in(directory: Path) -> str:
 
 
 def test_only_the_token_in_the_file_is_accepted(tmp_path: Path) -> None:
-    access = LocalAccess(Open(), Settings(), tmp_path)
+    access = LocalAccess(OpenGuard(), Settings(), tmp_path)
     assert (tmp_path / "local-token").stat().st_mode & 0o777 == 0o600
     assert ADMINISTRATORS in access.user_of(request(token_in(tmp_path))).groups
     access.check_token(token_in(tmp_path))
@@ -55,12 +55,12 @@ def test_only_the_token_in_the_file_is_accepted(tmp_path: Path) -> None:
 
 
 def test_the_token_stays_unless_others_could_read_it(tmp_path: Path) -> None:
-    LocalAccess(Open(), Settings(), tmp_path)
+    LocalAccess(OpenGuard(), Settings(), tmp_path)
     first = token_in(tmp_path)
-    LocalAccess(Open(), Settings(), tmp_path)
+    LocalAccess(OpenGuard(), Settings(), tmp_path)
     assert token_in(tmp_path) == first
     (tmp_path / "local-token").chmod(0o644)
-    LocalAccess(Open(), Settings(), tmp_path)
+    LocalAccess(OpenGuard(), Settings(), tmp_path)
     assert token_in(tmp_path) != first
 
 
@@ -73,7 +73,7 @@ def test_the_token_stays_unless_others_could_read_it(tmp_path: Path) -> None:
     ids=["etcd port", "web pages"],
 )
 def test_a_server_that_others_reach_accepts_no_jobs(tmp_path: Path, settings: Settings) -> None:
-    access = LocalAccess(Open(), settings, tmp_path)
+    access = LocalAccess(OpenGuard(), settings, tmp_path)
     with pytest.raises(Denied, match="decube access init"):
         access.user_of(request(token_in(tmp_path)))
     with pytest.raises(Denied, match="decube access init"):
@@ -85,7 +85,7 @@ def test_insecure_accepts_jobs_with_the_token_on_all_interfaces(tmp_path: Path) 
     settings = Settings(
         node=NodeSettings(listen_address=EVERYWHERE), jobs=JobsSettings(insecure=True)
     )
-    access = LocalAccess(Open(), settings, tmp_path)
+    access = LocalAccess(OpenGuard(), settings, tmp_path)
     access.user_of(request(token_in(tmp_path)))
     with pytest.raises(Unauthenticated):
         access.user_of(request())

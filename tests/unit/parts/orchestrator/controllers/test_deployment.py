@@ -11,11 +11,11 @@ from decube.parts.orchestrator.controllers.deployment.controller import Deployme
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
     DESIRED_REPLICAS_ANNOTATION,
     MAX_REPLICAS_ANNOTATION,
-    REVISION_ANNOTATION,
     new_replica_set,
 )
 from decube.parts.orchestrator.controllers.runtime.plan import Create, Plan, Update
 from decube.parts.orchestrator.model.metadata import controller_reference
+from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 

@@ -7,7 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, cast
 
 from decube.access.authorization.rules import ALL
-from decube.access.guard import Presented
+from decube.access.guard import RequestCredentials
 from decube.access.permissions import Attributes, Permission, Verb, denial_message
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import Denied, Unauthenticated
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
     from litestar.types import Scope
 
-    from decube.access.always_on import AlwaysOn
+    from decube.access.control import AlwaysOnGuard
     from decube.parts.orchestrator.apiserver.auth.node_authorizer import NodeAuthorizer
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Target
@@ -53,7 +53,7 @@ class AccessControl:
 
     def __init__(
         self,
-        guard: AlwaysOn,
+        guard: AlwaysOnGuard,
         accounts: ServiceAccountAuthenticator,
         node_authorizer: NodeAuthorizer,
     ) -> None:
@@ -97,7 +97,7 @@ class AccessControl:
 
         return Permit((credential, session_of(scope), user), reauthenticate, reauthorize)
 
-    async def _identify(self, credential: Presented | None) -> User:
+    async def _identify(self, credential: RequestCredentials | None) -> User:
         """Return the user that a credential identifies. Raises `Unauthenticated`."""
         if credential is None:
             return OWNER
@@ -170,13 +170,13 @@ class AccessControl:
             raise StatusError("Forbidden", message) from error
 
 
-def _credential_of(request: ApiRequest) -> Presented | None:
+def _credential_of(request: ApiRequest) -> RequestCredentials | None:
     """Return the credential of a request; None for the owner's socket, which needs none."""
     authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
     if is_owner(scope):
         return None
     certificate = None if authorization else certificate_of(scope)
-    return Presented(authorization, certificate, address_of(scope))
+    return RequestCredentials(authorization, certificate, address_of(scope))
 
 
 def selected_name(verb: str, query: Mapping[str, str] | None) -> str:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.access.authorization.coverage import missing_actions
+from decube.access.authorization.escalation import missing_actions
 from decube.access.authorization.rules import EVERYTHING, Rule, RuleSet, actions
 from decube.access.authorization.types import GROUP
 from decube.access.permissions import Attributes, Permission
@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.aggregated_roles import AGGREGATION_RULE
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from decube.access.always_on import AlwaysOn
+    from decube.access.control import AlwaysOnGuard
     from decube.access.users import User
     from decube.parts.orchestrator.model.api import PolicyRule
     from decube.parts.orchestrator.model.metadata import Object
@@ -43,7 +43,7 @@ _LISTED_RULES_MAX: Final = 20
 class EscalationCheck:
     """Checks the RBAC writes of users outside `system:masters`, like `ConfirmNoEscalation`."""
 
-    def __init__(self, guard: AlwaysOn, registry: Registry, listers: Listers) -> None:
+    def __init__(self, guard: AlwaysOnGuard, registry: Registry, listers: Listers) -> None:
         self._guard = guard
         self._registry = registry
         self._listers = listers

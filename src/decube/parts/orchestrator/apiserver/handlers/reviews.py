@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
 
-from decube.access.guard import Presented
+from decube.access.guard import RequestCredentials
 from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import AUTHENTICATED, User
 from decube.kit.errors import DecubeError, Denied, Unauthenticated
@@ -19,7 +19,7 @@ from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.weights import weight_of
 
 if TYPE_CHECKING:
-    from decube.access.always_on import AlwaysOn
+    from decube.access.control import AlwaysOnGuard
     from decube.parts.orchestrator.apiserver.http.request_info import Target
     from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
     from decube.parts.orchestrator.model.metadata import Object
@@ -37,7 +37,7 @@ def is_review(target: Target) -> bool:
 class ReviewHandler:
     """Evaluates reviews with the API's own authentication and authorization."""
 
-    def __init__(self, guard: AlwaysOn, accounts: ServiceAccountAuthenticator) -> None:
+    def __init__(self, guard: AlwaysOnGuard, accounts: ServiceAccountAuthenticator) -> None:
         self._guard = guard
         self._accounts = accounts
 
@@ -77,7 +77,7 @@ class ReviewHandler:
             if identified is None:
                 if ISSUER not in audiences:
                     return {"user": {}}
-                result = self._guard.authenticate(Presented(f"Bearer {token}", None, ""))
+                result = self._guard.authenticate(RequestCredentials(f"Bearer {token}", None, ""))
                 user = result if isinstance(result, User) else await result
                 identified = TokenIdentity(user, (ISSUER,))
         except DecubeError as error:

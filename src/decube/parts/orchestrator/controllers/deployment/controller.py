@@ -8,7 +8,6 @@ from typing_extensions import override
 
 from decube.parts.orchestrator.controllers.deployment import rollout
 from decube.parts.orchestrator.controllers.deployment.replica_sets import (
-    REVISION_ANNOTATION,
     PlannedReplicaSet,
     find_new_replica_set,
     new_replica_set,
@@ -48,6 +47,7 @@ from decube.parts.orchestrator.model.metadata import (
     name_of,
     with_annotations,
 )
+from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot

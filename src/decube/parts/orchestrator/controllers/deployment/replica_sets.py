@@ -18,14 +18,13 @@ from decube.parts.orchestrator.model.metadata import (
     name_of,
     namespace_of,
 )
+from decube.parts.orchestrator.model.workloads import REVISION_ANNOTATION, TEMPLATE_HASH_LABEL
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.parts.orchestrator.model.api import Deployment, PodTemplateSpec, ReplicaSet
 
-TEMPLATE_HASH_LABEL: Final = "pod-template-hash"
-REVISION_ANNOTATION: Final = "deployment.kubernetes.io/revision"
 REVISION_HISTORY_ANNOTATION: Final = "deployment.kubernetes.io/revision-history"
 DESIRED_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/desired-replicas"
 MAX_REPLICAS_ANNOTATION: Final = "deployment.kubernetes.io/max-replicas"

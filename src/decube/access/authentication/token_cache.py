@@ -1,0 +1,82 @@
+"""Caches verified tokens, because verification costs as much as a whole request.
+
+Only digests are kept, so no token is in memory longer than its request.
+"""
+
+from __future__ import annotations
+
+from hashlib import blake2b, sha256
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+
+if TYPE_CHECKING:
+    from decube.access.users import User
+    from decube.objects.cache import Cache
+
+TOKENS_MAX: Final = 4096
+
+
+class TrustedKeys(Protocol):
+    """A changing set of keys that verify tokens."""
+
+    def trusts(self, key: object) -> bool:
+        """Return whether a key is still trusted."""
+        ...
+
+
+class VerifiedToken(NamedTuple):
+    """A token's user, and the key that made the signature."""
+
+    user: User
+    keys: TrustedKeys
+    key: object
+
+
+class VerifiedTokenCache:
+    """A bounded cache of verified JWTs."""
+
+    def __init__(self) -> None:
+        self._tokens: dict[bytes, VerifiedToken] = {}
+
+    def user_of(self, token: str) -> User | None:
+        """Return the user of a token whose signature is known to be valid. It may have expired."""
+        entry = self._tokens.get(_digest(token))
+        return entry.user if entry is not None and entry.keys.trusts(entry.key) else None
+
+    def add(self, token: str, verified: VerifiedToken) -> None:
+        """Remember a token."""
+        self._tokens[_digest(token)] = verified
+        if len(self._tokens) > TOKENS_MAX:
+            del self._tokens[next(iter(self._tokens))]
+
+
+class HeaderCache:
+    """Caches the users of `Authorization` headers until a token or signing key changes."""
+
+    def __init__(self, tokens: Cache[Any], keys: Cache[Any]) -> None:
+        self._tokens = tokens
+        self._keys = keys
+        self._changes = -1
+        self._users: dict[bytes, User] = {}
+
+    def user_of(self, header: str) -> User | None:
+        """Return the user of a token that still exists. It may have expired."""
+        # Both counters only increase.
+        changes = self._tokens.changes + self._keys.changes
+        if self._changes != changes:
+            self._changes = changes
+            self._users.clear()
+        return self._users.get(_header_digest(header))
+
+    def add(self, header: str, user: User) -> None:
+        """Cache a header whose token was just verified against the caches."""
+        if len(self._users) >= TOKENS_MAX:
+            self._users.clear()
+        self._users[_header_digest(header)] = user
+
+
+def _header_digest(header: str) -> bytes:
+    return blake2b(header.encode(errors="surrogateescape"), digest_size=32).digest()
+
+
+def _digest(token: str) -> bytes:
+    return sha256(token.encode()).digest()

@@ -1,0 +1,157 @@
+"""Resolves the rules of users and roles, caches them, and explains denials.
+
+A user has the rules of the roles bound to its name or groups. An executor may also do its own work:
+a role for all executors would let each take the runs and secrets of the others. An aggregated
+ClusterRole has the rules of all ClusterRoles that it selects, recursively. In Kubernetes a
+controller copies them into the role; here they are resolved on demand.
+"""
+
+from __future__ import annotations
+
+import shlex
+from typing import TYPE_CHECKING, Final
+
+from decube.access.authorization.rules import Rule, RuleSet
+from decube.access.authorization.types import RoleRef
+from decube.access.permissions import Permission
+from decube.access.users import EXECUTOR_PREFIX, EXECUTORS, UNAUTHENTICATED
+from decube.kit.errors import Denied
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.access.authorization.policies import CachedRole, PolicyCaches
+    from decube.access.permissions import Attributes
+    from decube.access.users import User
+
+_CACHE_ENTRIES_MAX: Final = 4096
+WORK: Final = Permission("update", "executors/work")
+_BASIC_USER: Final = "system:basic-user"
+_ROLES_WEAKEST_FIRST: Final = ("view", "edit", "admin", "cluster-admin")
+
+
+class RuleResolver:
+    """Resolves and caches rules, like `DefaultRuleResolver`. Used on one event loop."""
+
+    def __init__(self, policies: PolicyCaches) -> None:
+        self._policies = policies
+        self._changes = -1
+        self._by_user: dict[tuple[str, tuple[str, ...], str], RuleSet] = {}
+        self._by_role: dict[tuple[RoleRef, str], RuleSet] = {}
+
+    def rules_of(self, user: User, namespace: str) -> RuleSet:
+        """Return a user's rules in a namespace, or with "" the cluster-wide ones."""
+        self._invalidate()
+        key = (user.name, user.groups, namespace)
+        rule_set = self._by_user.get(key)
+        if rule_set is None:
+            if len(self._by_user) >= _CACHE_ENTRIES_MAX:
+                self._by_user.clear()
+            rule_set = self._by_user[key] = RuleSet(self._bound_rules(user, namespace))
+        return rule_set
+
+    def rules_of_role(self, ref: RoleRef, namespace: str = "") -> RuleSet | None:
+        """Return the rules of the role that a binding in `namespace` refers to, or None."""
+        self._invalidate()
+        key = (ref, namespace)
+        if (rule_set := self._by_role.get(key)) is None:
+            role = self._policies.role(ref, namespace)
+            if role is None:
+                return None
+            if len(self._by_role) >= _CACHE_ENTRIES_MAX:
+                self._by_role.clear()
+            rule_set = self._by_role[key] = RuleSet(self._rules_in(role))
+        return rule_set
+
+    def _invalidate(self) -> None:
+        changes = self._policies.changes
+        if changes != self._changes:
+            self._changes = changes
+            self._by_user.clear()
+            self._by_role.clear()
+
+    def _bound_rules(self, user: User, namespace: str) -> Iterator[Rule]:
+        yield from _implicit_rules(user)
+        for subject in (f"user {user.name}", *(f"group {group}" for group in user.groups)):
+            for binding in self._policies.bindings_of(subject, namespace):
+                rules = self.rules_of_role(binding.role, binding.namespace)
+                yield from () if rules is None else rules.rules
+
+    def _rules_in(self, role: CachedRole) -> Iterator[Rule]:
+        """Return a role's rules. Aggregated roles can select each other, so each is read once."""
+        seen, pending = {role.name}, [role]
+        while pending:
+            current = pending.pop()
+            if current.selectors is None:
+                yield from current.rules
+                continue
+            for candidate in (entry.view for entry in self._policies.cluster_roles.entries()):
+                if candidate.name not in seen and any(
+                    selector.matches(candidate.labels) for selector in current.selectors
+                ):
+                    seen.add(candidate.name)
+                    pending.append(candidate)
+
+
+def _implicit_rules(user: User) -> tuple[Rule, ...]:
+    """Return the rules that a user has without a binding: an executor may do its own work."""
+    name = user.name.removeprefix(EXECUTOR_PREFIX)
+    if EXECUTORS not in user.groups or name in ("", user.name):
+        return ()
+    return (Rule((WORK.verb,), (WORK.group,), (WORK.resource,), (name,)),)
+
+
+def executor_of(action: Attributes) -> str:
+    """Return the executor's name if an action is an executor's own work, else ""."""
+    return action.name if action.permission == WORK and not action.path else ""
+
+
+def denial(evaluator: RuleResolver, user: User, action: Attributes) -> Denied:
+    """Return the error for a denied action, with a role that allows it and how to grant it."""
+    role = _weakest_role(evaluator, action)
+    if UNAUTHENTICATED in user.groups:
+        every_user = evaluator.rules_of_role(RoleRef("ClusterRole", _BASIC_USER))
+        is_for_all = every_user is not None and every_user.allows(action)
+        denied = f"{action}: log in as a user with the role {role}"
+        if is_for_all:
+            denied = "use this server: log in"
+        return Denied(
+            f"clients without credentials may not {denied}",
+            role=role,
+            hint="`decube login` stores a token",
+        )
+    if executor := executor_of(action):
+        command = shlex.join(["decube", "access", "tokens", "create", "--executor", executor])
+        return Denied(
+            f"{display_name(user)} may not do the work of executor {executor}: "
+            "it needs its own token",
+            user=user.name,
+            hint=f"an administrator gets its command with `{command}`",
+        )
+    command = grant_command(role, user.name, action.namespace)
+    return Denied(
+        f"{display_name(user)} may not {action}: the role {role} allows it",
+        user=user.name,
+        role=role,
+        hint=f"an administrator can grant it with `{command}`",
+    )
+
+
+def grant_command(role: str, user: str, namespace: str = "") -> str:
+    """Return the command that grants a ClusterRole to a user."""
+    where = ["--namespace", namespace] if namespace else []
+    return shlex.join(["decube", "access", "grant", role, "--user", user, *where])
+
+
+def display_name(user: User) -> str:
+    """Return a user's name for a message, escaped because an issuer can put anything in it."""
+    return user.name if user.name.isprintable() else ascii(user.name)
+
+
+def _weakest_role(evaluator: RuleResolver, action: Attributes) -> str:
+    """Return the built-in role with the fewest rules that allows an action."""
+    for name in _ROLES_WEAKEST_FIRST:
+        rules = evaluator.rules_of_role(RoleRef("ClusterRole", name))
+        if rules is not None and rules.allows(action):
+            return name
+    return _ROLES_WEAKEST_FIRST[-1]

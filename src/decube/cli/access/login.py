@@ -1,0 +1,137 @@
+"""`decube login`, `logout` and `whoami`: the user's saved token and identity."""
+
+import sys
+from typing import Annotated
+
+from cyclopts import App, Parameter
+
+from decube.cli.options import Output, Server
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.inputs import prompt_hidden
+from decube.cli.terminal.output import print_line, print_object
+from decube.cli.terminal.table import print_table
+from decube.client import tokens
+from decube.client.local_token import as_owner
+from decube.client.rest import RestClient
+from decube.client.routes import ACCESS, USER
+from decube.kit.errors import Invalid, Unauthenticated
+
+Web = Annotated[bool, Parameter(negative="", help="Print a code for the web page.")]
+login_app = App(name="login", version_flags=[])
+logout_app = App(name="logout", version_flags=[])
+_GUARDED = "you are anonymous: the Kubernetes API, jobs, tokens and snapshots need `decube login`"
+whoami_app = App(name="whoami", version_flags=[])
+
+
+@login_app.default
+def login(*, web: Web = False, server: Server = Server(), output: Output = "table") -> None:
+    """Verify a token and save it for this server. All commands then use it.
+
+    The token is read from a hidden prompt, standard input or --token-file. It is
+    saved in ~/.config/decube/tokens.json, which only you can
+    read. Exit code 10 if the server refuses it.
+
+    With --web, it prints a code instead. Type it into the server's web page, which
+    then acts for you. The code is valid once, and for two minutes.
+
+    For example:
+
+        decube login
+        decube login --web
+        decube login --address https://decube.example:8080 < token.txt
+    """
+    if web:
+        _print_code(server, output)
+        return
+    client = RestClient(server.address, server.timeout.seconds, server)
+    if server.token_file is not None:
+        tokens.with_token(client, server.token_file)
+    else:
+        client.token = tokens.validate_token(_read_token(client.address), "the input")
+    user = client.call("GET", USER)
+    if user["method"] == "anonymous" and client.call("GET", ACCESS).get("is_guarded"):
+        raise Unauthenticated(
+            "the token is refused: it is wrong, expired or revoked, or an anonymous client made it",
+            hint="the owner of the server creates one with `decube access tokens create`",
+        )
+    if not user["is_on"] and user["method"] in ("anonymous", "socket"):
+        raise Invalid(
+            f"{client.address} needs no token: access control is off",
+            hint="`decube access init` turns it on",
+        )
+    file = tokens.save_token(client.address, client.token)
+    if client.address.startswith("http://") and not client.is_local:
+        report(
+            "the token travels without encryption: others on the network can read it",
+            "docs/howto/tls.md describes TLS",
+        )
+    if output in ("json", "yaml"):
+        print_object({"user": user["user"], "address": client.address, "file": str(file)}, output)
+    else:
+        print_line(f"user/{user['user']}" + (" logged in" if output == "table" else ""))
+
+
+@logout_app.default
+def logout(*, server: Server = Server(), output: Output = "table") -> None:
+    """Delete the saved token for this server. The token itself stays valid.
+
+    `decube access tokens revoke` revokes it.
+
+    For example:
+
+        decube logout
+        decube logout --address https://decube.example:8080
+    """
+    address = RestClient(server.address, server.timeout.seconds, server).address
+    existed = tokens.delete_token(address)
+    if output in ("json", "yaml"):
+        print_object({"address": address, "logged_out": existed}, output)
+    else:
+        print_line(f"logged out of {address}" if existed else f"there is no token for {address}")
+
+
+@whoami_app.default
+def whoami(*, server: Server = Server(), output: Output = "table") -> None:
+    """Show your user name and groups, as the server sees them.
+
+    For example:
+
+        decube whoami
+        decube whoami -o json
+    """
+    client = server.client()
+    user = client.call("GET", USER)
+    is_authenticated = user["is_on"] or user["method"] not in ("anonymous", "socket")
+    is_guarded = not is_authenticated and client.call("GET", ACCESS).get("is_guarded")
+    if is_guarded and (user["method"] == "socket" or client.use_local_token()):
+        user, is_authenticated = client.call("GET", USER), True
+    if output in ("json", "yaml"):
+        print_object(user, output)
+    elif output == "name":
+        print_line(f"user/{user['user']}")
+    elif not is_authenticated:
+        print_line(_GUARDED if is_guarded else "access control is off: everybody may do everything")
+    else:
+        rows = [("user", user["user"]), ("groups", ", ".join(user["groups"]))]
+        rows += [("known by", user["method"]), ("credential", user["credential"] or "-")]
+        rows += [("expires", user["expires_at"] or "never")]
+        print_table(("FIELD", "VALUE"), rows)
+
+
+def _print_code(server: Server, output: Output) -> None:
+    """Print a sign-in code for the web page, as an authenticated user or the local owner."""
+    client = server.client()
+    # The owner of a server without access control needs no token, and an old one has no effect.
+    created = as_owner(client).call("POST", "/api/v1/web/codes")
+    if output in ("json", "yaml"):
+        print_object({**created, "address": client.address}, output)
+    elif output == "name":
+        print_line(created["code"])
+    else:
+        print_line(f"{created['code']}  is the code for {client.address}/#/sign-in")
+
+
+def _read_token(address: str) -> str:
+    if sys.stdin is not None and sys.stdin.isatty():
+        return prompt_hidden(f"Token for {address}: ")
+    return sys.stdin.read() if sys.stdin is not None else ""

@@ -1,1 +1,0 @@
-"""`decube certs`: makes certificates for TLS."""

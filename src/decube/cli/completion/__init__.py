@@ -1,0 +1,1 @@
+"""Shell completion: the scripts, and the names and ids that they ask for."""

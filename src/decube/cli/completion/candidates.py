@@ -1,0 +1,313 @@
+"""Dynamic completion: `decube __complete`, which the shell scripts call for names and ids.
+
+It runs at each Tab. So it does not import the argument parser, waits a second at most, and prints
+nothing if no server responds. Each line has a candidate and, after a tab, a description.
+"""
+
+import re
+import shlex
+import sys
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from os import environ
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
+
+from decube.client.local_token import with_local_token
+from decube.client.rest import DEFAULT_ADDRESS, RestClient
+from decube.client.routes import ACCESS, JOBS, LEASES, PODS, SNAPSHOTS
+from decube.client.tls import ClientTls
+from decube.client.tokens import with_token
+from decube.kit.errors import DecubeError, NotFound
+
+if TYPE_CHECKING:
+    from decube.cli.cluster.client import ManagerClient
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.discovery import ResourceMapper
+    from decube.client.kubernetes.kubeconfig import ClientConfig
+
+TIMEOUT_S: Final = 1.0
+_ITEMS_MAX: Final = 1000
+_PAGE_ITEMS: Final = 500
+FLAGS: Final = frozenset(
+    {
+        *("--help", "-h", "--yes", "-y", "--ignore-not-found", "--all-namespaces", "-A"),
+        *("--skip-hash-check", "--force", "--dry-run", "--empty", "--replace-data", "--end-tokens"),
+        *("--watch", "-w", "--show-labels", "--all", "--wait", "--no-wait", "--undo"),
+        *("--ignore-daemonsets", "--delete-emptydir-data", "--ignore-later"),
+    }
+)
+"""The boolean options of the commands below. All other options take a value."""
+_SHORT: Final = {"-n": "--namespace", "-c": "--config"}
+_ONE, _MANY = 1, sys.maxsize
+COMMANDS: Final[dict[tuple[str, ...], int]] = {
+    ("pods", "get"): _ONE,
+    ("pods", "update"): _ONE,
+    ("pods", "delete"): _MANY,
+    ("jobs", "describe"): _ONE,
+    ("jobs", "delete"): _MANY,
+    ("jobs", "template"): _ONE,
+    ("jobs", "secrets", "list"): _ONE,
+    ("jobs", "secrets", "set"): _ONE,
+    ("jobs", "secrets", "remove"): _ONE,
+    ("leases", "get"): _ONE,
+    ("leases", "renew"): _ONE,
+    ("leases", "delete"): _MANY,
+    ("snapshots", "get"): _ONE,
+    ("snapshots", "verify"): _ONE,
+    ("snapshots", "delete"): _MANY,
+    ("snapshots", "download"): _ONE,
+    ("snapshots", "restore"): _ONE,
+    ("access", "grant"): _ONE,
+    ("access", "revoke"): _ONE,
+    ("cluster", "switchover"): _ONE,
+    ("cluster", "replace"): _ONE,
+    ("cluster", "restore"): 0,
+}
+"""The number of names or ids that each command accepts."""
+OBJECT_COMMANDS: Final = frozenset(
+    {"get", "describe", "delete", "scale", "rollout", "wait", "drain", "events", "run", "top"}
+)
+"""The commands for objects of the orchestrator."""
+
+
+@dataclass
+class CommandLine:
+    """The words before the cursor: complete arguments, options, and the unfinished word."""
+
+    current: str
+    arguments: list[str] = field(default_factory=list)
+    options: dict[str, str] = field(default_factory=dict)
+    option: str = ""
+    """The option whose value is the unfinished word."""
+
+    @classmethod
+    def parse(cls, words: Sequence[str]) -> "CommandLine":
+        """Parse the words after `decube`; the last one is unfinished and can be empty."""
+        *complete, current = words or [""]
+        line = cls(current)
+        for word in complete:
+            if line.option:
+                line.options[line.option] = word
+                line.option = ""
+            elif word.startswith("-"):
+                name, equals, value = word.partition("=")
+                name = _SHORT.get(name, name)
+                if equals:
+                    line.options[name] = value
+                elif name not in FLAGS:
+                    line.option = name
+            else:
+                line.arguments.append(word)
+        name, equals, value = current.partition("=")
+        if equals and name.startswith("--") and not line.option:
+            line.option, line.current = name, value
+        return line
+
+    @property
+    def address(self) -> str:
+        """The address of the server that the options or variables select."""
+        return self.options.get("--address") or environ.get("DECUBE_ADDRESS") or DEFAULT_ADDRESS
+
+    def client(self) -> RestClient:
+        """Return a client for the server that the options or variables select."""
+
+        def path(option: str, variable: str) -> Path | None:
+            text = self.options.get(option) or environ.get(variable)
+            return Path(text).expanduser() if text else None
+
+        tls = ClientTls(
+            cacert=path("--cacert", "DECUBE_CACERT"),
+            cert=path("--cert", "DECUBE_CERT"),
+            key_file=path("--key", "DECUBE_KEY"),
+        )
+        client = RestClient(self.address, TIMEOUT_S, tls)
+        return with_token(client, path("--token-file", ""))
+
+
+def print_candidates(arguments: Sequence[str]) -> int:
+    """Print candidates for `words WORD...`, or for `bash LINE` with the quotes that bash needs."""
+    form, *rest = arguments or ("words",)
+    words, quote = split_line(rest[0]) if form == "bash" and rest else (list(rest), "")
+    try:
+        for candidate, description in candidates(words):
+            if form == "bash":
+                print(for_bash(candidate, words[-1], quote))
+            else:
+                print(f"{candidate}\t{description}" if description else candidate)
+    except DecubeError:
+        return 0
+    return 0
+
+
+def candidates(words: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield names and ids for the last word. Raises `DecubeError`."""
+    line = CommandLine.parse(words)
+    if line.arguments and line.arguments[0] in OBJECT_COMMANDS:
+        yield from _object_candidates(line)
+        return
+    if line.option == "--namespace":
+        namespaces = {pod["namespace"] for pod in _list(line.client(), PODS, "*")}
+        yield from ((name, "") for name in sorted(namespaces) if name.startswith(line.current))
+        return
+    if line.option == "--job-name":
+        yield from (job for job in _names_of("jobs", line) if job[0].startswith(line.current))
+        return
+    depth = 3 if tuple(line.arguments[:3]) in COMMANDS else 2
+    command, names = tuple(line.arguments[:depth]), line.arguments[depth:]
+    if command == ("cluster", "restore") and line.option == "--snapshot":
+        for backup in _manager(line).call("GET", "/snapshots"):
+            if backup["id"].startswith(line.current):
+                yield backup["id"], backup["created_at"]
+        return
+    if line.option or line.current.startswith("-") or len(names) >= COMMANDS.get(command, 0):
+        return
+    for candidate, description in _names_of(line.arguments[0], line):
+        is_new = candidate not in names and description not in names
+        if candidate.startswith(line.current) and is_new and _is_typeable(candidate):
+            yield candidate, description
+
+
+def _manager(line: CommandLine) -> "ManagerClient":
+    from decube.cli.cluster.client import find_manager
+
+    directory = line.options.get("--data-dir")
+    manager = find_manager(line.options.get("--config", ""), Path(directory) if directory else None)
+    return manager.within(TIMEOUT_S)
+
+
+def _names_of(noun: str, line: CommandLine) -> Iterator[tuple[str, str]]:
+    if noun == "cluster":
+        for machine in _manager(line).call("GET", "/members"):
+            if machine["member_id"]:
+                yield machine["name"], machine["role"]
+        return
+    client = line.client()
+    if noun == "access":
+        roles = client.call("GET", f"{ACCESS}/clusterroles")["items"]
+        names = [role["metadata"]["name"] for role in roles]
+        # Roles with a colon only exist to be aggregated into the built-in ones.
+        yield from ((name, "") for name in names if ":" not in name)
+        return
+    if noun in ("pods", "jobs"):
+        yield from _pod_or_job_names(noun, line, client)
+        return
+    objects = _list(client, LEASES if noun == "leases" else SNAPSHOTS)
+    for obj in objects:
+        yield obj["id"], obj["name"]
+    names = [obj["name"] for obj in objects if obj["name"]]
+    if line.current:  # without a prefix, ids alone are enough
+        yield from ((name, "") for name in dict.fromkeys(names) if names.count(name) == 1)
+
+
+def _pod_or_job_names(
+    noun: str, line: CommandLine, client: RestClient
+) -> Iterator[tuple[str, str]]:
+    if noun == "jobs":
+        for job in _list(with_local_token(client), JOBS):
+            yield job["name"], job["description"].partition("\n")[0]
+        return
+    for pod in _list(client, PODS, line.options.get("--namespace", "default")):
+        yield pod["name"], pod["status"]
+
+
+def _list(client: RestClient, route: str, namespace: str = "") -> list[dict[str, Any]]:
+    objects: list[dict[str, Any]] = []
+    token = ""
+    while len(objects) < _ITEMS_MAX:
+        query = {"limit": str(_PAGE_ITEMS)}
+        query |= {"continue": token} if token else {}
+        if namespace:
+            # A standby without a primary can still list its own copy.
+            query |= {"namespace": namespace, "consistency": "local"}
+        page = client.call("GET", route, query=query)
+        objects += page[route.rpartition("/")[2]]
+        token = page.get("continue") or ""
+        if not token:
+            break
+    return objects
+
+
+def _is_typeable(candidate: str) -> bool:
+    return candidate.isprintable() and not candidate.startswith("-")
+
+
+def split_line(line: str) -> tuple[list[str], str]:
+    """Split a line of bash up to the cursor into words without `decube`, and an open quote."""
+    for quote in ("", '"', "'"):
+        try:
+            words = shlex.split(line + quote)
+        except ValueError:
+            continue
+        if not quote and (not line or line[-1].isspace()) and not line.endswith("\\ "):
+            words.append("")
+        return words[1:] or [""], quote
+    return [""], ""
+
+
+def for_bash(candidate: str, line: str, quote: str) -> str:
+    """Return the text that replaces the unfinished word in bash.
+
+    Outside quotes, bash replaces only the part after the last `:` or `=`.
+    """
+    if quote:
+        return re.sub(r'(["$`\\])', r"\\\1", candidate) if quote == '"' else candidate
+    value = line.partition("=")[2] if line.startswith("--") else line
+    kept = max(value.rfind(":"), value.rfind("=")) + 1
+    return re.sub(r"([^\w@%+=:,./-])", r"\\\1", candidate[kept:])
+
+
+def _object_candidates(line: CommandLine) -> Iterator[tuple[str, str]]:
+    """Yield Kubernetes resource types or object names. Raises `DecubeError`."""
+    import asyncio
+
+    from decube.cli.orchestrator.connection import find_client_config
+
+    is_reference = line.option == "--for" and line.arguments[0] == "events"
+    if line.option not in ("", "--namespace") and not is_reference:
+        return
+    if not line.option and (
+        line.arguments[0] in ("events", "run", "top") or line.current.startswith("-")
+    ):
+        return
+    if not line.option and line.arguments == ["rollout"]:
+        return
+    file = line.options.get("--kubeconfig")
+    config = find_client_config(line, Path(file) if file else None)
+    for name in asyncio.run(_discover_candidates(line, config)):
+        if name.startswith(line.current) and name not in line.arguments[1:]:
+            yield name, ""
+
+
+async def _discover_candidates(line: CommandLine, config: "ClientConfig") -> list[str]:
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.discovery import discover_resources
+
+    api = KubernetesClient(config, timeout_s=TIMEOUT_S)
+    try:
+        kinds = await discover_resources(api)
+        namespace = line.options.get("--namespace") or config.namespace
+        return await _object_names(api, kinds, line, namespace)
+    finally:
+        api.close()
+
+
+async def _object_names(
+    api: "KubernetesClient", kinds: "ResourceMapper", line: CommandLine, namespace: str
+) -> list[str]:
+    arguments = line.arguments[2 if line.arguments[0] == "rollout" else 1 :]
+    kind_name, slash, _ = line.current.partition("/")
+    if line.option == "--namespace":
+        kind_name, slash = "namespaces", ""
+    elif line.arguments[0] == "drain":
+        kind_name, slash = "nodes", ""
+    elif not slash and arguments and "/" not in arguments[0]:
+        kind_name = arguments[0]
+    elif not slash:
+        return sorted({kind.plural for kind in kinds if "list" in kind.verbs})
+    try:
+        (kind,) = kinds.named(kind_name)
+    except (NotFound, ValueError):
+        return []
+    objects, _ = await api.list(kind.resource, {}, namespace if kind.is_namespaced else "")
+    return [(f"{kind_name}/" if slash else "") + obj["metadata"]["name"] for obj in objects]

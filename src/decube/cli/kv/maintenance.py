@@ -1,0 +1,93 @@
+"""`decube kv compact` and `decube kv alarm`: free space in a full store.
+
+At its quota, a store raises the alarm NOSPACE. It then refuses writes that need space until the
+alarm is disarmed.
+"""
+
+import asyncio
+from typing import Annotated
+
+from cyclopts import App, Parameter
+
+from decube.cli.arguments import COUNT
+from decube.cli.kv.output import KvOutput
+from decube.cli.kv.target import EtcdTarget, with_store
+from decube.cli.terminal.output import print_line, print_object
+from decube.store.remote import RemoteStore
+from decube.store.types import Alarm, Revision
+
+alarm_app = App(name="alarm", help="List and disarm the alarms of the store.", version_flags=[])
+
+
+def compact(
+    revision: Annotated[
+        int | None,
+        COUNT,
+        Parameter(help="The oldest revision to keep; by default the last."),
+    ] = None,
+    /,
+    *,
+    physical: Annotated[bool, Parameter(negative=(), help="Wait until the space is free.")] = False,
+    target: EtcdTarget = EtcdTarget(),
+    output: KvOutput = "simple",
+) -> None:
+    """Remove the history before a revision. The present keys and values stay.
+
+    Reads and watches of an older revision then fail with exit code 6.
+
+    For example:
+
+        decube kv compact 1000
+        decube kv compact --physical
+    """
+
+    async def run(store: RemoteStore) -> Revision:
+        oldest = (await store.status()).revision if revision is None else Revision(revision)
+        await store.compact(oldest, physical=physical)
+        return oldest
+
+    compacted = asyncio.run(with_store(target, run))
+    if output == "simple":
+        print_line(f"compacted revision {compacted}")
+    else:
+        print_object({"compact_revision": compacted}, output)
+
+
+@alarm_app.command(name="list")
+def list_alarms(*, target: EtcdTarget = EtcdTarget(), output: KvOutput = "simple") -> None:
+    """List the active alarms. NOSPACE means that the store is full.
+
+    For example:
+
+        decube kv alarm list
+    """
+    _print(asyncio.run(with_store(target, lambda store: store.alarms())), output)
+
+
+@alarm_app.command
+def disarm(*, target: EtcdTarget = EtcdTarget(), output: KvOutput = "simple") -> None:
+    """Disarm all alarms, and print them. Free space first, or they are raised again.
+
+    For example:
+
+        decube kv del --prefix /old/
+        decube kv compact --physical
+        decube kv alarm disarm
+    """
+
+    async def disarm_all(store: RemoteStore) -> tuple[Alarm, ...]:
+        raised = await store.alarms()
+        for alarm in raised:
+            await store.disarm(alarm)
+        return raised
+
+    _print(asyncio.run(with_store(target, disarm_all)), output)
+
+
+def _print(alarms: tuple[Alarm, ...], output: KvOutput) -> None:
+    rows = [{"member": f"{alarm.member_id:x}", "alarm": alarm.name} for alarm in alarms]
+    if output == "simple":
+        for row in rows:
+            print_line(f"member {row['member']} alarm {row['alarm']}")
+    else:
+        print_object({"alarms": rows}, output)

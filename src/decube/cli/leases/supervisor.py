@@ -1,0 +1,354 @@
+"""Runs a command while a lease is held, and stops it before the lease expires.
+
+One thread renews the lease, one waits for the command, and the main thread decides. It treats the
+lease as lost when two thirds of its TTL have passed since the last renewal. The last third is the
+time to stop the command. Time counts on this machine's monotonic clock, from before the last
+successful request, so the lease never expires first on the server.
+"""
+
+import contextlib
+import dataclasses
+import os
+import queue
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from decube.cli.options import Server
+from decube.cli.terminal.errors import LEASE_LOST, NOT_EXECUTABLE, NOT_FOUND, report
+from decube.client.rest import RestClient
+from decube.client.routes import LEASES
+from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.clock import SystemClock
+from decube.kit.durations import Duration
+from decube.kit.errors import (
+    AlreadyExists,
+    DecubeError,
+    Exhausted,
+    NotFound,
+    NotLeader,
+    Unavailable,
+    system_reason,
+)
+from decube.kit.ids import RandomIds
+from decube.kit.process.subprocesses import signal_at_parent_end
+
+_FORWARDED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
+_GRACE_SHARE: Final = 1 / 6
+_REQUESTS_PER_TTL: Final = 6
+_UNIQUE_DIGITS: Final = 8
+_CLOCK: Final = SystemClock()
+_RENEWALS_PER_TTL = 3
+# The share of the TTL after which the lease counts as lost. Two renewals have failed by then, and
+# the rest of the TTL is the time to stop the command.
+_SAFE_SHARE = 2 / 3
+_RETRY_SHARE = 1 / 30
+
+
+@dataclass(frozen=True, kw_only=True)
+class LeasedCommand:
+    """A command and the lease to hold for it. `wait_s` None waits without a limit."""
+
+    command: tuple[str, ...]
+    name: str
+    holder: str
+    ttl_s: int
+    grace_s: float
+    wait_s: float | None
+
+
+@dataclass(frozen=True)
+class _Exited:
+    """The command exited."""
+
+    exit_code: int
+
+
+@dataclass(frozen=True)
+class _Lost:
+    """The lease was lost."""
+
+    reason: str
+
+
+@dataclass(frozen=True)
+class _Signal:
+    """This process received a signal."""
+
+    signum: int
+
+
+_Events = queue.SimpleQueue[_Exited | _Lost | _Signal]
+
+
+def supervise(server: Server, spec: LeasedCommand) -> int:
+    """Acquire the lease, run the command, release the lease; return the exit code."""
+    _require_executable(spec.command[0])
+    # After a request that times out, there must be time for the next one.
+    timeout_s = min(server.timeout.seconds, spec.ttl_s / _REQUESTS_PER_TTL)
+    client = server.client()
+    renewal_client = dataclasses.replace(server, timeout=Duration.of_seconds(timeout_s)).client()
+    request = LeaseRequest(name=spec.name, holder=_unique_holder(spec.holder), ttl_s=spec.ttl_s)
+    lease, sent_s = acquire(client, request, wait_s=spec.wait_s)
+    events = _Events()
+    renewer = LeaseRenewer(
+        renewal_client, lease, sent_s, lost=lambda reason: events.put(_Lost(reason))
+    )
+    _forward_signals(events)
+    try:
+        command = _Child(
+            spec.command,
+            {
+                "DECUBE_LEASE_ID": lease["id"],
+                "DECUBE_FENCING_TOKEN": str(lease["fencing_token"]),
+            },
+        )
+        renewer.start()
+        threading.Thread(
+            target=lambda: events.put(_Exited(command.wait())), name="wait-for-command", daemon=True
+        ).start()
+        exit_code = _wait_for_exit(spec, renewer, command, events)
+        command.release_terminal()
+    finally:
+        renewer.release()
+    return exit_code
+
+
+class LeaseRenewer:
+    """Renews a lease in a thread until `release`. It calls `lost` at most once."""
+
+    def __init__(
+        self,
+        client: RestClient,
+        lease: dict[str, Any],
+        sent_s: float,
+        lost: Callable[[str], None],
+    ) -> None:
+        self._client = client
+        self._path = f"{LEASES}/{lease['id']}"
+        self._ttl_s: int = lease["ttl_seconds"]
+        self._renewed_s = sent_s
+        self._lost = lost
+        self._released = threading.Event()
+        self._thread = threading.Thread(target=self._renew, name="renew-lease", daemon=True)
+        self.last_error = ""
+
+    @property
+    def ttl_s(self) -> int:
+        """The TTL, which the store may have raised."""
+        return self._ttl_s
+
+    def start(self) -> None:
+        """Start to renew the lease."""
+        self._thread.start()
+
+    def safe_for_s(self) -> float:
+        """Return how long the lease is safe without a renewal; 0 or less means that it is lost."""
+        return self._renewed_s + self._ttl_s * _SAFE_SHARE - _CLOCK.monotonic_s()
+
+    def release(self) -> None:
+        """Stop renewing and delete the lease, so that others can acquire it."""
+        self._released.set()
+        try:
+            self._client.call("DELETE", self._path)
+        except DecubeError as error:
+            report(f"cannot release the lease, which ends after its TTL: {error.message}")
+
+    def _renew(self) -> None:
+        delay_s = self._ttl_s / _RENEWALS_PER_TTL
+        while not self._released.wait(delay_s):
+            sent_s = _CLOCK.monotonic_s()
+            try:
+                self._client.call("POST", f"{self._path}/renew")
+            except NotFound as error:
+                if not self._released.is_set():
+                    has_name = error.details.get("reason") != "name_lost"
+                    self._lost("it has ended" if has_name else "its name was taken from it")
+                return
+            except DecubeError as error:
+                self.last_error = error.message
+                delay_s = max(0.1, self._ttl_s * _RETRY_SHARE)
+            else:
+                self._renewed_s = sent_s
+                delay_s = self._ttl_s / _RENEWALS_PER_TTL
+
+
+class _Child:
+    """A command in its own process group. Start it while this process has only one thread.
+
+    It is killed when this process dies, because nobody renews its lease then. It gets the terminal,
+    if there is one, so that it can read input and receives Ctrl-C.
+    """
+
+    def __init__(self, arguments: Sequence[str], environment: Mapping[str, str]) -> None:
+        try:
+            self._process = subprocess.Popen(  # noqa: S603 - the user typed it
+                arguments,
+                env={**os.environ, **environment},
+                process_group=0,
+                preexec_fn=signal_at_parent_end(signal.SIGKILL),  # noqa: PLW1509 - there is one thread
+            )
+        except FileNotFoundError as error:
+            raise CommandNotRunnable(
+                f"{arguments[0]}: there is no such command", NOT_FOUND
+            ) from error
+        except OSError as error:
+            raise CommandNotRunnable(
+                f"cannot run {arguments[0]}: {system_reason(error)}", NOT_EXECUTABLE
+            ) from error
+        self._terminal = _foreground_terminal()
+        if self._terminal is not None:
+            _set_foreground(self._terminal, self._process.pid)
+            self.send(signal.SIGCONT)  # a read from the terminal before this call stopped it
+
+    def send(self, signum: int) -> None:
+        """Send a signal to the whole group, if it still exists."""
+        with suppress(ProcessLookupError):
+            os.killpg(self._process.pid, signum)
+
+    def wait(self) -> int:
+        """Wait for the exit, and return the exit code, or 128 plus the signal number."""
+        code = self._process.wait()
+        return 128 - code if code < 0 else code
+
+    def release_terminal(self) -> None:
+        """Make this process group the terminal's foreground group again."""
+        if self._terminal is not None:
+            _set_foreground(self._terminal, os.getpgrp())
+
+
+def _wait_for_exit(
+    spec: LeasedCommand, renewer: LeaseRenewer, command: _Child, events: _Events
+) -> int:
+    """Wait for the command, or stop it when the lease is lost."""
+    while (remaining_s := renewer.safe_for_s()) > 0:
+        try:
+            event = events.get(timeout=remaining_s)
+        except queue.Empty:
+            continue  # the lease was renewed, or the loop ends
+        match event:
+            case _Exited():
+                return event.exit_code
+            case _Signal():
+                command.send(event.signum)
+            case _Lost():
+                reason = event.reason
+                break
+    else:
+        reason = ": ".join(filter(None, ("it could not be renewed in time", renewer.last_error)))
+    report(f"lost the lease {spec.name}: {reason}; stopping {spec.command[0]}")
+    command.send(signal.SIGTERM)
+    _wait_for_grace(events, min(spec.grace_s, renewer.ttl_s * _GRACE_SHARE))
+    # Also if the command has ended: its children must not continue without the lease.
+    command.send(signal.SIGKILL)
+    return LEASE_LOST
+
+
+def _forward_signals(events: _Events) -> None:
+    """Forward signals to the command, except the ones that this process inherited as ignored."""
+    for signum in _FORWARDED:
+        if signal.getsignal(signum) is not signal.SIG_IGN:
+            signal.signal(signum, lambda signum, _frame: events.put(_Signal(signum)))
+
+
+def _wait_for_grace(events: _Events, timeout_s: float) -> None:
+    """Wait until the command exits or the timeout passes, ignoring signals."""
+    deadline_s = _CLOCK.monotonic_s() + timeout_s
+    with contextlib.suppress(queue.Empty):
+        while not isinstance(events.get(timeout=_remaining_s(deadline_s)), _Exited):
+            pass
+
+
+def _remaining_s(deadline_s: float) -> float:
+    return max(0.0, deadline_s - _CLOCK.monotonic_s())
+
+
+def _unique_holder(name: str) -> str:
+    """Return a holder name unique to this process, so that no other one takes over its lease."""
+    unique = RandomIds().request_id()[:_UNIQUE_DIGITS]
+    return f"{name or socket.gethostname()}-{os.getpid()}-{unique}"
+
+
+@dataclass(frozen=True, kw_only=True)
+class LeaseRequest:
+    """The lease to acquire. Only this process uses the holder, so a retry returns its own lease."""
+
+    name: str
+    holder: str
+    ttl_s: int
+
+
+def acquire(
+    client: RestClient, request: LeaseRequest, *, wait_s: float | None
+) -> tuple[Any, float]:
+    """Acquire the lease; wait at most `wait_s` (None: no limit) while another holder has the name.
+
+    Returns the lease and the time from which its TTL counts. Raises `AlreadyExists` after `wait_s`,
+    and `Unavailable` if the server does not respond to the first request.
+    """
+    body = {"name": request.name, "holder": request.holder, "ttl_seconds": request.ttl_s}
+    started_s = _CLOCK.monotonic_s()
+    backoff = Backoff(BackoffPolicy(max_s=1.0))
+    waiting_for = ""
+    while True:
+        sent_s = _CLOCK.monotonic_s()
+        try:
+            return client.call("POST", LEASES, body=body)["lease"], sent_s
+        except AlreadyExists as error:
+            failure: DecubeError = error
+        except (Unavailable, NotLeader, Exhausted) as error:
+            if not waiting_for:
+                raise
+            failure = error
+        delay_s = backoff.next_delay_s()
+        if wait_s is not None and _CLOCK.monotonic_s() + delay_s > started_s + wait_s:
+            raise failure
+        holder = str(failure.details.get("holder", ""))
+        if holder and holder != waiting_for:
+            waiting_for = holder
+            report(f"{failure.message}: waiting")
+        threading.Event().wait(delay_s)
+
+
+class CommandNotRunnable(DecubeError):
+    """The command cannot be started. `exit_code` is what a shell would return."""
+
+    code = "cannot_run"
+
+    def __init__(self, message: str, exit_code: int) -> None:
+        super().__init__(message)
+        self.exit_code = exit_code
+
+
+def _require_executable(name: str) -> None:
+    """Raise `CommandNotRunnable` if the command does not exist or is not executable."""
+    if shutil.which(name) is None:
+        if os.sep in name and Path(name).exists():
+            raise CommandNotRunnable(f"cannot run {name}: permission denied", NOT_EXECUTABLE)
+        raise CommandNotRunnable(f"{name}: there is no such command", NOT_FOUND)
+
+
+def _set_foreground(terminal: int, group: int) -> None:
+    with suppress(OSError):  # the group has ended, or the terminal is closed
+        os.tcsetpgrp(terminal, group)
+
+
+def _foreground_terminal() -> int | None:
+    """Return the terminal on standard input if this process group is in its foreground."""
+    try:
+        terminal = sys.stdin.fileno()
+        if not os.isatty(terminal) or os.tcgetpgrp(terminal) != os.getpgrp():
+            return None
+    except (OSError, ValueError):
+        return None
+    # A background process that changes the terminal gets this signal, which would stop it.
+    signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+    return terminal

@@ -1,0 +1,171 @@
+"""Chooses the API server and credentials of a command, from the first source that applies.
+
+1. `--kubeconfig`.
+2. `$KUBECONFIG`, unless `--address` or a token selects a DeCube server.
+3. The DeCube server, as the user of a token or certificate. Its REST port passes the requests on,
+   so every machine that reaches that port can do this.
+4. The DeCube server, as its owner: with the kubeconfig in its data directory.
+
+`~/.kube/config` is never used implicitly, because that can be another cluster.
+"""
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol
+
+from decube.client.rest import DEFAULT_ADDRESS
+from decube.client.routes import KUBERNETES, USER
+from decube.kit.errors import Denied, NotFound, Unauthenticated, Unimplemented, system_reason
+
+if TYPE_CHECKING:
+    from decube.client.kubernetes.kubeconfig import ClientConfig
+    from decube.client.rest import RestClient
+
+MOUNT: Final = "/kubernetes"
+"""The path prefix of the Kubernetes API on the REST port."""
+_ADMIN_KUBECONFIG: Final = Path("kubernetes") / "kubeconfig"
+_START_HINT: Final = "start it with `decube up --orchestrator`, and wait until it logs `ready`"
+_LOGIN_HINT: Final = "`decube login` stores your token; an administrator creates one for you"
+
+
+class ServerSelector(Protocol):
+    """The options that select a DeCube server, whether parsed or still being completed."""
+
+    @property
+    def address(self) -> str:
+        """The address from `--address` or `DECUBE_ADDRESS`, else `DEFAULT_ADDRESS` itself."""
+        ...
+
+    def client(self) -> "RestClient":
+        """Return a client of the server."""
+        ...
+
+
+class Connection(NamedTuple):
+    """A server with the Kubernetes API, and the user who calls it.
+
+    `address` and `ca` belong to the API's own port. For the server's owner, `owner_file` is the
+    admin kubeconfig; for others, `user` is the user that `client` authenticates as.
+    """
+
+    client: "RestClient"
+    address: str
+    ca: str
+    user: str = ""
+    owner_file: Path | None = None
+
+
+def find_client_config(server: ServerSelector, kubeconfig: Path | None = None) -> "ClientConfig":
+    """Return the address of the Kubernetes API, and the credentials. Raises `DecubeError`."""
+    from decube.client.kubernetes.kubeconfig import (
+        ClientConfig,
+        load_client_config,
+        load_merged_client_config,
+    )
+
+    if kubeconfig is not None:
+        return load_client_config(kubeconfig.expanduser())
+    if paths := kubeconfigs_from_environment(server):
+        return load_merged_client_config(paths)
+    connection = connect(server)
+    if connection.owner_file is not None:
+        return load_client_config(connection.owner_file)
+    rest = connection.client.destination
+    mounted = rest._replace(address=rest.address + MOUNT, base=rest.base + MOUNT)
+    return ClientConfig(mounted, connection.client.token, "default")
+
+
+def kubeconfigs_from_environment(server: ServerSelector) -> str:
+    """Return `$KUBECONFIG`; "" if the user selects a DeCube server instead."""
+    paths = os.environ.get("KUBECONFIG", "").strip(os.pathsep)
+    if not paths:
+        return ""
+    # An explicit `--address` is a different object than the default, even if it is equal.
+    is_default = server.address is DEFAULT_ADDRESS
+    is_explicit = not is_default and server.address != os.environ.get("DECUBE_ADDRESS")
+    return "" if is_explicit or server.client().is_token_given else paths
+
+
+def connect(server: ServerSelector) -> Connection:
+    """Authenticate to a DeCube server.
+
+    Raises `NotFound` without the orchestrator, and `Unauthenticated`.
+    """
+    client = server.client()
+    connection, owner_file = _discover(client)
+    if client.token or client.destination.context is not None:
+        identity = client.call("GET", USER) if client.token else _certificate_user(client)
+        method = identity["method"]
+        if method == "anonymous" and client.is_token_given:
+            raise Unauthenticated(
+                f"{client.address} refuses the token: it is wrong, expired or revoked",
+                hint="an administrator creates a new one with `decube access tokens create`",
+            )
+        # Without access control, a certificate may only be there because the listener needs one.
+        is_incidental = method == "certificate" and not identity["is_on"] and owner_file
+        if method not in ("anonymous", "socket") and not is_incidental:
+            return connection._replace(user=identity["user"])
+    if owner_file is None:
+        raise Unauthenticated(
+            f"the Kubernetes API of {client.address} is only for its owner and for known users",
+            hint=_LOGIN_HINT,
+        )
+    return connection._replace(owner_file=owner_file)
+
+
+def admin_kubeconfig(server: ServerSelector) -> Path:
+    """Return the local server's admin kubeconfig. Raises `NotFound` and `Denied`."""
+    client = server.client()
+    _, owner_file = _discover(client)
+    if owner_file is None:
+        raise Denied(
+            f"this user cannot read the kubeconfig in the data directory of {client.address}",
+            hint="run this command on the machine of the server as its user, or name a kubeconfig "
+            "with --kubeconfig",
+        )
+    return owner_file
+
+
+def kubeconfig_in(data_dir: Path) -> Path:
+    """Return the admin kubeconfig in a data directory. Raises `NotFound` and `Denied`."""
+    path = data_dir / _ADMIN_KUBECONFIG
+    try:
+        with path.open("rb"):
+            return path
+    except FileNotFoundError as error:
+        raise NotFound(
+            f"{path} does not exist: the server has no Kubernetes API, or is still starting",
+            hint=_START_HINT,
+        ) from error
+    except OSError as error:
+        raise Denied(
+            f"cannot read {path}: {system_reason(error)}",
+            hint="run this command as the user of the server",
+        ) from error
+
+
+def _discover(client: "RestClient") -> tuple[Connection, Path | None]:
+    """Discover a server's Kubernetes API, and its admin kubeconfig if this user is the owner."""
+    from decube.client.kubernetes.kubeconfig import has_ca
+
+    token, client.token = client.token, ""  # the route is public, but would refuse an old token
+    try:
+        details = client.call("GET", KUBERNETES)
+    except Unimplemented as error:
+        raise NotFound(f"{client.address} has no Kubernetes API", hint=_START_HINT) from error
+    finally:
+        client.token = token
+    connection = Connection(client, details["address"], details["certificate_authority"])
+    # Through a tunnel or a mapped port, a file at that path belongs to another server.
+    file = Path(details["kubeconfig"])
+    is_own = file.match(str(_ADMIN_KUBECONFIG)) and has_ca(file, connection.ca)
+    return connection, file if is_own else None
+
+
+def _certificate_user(client: "RestClient") -> dict[str, Any]:
+    """Return the identity of a client without a token, which may have no certificate either."""
+    try:
+        identity: dict[str, Any] = client.call("GET", USER)
+    except Unauthenticated:
+        return {"method": "anonymous"}
+    return identity

@@ -1,0 +1,164 @@
+"""Options of the kubectl-like commands: the cluster, the namespace and the target objects.
+
+Targets are written as in kubectl: `pods`, `pods web db`, `deploy/web svc/web`, `deploy,svc`, `all`.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, fields, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, TypeVar
+
+from cyclopts import Parameter
+
+from decube.cli.options import OUTPUT, TIMEOUT_DEFAULT, Address, Credentials, Server, Timeout
+from decube.cli.orchestrator.connection import find_client_config
+from decube.client.rest import DEFAULT_ADDRESS
+from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from decube.client.kubernetes.client import KubernetesClient
+    from decube.client.kubernetes.discovery import ApiResource, ResourceMapper
+
+T = TypeVar("T")
+STRATEGIC_MERGE_PATCH = "application/strategic-merge-patch+json"
+WideOutput = Annotated[Literal["table", "wide", "json", "yaml", "name"], OUTPUT]
+Selector = Annotated[
+    str, Parameter(name=["--selector", "-l"], help="By label: app=web,tier in (a,b),!old.")
+]
+AllNamespaces = Annotated[
+    bool,
+    Parameter(
+        name=["--all-namespaces", "-A"],
+        negative=(),
+        help="Objects of all namespaces; --namespace then has no effect.",
+    ),
+]
+Targets = Annotated[
+    str,
+    Parameter(help="TYPE, TYPE NAME... or TYPE/NAME...; several types are written as a,b."),
+]
+
+
+@dataclass(frozen=True)
+class Session:
+    """A Kubernetes client, and the namespace that the command applies to."""
+
+    api: "KubernetesClient"
+    namespace: str
+
+    async def kinds(self) -> "ResourceMapper":
+        """Discover the server's resources."""
+        from decube.client.kubernetes.discovery import discover_resources
+
+        return await discover_resources(self.api)
+
+    async def resolve(self, target: "Target", selector: str) -> tuple[str, list[str]]:
+        """Return a target's namespace and names. Without names, it lists by label selector."""
+        namespace = self.namespace if target.kind.is_namespaced else ""
+        if target.names:
+            return namespace, target.names
+        query = {"labelSelector": selector} if selector else {}
+        objects, _ = await self.api.list(target.kind.resource, query, namespace)
+        return namespace, [obj["metadata"]["name"] for obj in objects]
+
+
+@dataclass(frozen=True, kw_only=True)
+class _ClusterOptions(Credentials):
+    """Selects the cluster: by default from $KUBECONFIG, else the DeCube server."""
+
+    namespace: Annotated[
+        str, Parameter(name=["--namespace", "-n"], help="The namespace; usually default.")
+    ] = ""
+    kubeconfig: Annotated[
+        Path | None,
+        Parameter(
+            help="The file of a cluster; by default $KUBECONFIG, else the DeCube server.",
+            group="Connection",
+        ),
+    ] = None
+    address: Address = DEFAULT_ADDRESS
+
+    def call(self, work: Callable[[Session], Awaitable[T]], request_timeout_s: float) -> T:
+        """Run a coroutine with a session, and return its result."""
+        from decube.client.kubernetes.client import KubernetesClient
+
+        server = Server(**{field.name: getattr(self, field.name) for field in fields(Credentials)})
+        access = find_client_config(replace(server, address=self.address), self.kubeconfig)
+
+        async def main() -> T:
+            api = KubernetesClient(access, timeout_s=request_timeout_s)
+            try:
+                return await work(Session(api, self.namespace or access.namespace))
+            finally:
+                api.close()
+
+        return asyncio.run(main())
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class Cluster(_ClusterOptions):
+    """Cluster options whose `--timeout` limits each request."""
+
+    timeout: Annotated[Timeout, Parameter(group="Connection")] = TIMEOUT_DEFAULT
+
+    def run(self, work: Callable[[Session], Awaitable[T]]) -> T:
+        """Run a coroutine with a session, and return its result."""
+        return self.call(work, self.timeout.seconds)
+
+
+@Parameter(name="*")
+@dataclass(frozen=True, kw_only=True)
+class WaitingCluster(_ClusterOptions):
+    """Cluster options whose `--timeout` limits the whole wait."""
+
+    timeout: Annotated[Timeout | None, Parameter(help="The maximum time to wait.")] = None
+
+    def run(self, work: Callable[[Session], Awaitable[T]]) -> T:
+        """Run a coroutine with a session, and return its result."""
+        return self.call(work, TIMEOUT_DEFAULT.seconds)
+
+    def timeout_s(self, default_s: float) -> float:
+        """Return `--timeout` in seconds, or the command's default."""
+        return default_s if self.timeout is None else self.timeout.seconds
+
+
+class Target(NamedTuple):
+    """A resource and the names of its objects. No names means all objects."""
+
+    kind: "ApiResource"
+    names: list[str]
+
+
+def parse_targets(kinds: "ResourceMapper", arguments: Sequence[str]) -> list[Target]:
+    """Parse the resource arguments of a command. Raises `Invalid` and `NotFound`."""
+    if not arguments:
+        raise Invalid(
+            "name a resource type, like pods or deploy/web", hint="`all` shows the usual ones"
+        )
+    if not any("/" in argument for argument in arguments):
+        matched = [
+            kind
+            for argument in arguments[0].split(",")
+            if argument
+            for kind in kinds.named(argument)
+        ]
+        return [Target(kind, list(arguments[1:])) for kind in dict.fromkeys(matched)]
+    targets: dict[ApiResource, Target] = {}
+    for argument in arguments:
+        kind_name, slash, name = argument.partition("/")
+        if not slash or not kind_name or not name or "/" in name:
+            raise Invalid(f'"{argument}" is not TYPE/NAME, like the other arguments')
+        for kind in kinds.named(kind_name):
+            targets.setdefault(kind, Target(kind, [])).names.append(name)
+    return list(targets.values())
+
+
+def named_targets(kinds: "ResourceMapper", arguments: Sequence[str]) -> list[Target]:
+    """Parse resource arguments that must name objects. Raises `Invalid` and `NotFound`."""
+    targets = parse_targets(kinds, arguments)
+    for target in targets:
+        if not target.names:
+            raise Invalid(f"name at least one of the {target.kind.plural}")
+    return targets

@@ -1,0 +1,1 @@
+"""Commands that start, configure and inspect a server."""

@@ -1,0 +1,113 @@
+"""`decube cluster-secret`: shows and rotates the cluster secret in the files of a server."""
+
+import os
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+from cyclopts import App, Parameter
+
+from decube.cli.options import ObjectOutput
+from decube.cli.server.config import ConfigFile
+from decube.cli.server.start import load_settings
+from decube.cli.terminal.errors import report
+from decube.cli.terminal.output import print_line, print_object
+from decube.kit.errors import Denied, Invalid, NotFound, system_reason
+
+if TYPE_CHECKING:
+    from decube.config.settings import Settings
+    from decube.keyring.sources import SecretSources
+
+app = App(
+    name="cluster-secret",
+    help="Show and rotate the one secret that restores and other servers need.",
+    version_flags=[],
+)
+
+DataDir = Annotated[
+    Path | None, Parameter(help="The server's data directory. Default: that of `decube up`.")
+]
+
+
+@app.command
+def show(
+    *, config: ConfigFile = None, data_dir: DataDir = None, output: ObjectOutput = "table"
+) -> None:
+    """Print the cluster secret. Run it on the server's machine, as the server's user.
+
+    It reads the same settings and files as `decube up`; the server need not run.
+    -o json adds the secret's id, by which snapshots and errors name it.
+
+    For example:
+
+        (umask 077; decube cluster-secret show > cluster-secret.key)
+        decube cluster-secret show --config /etc/decube/config.yaml -o json
+    """
+    from decube.keyring.row import secret_id
+
+    sources = _sources(load_settings(config, data_dir))
+    secret, *previous = _secrets(sources)
+    if output == "table":
+        print_line(secret)
+        return
+    ids = {"id": secret_id(secret), "previous_ids": list(map(secret_id, previous))}
+    print_object({"secret": secret, **ids, "source": sources.origin}, output)
+
+
+@app.command
+def rotate(
+    *, config: ConfigFile = None, data_dir: DataDir = None, output: ObjectOutput = "table"
+) -> None:
+    """Put a new cluster secret at the top of the server's secret file.
+
+    The server encrypts its keys with it within seconds, or at its next start. Then
+    copy the file to the store's other servers, and to where you keep it. The old
+    secrets stay in the file, because older snapshots need them.
+
+    For example:
+
+        decube cluster-secret rotate
+    """
+    from decube.config.clusters import runs_cluster
+    from decube.keyring.row import secret_id
+    from decube.keyring.sources import new_secret, read_lines, write_secrets
+
+    settings = load_settings(config, data_dir)
+    if settings.cluster.secret or (runs_cluster(settings) and settings.cluster.secret_file):
+        raise Invalid(
+            "this secret changes in the settings of all servers, with cluster.previous_secret",
+            hint="docs/howto/cluster-secret.md has the steps",
+        )
+    sources = _sources(settings)
+    _secrets(sources)
+    file, secret = sources.secret_file.resolve(), new_secret()
+    try:
+        old_stat = file.stat()
+        write_secrets(file, (secret, *read_lines(file)))
+        os.chown(file, old_stat.st_uid, old_stat.st_gid)  # root may rotate the secret of a service
+        file.chmod(old_stat.st_mode)
+    except OSError as error:
+        raise Denied(f"cannot write {file}: {system_reason(error)}") from error
+    if output != "table":
+        print_object({"id": secret_id(secret), "source": sources.origin}, output)
+        return
+    print_line(f"cluster secret rotated: its id is {secret_id(secret)}")
+    report(f"copy {file} to the other servers of the store, and to where you keep it")
+
+
+def _sources(settings: "Settings") -> "SecretSources":
+    from decube.daemon.data_directory import choose
+    from decube.keyring.sources import SecretSources
+
+    return SecretSources(settings, choose(settings.node.data_dir, os.environ))
+
+
+def _secrets(sources: "SecretSources") -> tuple[str, ...]:
+    """Return the secrets, the current one first. Raises `NotFound` without one."""
+    secrets = sources.read().secrets
+    if not secrets:
+        raise NotFound(
+            f"there is no cluster secret in {sources.origin}, or this user cannot see it",
+            hint="run this as the server's user, with its --config or --data-dir; a standby gets "
+            "the secret from its primary",
+        )
+    return secrets

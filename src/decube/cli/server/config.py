@@ -1,0 +1,107 @@
+"""`decube config`: shows the settings and their sources, and validates them."""
+
+import json
+from pathlib import Path
+from typing import Annotated
+
+from cyclopts import App, Parameter
+
+from decube.cli.options import ObjectOutput
+from decube.cli.server.start import StartupOptions
+from decube.cli.terminal.output import print_object
+from decube.cli.terminal.table import print_table
+from decube.config import describe
+from decube.config.sections.snapshot import SnapshotSettings
+from decube.config.warnings import warnings_about
+
+app = App(name="config", help="Show, check and explain the settings.", version_flags=[])
+
+ConfigFile = Annotated[
+    Path | None, Parameter(env_var="DECUBE_CONFIG", help="The configuration file.")
+]
+Assignments = Annotated[
+    tuple[str, ...],
+    Parameter(name="--set", help="KEY=VALUE for any key; can be repeated.", negative=()),
+]
+
+
+@app.command
+def show(
+    *,
+    config: ConfigFile = None,
+    assignments: Assignments = (),
+    changed: Annotated[bool, Parameter(help="Only changed settings.", negative=())] = False,
+    output: ObjectOutput = "table",
+) -> None:
+    """Show the settings that `decube up` would use, and their sources. Secrets are masked.
+
+    For example:
+
+        DECUBE_NODE_ID=a decube config show --config config/config.yaml --changed
+    """
+    loaded = StartupOptions(config, assignments=assignments).load()
+    if output != "table":
+        print_object(describe.nested(loaded, changed_only=changed), output)
+        return
+    rows = [
+        (path, json.dumps(value, ensure_ascii=False), origin)
+        for path, (value, origin) in describe.shown(loaded, changed_only=changed).items()
+    ]
+    print_table(("KEY", "VALUE", "FROM"), rows)
+
+
+@app.command
+def check(
+    *,
+    config: ConfigFile = None,
+    assignments: Assignments = (),
+    output: ObjectOutput = "table",
+) -> None:
+    """Check the file, the environment and --set. Exit code 0 if `decube up` accepts them.
+
+    Some problems only appear when the server starts: with addresses, certificates,
+    the data directory, the log file, or the connection to a snapshot location.
+
+    For example:
+
+        decube config check --config config/config.yaml
+    """
+    loaded = StartupOptions(config, assignments=assignments).load()
+    _validate_snapshot_settings(loaded.settings.snapshot)
+    warnings = [str(warning) for warning in warnings_about(loaded)]
+    if output != "table":
+        print_object({"valid": True, "warnings": warnings}, output)
+        return
+    print("the configuration is fine")
+    for warning in warnings:
+        print(f"warning: {warning}")
+
+
+def _validate_snapshot_settings(settings: SnapshotSettings) -> None:
+    """Validate the snapshot location and keys, which needs the snapshots part."""
+    if settings.has_location_or_keys:
+        from decube.parts.snapshots.locations import open_configured_location
+
+        open_configured_location(settings, Path())
+
+
+@app.command
+def default() -> None:
+    """Print a file with all keys, their defaults and explanations.
+
+    For example:
+
+        decube config default > config.yaml
+    """
+    print(describe.default_file(), end="")
+
+
+@app.command
+def schema() -> None:
+    """Print the JSON schema of the configuration file, for editors.
+
+    For example:
+
+        decube config schema > decube.schema.json
+    """
+    print_object(describe.schema(), "json")

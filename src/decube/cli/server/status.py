@@ -1,0 +1,65 @@
+"""`decube status`: the health of a server."""
+
+from typing import Annotated, Literal
+
+from cyclopts import App, Parameter
+
+from decube.cli.options import Output, Server
+from decube.cli.terminal.output import print_object
+from decube.cli.terminal.table import print_table
+
+app = App(name="status", version_flags=[])
+
+_ROWS = (
+    ("version", "version"),
+    ("leader", "is_leader"),
+    ("leader address", "leader_addr"),
+    ("role", "role"),
+    ("REST", "address"),
+    ("gRPC", "grpc_address"),
+    ("etcd", "etcd_address"),
+)
+
+
+@app.default
+def status(
+    *,
+    exclude: Annotated[
+        Literal["NOSPACE"] | None,
+        Parameter(help="An alarm to ignore, for checks that restart the server."),
+    ] = None,
+    server: Server = Server(),
+    output: Output = "table",
+) -> int:
+    """Show the health of a server. Exit code 0 if it is healthy, else 7.
+
+    A server is unhealthy if its store stopped writing or has the alarm NOSPACE,
+    and while its orchestrator has unreadable objects or failing controllers.
+
+    For example:
+
+        decube status
+        DECUBE_ADDRESS=http://10.0.0.5:8080 decube status -o json
+    """
+    client = server.client()
+    health = client.health({"exclude": exclude} if exclude else {})
+    info = client.call("GET", "/node/info")
+    healthy = health.get("status") == "healthy"
+    if output == "name":
+        print(f"node/{info.get('node_id', '')}")
+    elif output == "table":
+        rows = [("node", str(info.get("node_id", ""))), ("health", str(health.get("status", "")))]
+        rows += [("reason", str(health["reason"]))] if health.get("reason") else []
+        rows += [
+            (title, _text(info[key])) for title, key in _ROWS if info.get(key) not in (None, "")
+        ]
+        print_table(("FIELD", "VALUE"), rows)
+    else:
+        print_object({**info, "health": health}, output)
+    return 0 if healthy else 7
+
+
+def _text(value: object) -> str:
+    if isinstance(value, bool):
+        return "yes" if value else "no"
+    return str(value)

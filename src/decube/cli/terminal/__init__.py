@@ -1,0 +1,1 @@
+"""Terminal input and output: tables, progress bars, prompts and error messages."""

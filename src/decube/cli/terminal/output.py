@@ -1,0 +1,67 @@
+"""The output of client commands: lines, bytes, JSON and YAML."""
+
+import json
+import sys
+from typing import Any, Literal
+
+OutputFormat = Literal["table", "json", "yaml", "name"]
+_KIB = 1024
+
+
+def print_line(text: str) -> None:
+    """Print and flush one line, so that a pipe sees each change immediately."""
+    sys.stdout.write(text + "\n")
+    sys.stdout.flush()
+
+
+def write_bytes(content: bytes) -> None:
+    """Write and flush raw bytes."""
+    sys.stdout.flush()
+    sys.stdout.buffer.write(content)
+    sys.stdout.buffer.flush()
+
+
+def as_json(value: Any, *, indent: int | None = None) -> str:  # noqa: ANN401 - what JSON holds
+    """Return JSON that standard output can encode."""
+    text = json.dumps(value, indent=indent, ensure_ascii=False)
+    return text if can_print(text) else json.dumps(value, indent=indent)
+
+
+def as_yaml(value: Any) -> str:  # noqa: ANN401 - what JSON holds
+    """Return a YAML document that standard output can encode."""
+    from decube.kit.documents.manifests import to_yaml
+
+    text = to_yaml(value, allow_unicode=True)
+    return text if can_print(text) else to_yaml(value, allow_unicode=False)
+
+
+def print_object(value: Any, output: str) -> None:  # noqa: ANN401 - what JSON holds
+    """Print one object as JSON or YAML."""
+    sys.stdout.write(as_yaml(value) if output == "yaml" else as_json(value, indent=2) + "\n")
+    sys.stdout.flush()
+
+
+def size_text(size_bytes: int) -> str:
+    """Format a size with a binary unit: `1.5 MiB`."""
+    size, unit = float(size_bytes), "B"
+    for larger in ("KiB", "MiB", "GiB", "TiB"):
+        if size < _KIB:
+            break
+        size, unit = size / _KIB, larger
+    return f"{size:.0f} B" if unit == "B" else f"{size:.1f} {unit}"
+
+
+def can_print(text: str) -> bool:
+    """Return whether standard output can encode a string."""
+    try:
+        text.encode(sys.stdout.encoding or "utf-8", "surrogateescape")
+    except UnicodeEncodeError:
+        return False
+    return True
+
+
+def log_to_stderr() -> None:
+    """Log to stderr, for commands that run until a signal: an unread pipe would block them."""
+    from decube.kit import logging
+
+    logging.configure(level="info", form="auto", output="stderr")

@@ -1,0 +1,104 @@
+"""Prints aligned tables.
+
+A pipe gets all columns in full, one row a line, for `grep` and `awk`. On a terminal that is too
+narrow, free text is shortened and the last columns are omitted, both with a mark. Identifiers are
+always complete: the next command needs them.
+"""
+
+import shutil
+import sys
+import unicodedata
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from decube.cli.terminal.output import can_print, print_line
+
+_GAP: Final = "  "
+_FREE_TEXT_WIDTH_MIN: Final = 12
+
+
+@dataclass(frozen=True)
+class Columns:
+    """The header of a table, the most important columns first.
+
+    The first `required` columns are always shown. The column `free_text` can be shortened.
+    """
+
+    names: tuple[str, ...]
+    required: int
+    free_text: str = ""
+
+
+def print_table(columns: Columns | Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+    """Print a header and rows. A plain list of column names is always shown in full."""
+    if not isinstance(columns, Columns):
+        columns = Columns(tuple(columns), len(columns))
+    cells = [columns.names, *([escape_controls(cell) for cell in row] for row in rows)]
+    widths = [max(text_width(row[index]) for row in cells) for index in range(len(columns.names))]
+    is_terminal = sys.stdout.isatty()
+    if is_terminal:
+        widths = fit_widths(columns, widths, shutil.get_terminal_size().columns)
+    for row_index, row in enumerate(cells):
+        line = _GAP.join(_padded(cell, width) for cell, width in zip(row, widths, strict=False))
+        is_header = is_terminal and row_index == 0
+        print_line(f"\x1b[1m{line.rstrip()}\x1b[0m" if is_header else line.rstrip())
+    if omitted := columns.names[len(widths) :]:
+        sys.stderr.write(f"(not shown here: {', '.join(omitted)}; -o json has everything)\n")
+
+
+def fit_widths(columns: Columns, widths: Sequence[int], terminal_width: int) -> list[int]:
+    """Return the widths of the columns that fit on a terminal."""
+    fitting = [
+        min(width, _FREE_TEXT_WIDTH_MIN) if name == columns.free_text else width
+        for name, width in zip(columns.names, widths, strict=True)
+    ]
+
+    def spare() -> int:
+        return terminal_width - sum(fitting) - len(_GAP) * (len(fitting) - 1)
+
+    while len(fitting) > columns.required and spare() < 0:
+        fitting.pop()
+    if columns.free_text in columns.names[: len(fitting)]:
+        index = columns.names.index(columns.free_text)
+        fitting[index] = min(widths[index], fitting[index] + max(0, spare()))
+    return fitting
+
+
+def text_width(text: str) -> int:
+    """Return the display width of a string, in terminal columns."""
+    if text.isascii():
+        return len(text)
+    return sum(
+        0
+        if unicodedata.combining(character)
+        else 1 + (unicodedata.east_asian_width(character) in "WF")
+        for character in text
+    )
+
+
+def truncate(text: str, width: int) -> str:
+    """Truncate a string to `width` columns, with an ellipsis."""
+    if text_width(text) <= width:
+        return text
+    mark = "…" if can_print("…") else "..."
+    while text and text_width(text) + len(mark) > width:
+        text = text[:-1]
+    return text + mark
+
+
+def _padded(cell: str, width: int) -> str:
+    cut = truncate(cell, width)
+    return cut + " " * (width - text_width(cut))
+
+
+def escape_controls(cell: str) -> str:
+    """Escape line breaks and control characters, which a terminal would interpret."""
+    if cell.isprintable():
+        return cell
+    return "".join(
+        character
+        if character.isprintable() or "\udc80" <= character <= "\udcff"  # a byte of a path
+        else character.encode("unicode_escape").decode()
+        for character in cell
+    )
