@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from prometheus_client import CollectorRegistry
 
@@ -20,7 +20,15 @@ if TYPE_CHECKING:
     from decube.access.guarded_mode import GuardedMode
     from decube.kit.net.addresses import Address
     from decube.serving.certificate import ServerCertificate
-    from decube.serving.part import Part
+    from decube.serving.rest.routing import RestRoutes, RestStreams
+
+
+class RouteProvider(Protocol):
+    """The side of a `Part` that the REST server uses."""
+
+    def rest(self, streams: RestStreams) -> RestRoutes | None:
+        """Return the REST routes."""
+        ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -54,7 +62,7 @@ class RestOptions:
 class RestDependencies:
     """The parts with their routes, and the metrics registry."""
 
-    parts: Sequence[Part]
+    parts: Sequence[RouteProvider]
     version: str
     options: RestOptions
     metrics: CollectorRegistry = field(default_factory=CollectorRegistry)
