@@ -32,13 +32,7 @@ from decube.kit.version import product_version
 from decube.model.server_secrets import OWNER_TOKEN_FILE
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
-
-    from decube.config.listener_tls import ListenerName
-    from decube.config.settings import Settings
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Coroutine, Sequence
+    from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
     from pathlib import Path
 
     from prometheus_client import CollectorRegistry
@@ -54,6 +48,7 @@ if TYPE_CHECKING:
     from decube.store.embedded import EmbeddedStore, EtcdListener, EtcdListenerOptions
 
     Drain = Callable[[float], Coroutine[Any, Any, None]]
+
 
 Port = TypeVar("Port", bound="EtcdListener")
 _APIS: Final[Mapping[ListenerName, str]] = {

@@ -16,12 +16,6 @@ from decube.kit.errors import DecubeError
 from decube.kit.log_file import log_files
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
-
-    from prometheus_client.metrics_core import Metric
-
-
-if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from prometheus_client.metrics_core import Metric
@@ -29,6 +23,7 @@ if TYPE_CHECKING:
     from decube.serving.node_info import NodeInfoSource
 
     Statistics = Callable[[], Mapping[str, int]]
+
 
 _PREFIX = "decube_store_"
 

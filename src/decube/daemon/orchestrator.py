@@ -35,7 +35,7 @@ from decube.serving.rest.transport.protocol import ConnectionLimits
 from decube.store.quota_checked import QuotaCheckedStore
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Coroutine
     from pathlib import Path
 
     from decube.access.control import AccessControl
@@ -43,6 +43,8 @@ if TYPE_CHECKING:
     from decube.keyring.service import Keyring
     from decube.kit.net.addresses import Address
     from decube.store.protocol import Store
+
+    Work = Callable[[Store], Coroutine[Any, Any, None]]
 
 _HEADER_BYTES_MAX: Final = 64 * 1024
 _CONNECTIONS_MAX: Final = 20_000
@@ -162,14 +164,6 @@ class Orchestrator:
             await asyncio.wait([self._agent])
         self._drain.begin()
         await self._listener.stop(timeout_s)
-
-
-if TYPE_CHECKING:
-    from collections.abc import Callable, Coroutine
-
-    from decube.store.protocol import Store
-
-    Work = Callable[[Store], Coroutine[Any, Any, None]]
 
 
 def supervised(name: str, work: Work) -> Work:

@@ -13,9 +13,6 @@ from typing import TYPE_CHECKING, Any
 from decube.access.users import ANONYMOUS, User
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Mapping, Sequence
 
     from grpc.aio import ServicerContext

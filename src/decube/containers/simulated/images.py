@@ -30,6 +30,10 @@ from decube.pb.cri.runtime_pb2_grpc import ImageServiceServicer
 if TYPE_CHECKING:
     from pathlib import Path
 
+    import grpc
+
+    _Context = grpc.aio.ServicerContext[object, object]
+
 
 class SimulatedImage(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """An entry of the images file. The image id is derived from the first name."""
@@ -101,14 +105,6 @@ def _read_images_file(file: Path) -> dict[str, SimulatedImage]:
     except (OSError, msgspec.DecodeError) as error:
         raise Invalid(f"the images in {file} cannot be read: {error}", field="images") from error
     return {full_name(name): image for image in images for name in image.names}
-
-
-if TYPE_CHECKING:
-    from pathlib import Path
-
-    import grpc
-
-    _Context = grpc.aio.ServicerContext[object, object]
 
 
 class ImageService(ImageServiceServicer):

@@ -24,7 +24,10 @@ from decube.containers.simulated.namespaces import LIBC, check
 from decube.kit.files import memory_file
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Awaitable, Callable, Mapping, Sequence
+
+    Sink = Callable[[str, bytes], Awaitable[None]]
+    """Gets the name of a stream, `stdout` or `stderr`, and data."""
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -143,13 +146,6 @@ def _spawn(launch_spec: bytes, files: Sequence[int], pid_namespace: str) -> int:
     finally:
         for descriptor in (*copies, spec_file):
             os.close(descriptor)
-
-
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
-    Sink = Callable[[str, bytes], Awaitable[None]]
-    """Gets the name of a stream, `stdout` or `stderr`, and data."""
 
 
 class StandardStreams:

@@ -51,23 +51,17 @@ from decube.serving.rest.parameters import (
 from decube.serving.rest.responses import json_response
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Mapping
+    from collections.abc import Awaitable, Callable, Iterator, Mapping
 
     from litestar.types import ASGIApp, Scope
 
     from decube.serving.open_streams import Revocation
     from decube.serving.rest.parameters import Schema
+    from decube.serving.rest.permissions import RoutePermission
     from decube.serving.rest.streams import Drain
 
-if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterator, Mapping
-
-    from litestar.types import ASGIApp, Scope
-
-    from decube.serving.rest.parameters import Schema
-    from decube.serving.rest.permissions import RoutePermission
-
     Handler = Callable[..., Awaitable[msgspec.Struct | ASGIApp]]
+
 
 H = TypeVar("H", bound="Handler")
 

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
 )
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import is_terminating
-from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_sidecar
+from decube.parts.orchestrator.model.pods import TERMINAL_PHASES, is_ready, is_sidecar
 
 if TYPE_CHECKING:
     from datetime import datetime
@@ -105,7 +105,7 @@ def _container_reason(pod: Pod, reason: str) -> str:
             has_running = True
     if reason != "Completed":
         return reason
-    if has_running and _condition(pod, "Ready").get("status") == "True":
+    if has_running and is_ready(pod):
         return "Running"
     return error or ("NotReady" if has_running else reason)
 
