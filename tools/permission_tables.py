@@ -23,7 +23,7 @@ from decube.config.sections.snapshot import SnapshotSettings
 from decube.config.settings import Settings
 from decube.daemon.api.part import NodePart
 from decube.kit.clock import SystemClock
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.access.local_access import LocalAccessPart
 from decube.parts.access.part import AccessPart
 from decube.parts.etcd_clusters.part import EtcdClustersPart

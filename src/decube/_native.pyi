@@ -1,6 +1,6 @@
 """The engine and its etcd listener, which only `decube.store.embedded` uses, and gossip.
 
-Every call releases the GIL while the engine works. Writes are queued with a ticket. Their responses
+Every call releases the GIL while the engine works. Writes are queued with a ticket. Their results
 arrive through `Engine.take`, and `Engine.fileno` is readable when there are any.
 
 Every call raises only `StoreError`, with kind `forked` in a process that did not open the engine
@@ -79,8 +79,8 @@ _OperationResponse: TypeAlias = (
 )
 # revision, succeeded, results
 _TxnResponse: TypeAlias = tuple[int, bool, list[_OperationResponse]]
-# A transaction's result; the revision for a compaction or a revocation; the lease and its TTL for a
-# grant; the TTL for a keep-alive, 0 without such a lease.
+# A transaction's result; the revision for a compaction or a revocation; the lease and its TTL for
+# a grant; the TTL for a keep-alive, 0 without such a lease.
 _Response: TypeAlias = _TxnResponse | int | tuple[int, int] | StoreError
 # record, deleted, previous
 _Event: TypeAlias = tuple[_KeyValue, bool, _KeyValue | None]
@@ -149,10 +149,10 @@ class Engine:
         """Return a descriptor that is readable while `take` has data. Never read it."""
 
     def take(self) -> tuple[list[tuple[int, _Response]], list[int]]:
-        """Take new responses by ticket, and the ids of watches with events."""
+        """Drain the results of finished writes, by ticket, and the ids of watches with events."""
 
     def server_proof(self) -> str | None:
-        """Return what identifies a server of this store to another one, if etcd has users."""
+        """Return the token that authenticates this server to its peers while etcd auth is on."""
 
     def range(
         self, key: bytes, end: bytes, limit: int, revision: int, keys_only: bool, count_only: bool
@@ -170,7 +170,7 @@ class Engine:
         failure: list[_Operation],
         beyond_quota: bool = False,
     ) -> None:
-        """Queue a transaction. Raises errors of its form; the response has the others.
+        """Queue a transaction. Raises if it is malformed; other errors are in the result.
 
         Kinds here: `key_empty`, `too_many_operations`, `duplicate_key`, `request_too_large`
         (limit_bytes), `too_many_requests`, `bad_argument` (field).
@@ -198,16 +198,16 @@ class Engine:
         """Return all live leases in order."""
 
     def start_leases(self) -> None:
-        """Let the time of leases begin, after an opening with `leases_wait`."""
+        """Start the expiry timers of leases, if the store was opened with `leases_wait`."""
 
     def status(self) -> dict[str, int]:
-        """Return the engine's figures (`decube_engine::Status`); `latched`, `standby`: 0 or 1."""
+        """Return the engine's statistics (`decube_engine::Status`); booleans are 0 or 1."""
 
     def is_primary(self) -> bool:
         """Return whether the store has the role of a primary, which it keeps across restarts."""
 
     def troubles(self) -> tuple[str | None, str | None]:
-        """Return why writes are rejected, and the last failure of a checkpoint or log cleanup."""
+        """Return why writes are rejected, and the last checkpoint or log cleanup error."""
 
     def hash_kv(self, revision: int) -> tuple[int, int, int, int]:
         """Return hash, hash revision, compact revision and revision, as etcd's HashKV.
@@ -225,7 +225,7 @@ class Engine:
         """
 
     def start_replication(self, options: _ReplicationOptions) -> Replication:
-        """Start replication; `role` applies to the first start. Blocks a moment.
+        """Start replication; `role` applies to the first start. Blocks briefly.
 
         Kinds: `address_in_use` (address), `io` (errno), `bad_argument` (field), `no_log`.
         """
@@ -240,7 +240,7 @@ class Engine:
         """Prepare the installation of a dump; `mode` is `restore` or `reseed`."""
 
     def close(self) -> None:
-        """Finish queued writes, end watches and release the lock. Blocks. Twice is fine."""
+        """Finish queued writes, end watches and release the lock. Blocks. Idempotent."""
 
 @final
 class EtcdListener:
@@ -251,13 +251,10 @@ class EtcdListener:
         """The address as host:port, with the selected port."""
 
     def tls_status(self) -> tuple[int, str | None, int] | None:
-        """Return the end of the certificate in use, a rejection, and the failed handshakes.
-
-        In seconds since the epoch; the rejection is of the files as they are now. None without TLS.
-        """
+        """Return the certificate's expiry (Unix time), any reload error, and failed handshakes."""
 
     def stop(self, grace_s: float) -> None:
-        """Reject new connections and end the open ones after the grace. Blocks. Twice is fine."""
+        """Stop accepting connections, and close open ones after `grace_s`. Blocks. Idempotent."""
 
 class _PeerTls(Protocol):
     """See `decube.store.embedded.replication.PeerTls`."""
@@ -324,7 +321,7 @@ class Replication:
         """
 
     def demote(self) -> None:
-        """Become a standby. Blocks a moment. Kinds: `role_held`."""
+        """Become a standby. Blocks briefly. Kinds: `role_held`."""
 
     def copy_revisions(
         self, revisions: list[tuple[int, list[tuple[bytes, bytes | None, int]]]]
@@ -336,11 +333,11 @@ class Replication:
         """
 
     def stop(self) -> None:
-        """Disconnect from the peers. Blocks a moment. Stopping twice is fine."""
+        """Disconnect from the peers. Blocks briefly. Idempotent."""
 
 @final
 class RangeAnswer:
-    """The response to a range. Its records become Python objects page by page."""
+    """The result of a range read. Its key-values become Python objects page by page."""
 
     @property
     def revision(self) -> int:
@@ -352,7 +349,7 @@ class RangeAnswer:
 
     @property
     def more(self) -> bool:
-        """Whether the limit cut the response."""
+        """Whether the limit truncated the result."""
 
     def take(self, records_max: int) -> list[_KeyValue]:
         """Take the next records; an empty list after the last."""
@@ -370,13 +367,13 @@ class Watch:
         """The revision of the store when the watch was created."""
 
     def take(self, bytes_max: int) -> list[_WatchItem]:
-        """Take about that many bytes of items. After an empty list `Engine.take` reports more."""
+        """Drain about `bytes_max` of items. Once empty, `Engine.take` reports new ones."""
 
     def request_progress(self) -> None:
-        """Request a progress item, which follows all its events. A late watch gets none."""
+        """Request a progress notification, after all pending events. Unsynced watches get none."""
 
     def close(self) -> None:
-        """End the watch. Closing twice is fine."""
+        """Cancel the watch. Idempotent."""
 
 @final
 class Dump:
@@ -387,7 +384,7 @@ class Dump:
 
     @property
     def revision(self) -> int:
-        """Its revision."""
+        """The revision of the dump's contents."""
 
     def take(self, bytes_max: int) -> bytes:
         """Take about the next `bytes_max` bytes; none after the end. Blocks.
@@ -396,13 +393,13 @@ class Dump:
         """
 
     def write_file(self, path: PathLike[str], bytes_max: int) -> tuple[int, str, bool]:
-        """Write the next bytes to a file (or `OSError`): how many, their SHA-256, if it was all."""
+        """Write the next bytes to a file. Return their size and SHA-256, and if the dump ended."""
 
     def sha256(self) -> str:
         """Return the digest of all bytes that were written to files."""
 
     def close(self) -> None:
-        """Release it. Closing twice is fine."""
+        """Release the dump. Idempotent."""
 
 _DumpItem: TypeAlias = (
     # sequence, term, revision, compact revision
@@ -424,7 +421,7 @@ _DumpItem: TypeAlias = (
 
 @final
 class DumpEncoder:
-    """Makes a dump of any store: leases in order, then keys in order. Checks nothing."""
+    """Encodes a dump of any store: leases in order, then keys in order. Validates nothing."""
 
     def __new__(
         cls, revision: int, compact_revision: int, cluster_id: int, member_id: int
@@ -470,14 +467,14 @@ class DumpInstaller:
         """Add the next queued file. Returns its size and SHA-256. Raises `OSError`."""
 
     def commit(self) -> tuple[int, int, int]:
-        """Install it and return the store's new revision, sequence number and term.
+        """Install the dump, and return the store's new revision, sequence number and term.
 
         `restore` takes the keys at a revision above all earlier ones. `reseed` takes everything
         from the dump. Watches end as compacted.
         """
 
     def close(self) -> None:
-        """Discard it, unless it was committed. Closing twice is fine."""
+        """Discard the dump, unless it was committed. Idempotent."""
 
 _Logged: TypeAlias = (
     tuple[Literal["write"], list[tuple[_KeyValue, bool]]]
@@ -521,7 +518,7 @@ class PartsDigest:
 
     def __new__(cls) -> PartsDigest: ...
     def update(self, data: bytes) -> None:
-        """Add the next bytes. Blocks for many."""
+        """Hash the next bytes. Blocks for large inputs."""
 
     def cut(self) -> str:
         """End a part and return its digest in hex."""

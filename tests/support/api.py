@@ -21,7 +21,7 @@ from decube.daemon.api.part import NodePart
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.kit.net.addresses import Address
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.access.part import AccessPart
 from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache
 from decube.parts.etcd_clusters.part import EtcdClustersPart

@@ -18,8 +18,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
+from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
-from decube.objects.unreadable import UnreadableRows
 from decube.store.remote import RemoteOptions, RemoteStore
 from tools.bench import processes
 from tools.bench.api import POD_PATH, create_pod, grpc_get, rest_get

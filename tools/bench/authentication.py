@@ -12,7 +12,7 @@ from decube.access.authentication.authenticator import Authenticator
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
 from decube.access.guard import RequestCredentials
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 
 REQUESTS = 500

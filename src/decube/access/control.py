@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from decube.access.guard import RequestCredentials
     from decube.access.permissions import Attributes
     from decube.config.sections.access import AccessSettings
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 _READY_S_MAX: Final = 10.0

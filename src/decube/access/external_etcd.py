@@ -30,7 +30,7 @@ async def exposure_warning(store: RemoteStore) -> str:
 
 async def is_open(store: RemoteStore) -> bool:
     """Return whether a client without a user and certificate can read keys below `/decube/`."""
-    anonymous = store.as_stranger()
+    anonymous = store.as_anonymous()
     try:
         await anonymous.range(_OBJECTS)
     except DecubeError:

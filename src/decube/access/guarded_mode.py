@@ -15,21 +15,24 @@ store for each guarded request, so it begins with the first job on all servers a
 from __future__ import annotations
 
 import asyncio
-import hmac
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final
 
 from decube.access.permissions import GROUP, PUBLIC, Permission
 from decube.access.users import ANONYMOUS, OWNER, User
 from decube.kit.errors import DecubeError, Exhausted, NotLeader, Unauthenticated, Unavailable
-from decube.model.guarded_keys import FINISHED_RUNS_PREFIX, JOB_PREFIXES, NAMESPACES_PREFIX
-from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY
+from decube.model.reserved_keys import (
+    FINISHED_RUNS_PREFIX,
+    JOB_PREFIXES,
+    JOBS_SECRET_KEY,
+    KUBERNETES_SECRET_KEY,
+    NAMESPACES_PREFIX,
+    OwnerToken,
+)
 from decube.store.pages import has_rows
 from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
-    from pathlib import Path
-
     from decube.access.control import AccessControl
     from decube.access.guard import RequestCredentials
     from decube.access.permissions import Attributes
@@ -78,22 +81,6 @@ _HINT: Final = (
     "run this as the owner of the server on its machine, or use a token of "
     "`decube access tokens create`: see docs/howto/access.md"
 )
-
-
-class OwnerToken(NamedTuple):
-    """The token that only the owner of the data directory can read, and its file."""
-
-    file: Path
-    text: str
-
-    def __repr__(self) -> str:
-        return f"OwnerToken({self.file})"
-
-    def is_in(self, authorization: str) -> bool:
-        """Return whether a header has this token, with or without `Bearer`."""
-        scheme, _, token = authorization.strip().rpartition(" ")
-        is_equal = hmac.compare_digest(token.encode(), self.text.encode())
-        return is_equal and scheme.strip().lower() in ("", "bearer")
 
 
 def is_open(permission: Permission) -> bool:

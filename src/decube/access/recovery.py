@@ -14,8 +14,8 @@ import msgspec
 from decube.access.authentication.bearer_tokens.types import TOKENS
 from decube.access.authorization.types import GROUP, ClusterRole, ClusterRoleBinding
 from decube.access.state import KEY, decode_state
-from decube.model.recovery import below, decode_object, name_in
-from decube.model.server_secrets import SIGNING_KEYS_PREFIX
+from decube.model.recovery import decode_object, key_suffix, rows_with_prefix
+from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.objects.kind import ROOT
 
 if TYPE_CHECKING:
@@ -32,16 +32,16 @@ def plan_access(rollback: Rollback, plan: RecoveryPlan) -> None:
     if later is None or (KEY in restored and KEY not in later and not rollback.is_complete):
         return  # no command deletes this key: that store was emptied, which revokes nothing
     writes: dict[bytes, bytes | None] = {}
-    for key, value in below(_TOKENS, restored).items():
+    for key, value in rows_with_prefix(_TOKENS, restored).items():
         if key not in later:
             writes[key] = None
             match decode_object(value):
                 case {"spec": {"user": str(user)}}:
                     plan.report(
-                        "token", name_in(key, _TOKENS), "revoked", f"of {user}: stays revoked"
+                        "token", key_suffix(key, _TOKENS), "revoked", f"of {user}: stays revoked"
                     )
-    writes |= dict.fromkeys(below(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
-    for key, value in below(RBAC, restored).items():
+    writes |= dict.fromkeys(rows_with_prefix(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
+    for key, value in rows_with_prefix(RBAC, restored).items():
         if (narrowed := _narrowed(value, later.get(key))) != value:
             writes[key] = narrowed
             kind, name = describe(key)
@@ -58,7 +58,7 @@ def plan_access(rollback: Rollback, plan: RecoveryPlan) -> None:
 
 def describe(key: bytes) -> tuple[str, str]:
     """Return the kind and the name of a role or binding, with its namespace."""
-    resource, _, name = name_in(key, RBAC).partition("/")
+    resource, _, name = key_suffix(key, RBAC).partition("/")
     return resource.removesuffix("s"), name
 
 

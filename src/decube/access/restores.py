@@ -25,7 +25,7 @@ from decube.access.state import KEPT_FILE, KEY, decode_state, new_secrets
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, Corrupt, DecubeError, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
-from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SERVER_SECRETS
+from decube.model.reserved_keys import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SERVER_SECRETS
 from decube.objects.kind import ROOT
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.access.control import AccessControl
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
     from decube.store.embedded import EmbeddedStore
     from decube.store.protocol import Store
     from decube.store.types import Operation, Revision, TxnResult

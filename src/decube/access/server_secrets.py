@@ -16,8 +16,14 @@ from typing import TYPE_CHECKING, Final
 from decube.access.state import KEY, new_secret, new_secrets, read_state
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, DecubeError
-from decube.model.guarded_keys import FINISHED_RUNS_PREFIX, JOB_PREFIXES, NAMESPACES_PREFIX
-from decube.model.server_secrets import JOBS_SECRET_KEY, KUBERNETES_SECRET_KEY, SECRET_KEY
+from decube.model.reserved_keys import (
+    FINISHED_RUNS_PREFIX,
+    JOB_PREFIXES,
+    JOBS_SECRET_KEY,
+    KUBERNETES_SECRET_KEY,
+    NAMESPACES_PREFIX,
+    SECRET_KEY,
+)
 from decube.store.pages import has_rows
 from decube.store.types import (
     Compare,

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.ids import RandomIds
-from decube.model.server_secrets import (
+from decube.model.reserved_keys import (
     JOBS_SECRET_KEY,
     KUBERNETES_SECRET_KEY,
     SECRET_HEADER,

@@ -1,1 +1,1 @@
-"""Hashed, compressed and encrypted files in a directory or a bucket."""
+"""Snapshots and backups as hashed, compressed, encrypted chunks in a directory or bucket."""

@@ -1,4 +1,4 @@
-"""The stored form of a chunk: compressed with zstd, then encrypted with age, each if wanted.
+"""Encodes and decodes chunks: optionally compressed with zstd, then encrypted with age.
 
 Both classes take pieces as they arrive, from any thread, one call at a time. Compression needs a
 few MiB of memory. Encryption needs the whole chunk, so encrypted chunks are smaller.
@@ -11,7 +11,7 @@ import sys
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from decube.archives.chunk_entry import CHUNK_BYTES_MAX, ChunkEntry
+from decube.archives.manifest import CHUNK_BYTES_MAX, ChunkEntry
 from decube.kit.errors import Damaged
 
 if sys.version_info >= (3, 14):
@@ -20,8 +20,8 @@ else:
     from backports import zstd
 
 if TYPE_CHECKING:
-    from decube.archives.chunk_entry import Compression, Encryption
     from decube.archives.encryption import DecryptionKeys, Recipients
+    from decube.archives.manifest import Compression, Encryption
 
 ENCRYPTED_CHUNK_BYTES: Final = 16 << 20
 _LEVEL: Final = 3
@@ -29,8 +29,8 @@ _DECODED_PIECE_BYTES: Final = 1 << 20
 
 
 @dataclass(frozen=True, slots=True)
-class ChunkForm:
-    """How chunks are stored."""
+class ChunkFormat:
+    """The compression, encryption and size of chunks."""
 
     compression: Compression = "none"
     recipients: Recipients | None = None
@@ -43,20 +43,20 @@ class ChunkForm:
 
     @property
     def encryption(self) -> Encryption:
-        """The manifest's word for the encryption."""
+        """The value of `encryption` in the manifest."""
         return "none" if self.recipients is None else "age"
 
     @property
     def plain_bytes_max(self) -> int:
-        """The most bytes of the dump in one chunk."""
+        """The maximum size of a chunk before compression and encryption."""
         chunk_bytes_max = ENCRYPTED_CHUNK_BYTES if self.recipients else CHUNK_BYTES_MAX
         return min(self.chunk_bytes, chunk_bytes_max)
 
 
 class ChunkEncoder:
-    """Makes the stored form of one chunk, and its entry for the manifest."""
+    """Compresses, encrypts and hashes one chunk, and creates its manifest entry."""
 
-    def __init__(self, form: ChunkForm) -> None:
+    def __init__(self, form: ChunkFormat) -> None:
         self._recipients = form.recipients
         # The caller already has the hash of an unchanged part.
         self._hash = None if form.is_plain else hashlib.sha256()
@@ -73,7 +73,7 @@ class ChunkEncoder:
         self.stored_bytes = 0
 
     def add(self, piece: bytes) -> list[bytes]:
-        """Take a piece of the dump; return the pieces that can be stored already."""
+        """Encode a piece of the dump, and return any output that is ready to store."""
         self.plain_bytes += len(piece)
         return self._stored([self._compressor.compress(piece) if self._compressor else piece])
 
@@ -105,7 +105,7 @@ class ChunkEncoder:
 
 
 class ChunkDecoder:
-    """Makes the plain bytes of one stored chunk. Every error names the chunk as `what`.
+    """Verifies, decrypts and decompresses one chunk. `name` identifies it in errors.
 
     Without `check_hash`, most damage is still found by zstd's checksum, by age and by the length.
     """
@@ -119,7 +119,7 @@ class ChunkDecoder:
         *,
         check_hash: bool,
     ) -> None:
-        self._what = what
+        self._name = what
         self._entry = entry
         self._keys = keys
         self._hash = hashlib.sha256() if check_hash else None
@@ -128,7 +128,7 @@ class ChunkDecoder:
         self._plain_bytes = 0
 
     def add(self, piece: bytes) -> list[bytes]:
-        """Take a stored piece; return the bytes that are plain already. Raises `Damaged`."""
+        """Decode a stored piece, and return any output that is ready. Raises `Damaged`."""
         if self._hash is not None:
             self._hash.update(piece)
         if self._keys is not None:
@@ -139,21 +139,21 @@ class ChunkDecoder:
     def finish(self) -> list[bytes]:
         """Return the remaining plain bytes after all checks. Raises `Damaged` and `Denied`."""
         if self._hash is not None and self._hash.hexdigest() != self._entry.sha256:
-            raise Damaged(f"{self._what} is damaged: its SHA-256 differs from the manifest's")
+            raise Damaged(f"{self._name} is damaged: its SHA-256 differs from the manifest's")
         rest: list[bytes] = []
         if self._keys is not None:
-            for piece in self._keys.decrypt(self._encrypted, self._what):
+            for piece in self._keys.decrypt(self._encrypted, self._name):
                 rest += self._plain(piece)
-        is_whole = self._decompressor is None or self._decompressor.eof
-        if not is_whole or self._plain_bytes != self._entry.plain_bytes:
-            raise Damaged(f"{self._what} is damaged: it ends too early")
+        is_complete = self._decompressor is None or self._decompressor.eof
+        if not is_complete or self._plain_bytes != self._entry.plain_bytes:
+            raise Damaged(f"{self._name} is damaged: it ends too early")
         return rest
 
     def _plain(self, piece: bytes) -> list[bytes]:
         pieces = [piece] if self._decompressor is None else self._decompressed(piece)
         self._plain_bytes += sum(map(len, pieces))
         if self._plain_bytes > self._entry.plain_bytes:
-            raise Damaged(f"{self._what} is damaged: it is longer than the manifest says")
+            raise Damaged(f"{self._name} is damaged: it is longer than the manifest says")
         return pieces
 
     def _decompressed(self, piece: bytes) -> list[bytes]:
@@ -169,5 +169,5 @@ class ChunkDecoder:
                 if decompressor.needs_input:
                     break
         except zstd.ZstdError as error:
-            raise Damaged(f"{self._what} is damaged: it does not decompress") from error
+            raise Damaged(f"{self._name} is damaged: it does not decompress") from error
         return pieces

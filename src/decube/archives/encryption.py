@@ -38,17 +38,17 @@ class Recipients:
         """Read public keys. Raises `Invalid`."""
         import pyrage  # noqa: PLC0415 - only where snapshots are encrypted
 
-        found: list[Recipient] = []
+        recipients: list[Recipient] = []
         for text in texts:
             kind = pyrage.ssh if text.startswith("ssh-") else pyrage.x25519
             try:
-                found.append(kind.Recipient.from_str(text.strip()))
+                recipients.append(kind.Recipient.from_str(text.strip()))
             except pyrage.RecipientError as error:
                 raise Invalid(
                     f'"{text}" is not a recipient: write an age public key (age1...) or an SSH one',
                     field="snapshot.encryption.recipients",
                 ) from error
-        return cls(found)
+        return cls(recipients)
 
     def encrypt(self, pieces: Sequence[bytes]) -> list[bytes]:
         """Encrypt a chunk. Slow: call it in a thread."""
@@ -80,27 +80,27 @@ class DecryptionKeys:
         except OSError as error:
             reason = system_reason(error)
             raise Invalid(f"cannot read the identity file {path}: {reason}") from error
-        found: list[PrivateKey] = []
+        identities: list[PrivateKey] = []
         try:
             # Editors and copies add white space, and Windows saves UTF-16.
             lines = [line.strip() for line in decode(content).splitlines()]
             if any("PRIVATE KEY-----" in line for line in lines):
-                found.append(pyrage.ssh.Identity.from_buffer("\n".join([*lines, ""]).encode()))
+                identities.append(pyrage.ssh.Identity.from_buffer("\n".join([*lines, ""]).encode()))
             else:
                 keys = [line for line in lines if line and line[0] != "#"]
-                found += [pyrage.x25519.Identity.from_str(key) for key in keys]
+                identities += [pyrage.x25519.Identity.from_str(key) for key in keys]
         except (pyrage.IdentityError, ValueError):
-            found = []
-        if not found:
+            identities = []
+        if not identities:
             # Without a cause: its text can contain a part of the key.
             raise Invalid(f"the identity file {path} contains no usable age or SSH private key")
-        return cls(found, str(path))
+        return cls(identities, str(path))
 
     def joined(self, other: DecryptionKeys) -> DecryptionKeys:
-        """Return the keys of both."""
+        """Return the union of two sets of keys."""
         return DecryptionKeys([*self._keys, *other._keys], f"{self.origin} and {other.origin}")
 
-    def decrypt(self, pieces: Sequence[bytes], what: str) -> list[bytes]:
+    def decrypt(self, pieces: Sequence[bytes], name: str) -> list[bytes]:
         """Decrypt a chunk. Slow: call it in a thread. Raises `Denied` and `Damaged`."""
         import pyrage  # noqa: PLC0415
 
@@ -110,22 +110,22 @@ class DecryptionKeys:
         except (pyrage.DecryptError, OSError) as error:
             # Damage after the header is an OSError.
             if _WRONG_KEY in str(error).lower():
-                raise Denied(f"none of the keys in {self.origin} decrypts {what}") from error
-            raise Damaged(f"{what} is damaged: it does not decrypt") from error
+                raise Denied(f"none of the keys in {self.origin} decrypts {name}") from error
+            raise Damaged(f"{name} is damaged: it does not decrypt") from error
         return decrypted.pieces
 
 
-def missing_key(what: str) -> Denied:
-    """Return the error for something encrypted without a key."""
+def missing_key(name: str) -> Denied:
+    """Return the error for an encrypted archive when no decryption key is configured."""
     return Denied(
-        f"{what} is encrypted, and there is no key to decrypt it",
+        f"{name} is encrypted, and there is no key to decrypt it",
         hint="set snapshot.encryption.identity_file to the file with the private key; commands "
         "that need no server have --identity-file",
     )
 
 
 class _Reader:
-    """Pieces as a file that pyrage reads."""
+    """A readable file object over a sequence of byte strings, for pyrage."""
 
     def __init__(self, pieces: Sequence[bytes]) -> None:
         self._pieces = iter(pieces)
@@ -133,10 +133,10 @@ class _Reader:
 
     def read(self, size: int) -> bytes:
         while not self._piece:
-            following = next(self._pieces, None)
-            if following is None:
+            next_piece = next(self._pieces, None)
+            if next_piece is None:
                 return b""
-            self._piece = memoryview(following)
+            self._piece = memoryview(next_piece)
         part, self._piece = self._piece[:size], self._piece[size:]
         return bytes(part)
 
@@ -155,6 +155,6 @@ class _Writer:
         """Do nothing: each piece is kept at once."""
 
 
-def _as_file(thing: _Reader | _Writer) -> BufferedIOBase:
-    """Cast to the type that pyrage wants; it calls only the methods above."""
-    return cast("BufferedIOBase", thing)
+def _as_file(stream: _Reader | _Writer) -> BufferedIOBase:
+    """Cast to the file type that pyrage declares; it calls only the methods above."""
+    return cast("BufferedIOBase", stream)

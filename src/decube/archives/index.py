@@ -1,17 +1,16 @@
-"""The list of the snapshots or backups in a location, read from the location itself.
+"""Lists, commits and deletes the snapshots or backups ("items") in a location.
 
-So it survives the loss of the data, and several servers can share it. An item is one snapshot or
-one backup. Its objects are never changed. It exists from the moment its manifest is written until
-the manifest is deleted, before the chunks. `unfinished.py` removes chunks that never get a
-manifest.
+The location itself is the index, so it survives the loss of the store, and servers can share it. An
+item is immutable. It exists while its manifest does, which is written last and deleted first.
 """
 
 from __future__ import annotations
 
 import asyncio
 import sys
+from collections import defaultdict
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, Generic, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, Generic, NamedTuple
 
 import structlog
 
@@ -20,10 +19,12 @@ from decube.archives.manifest import MANIFEST_BYTES_MAX, MANIFEST_NAME, Manifest
 from decube.kit.errors import Damaged, DecubeError, NotFound, Unavailable, Unimplemented
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Sequence
+    from collections.abc import AsyncIterator, Callable, Collection, Sequence
 
-    from decube.archives.location.protocol import Location
+    from decube.archives.index import ManifestIndex
+    from decube.archives.location.protocol import Location, StoredObject
     from decube.archives.manifest import ManifestFormat
+    from decube.kit.clock import Clock
 
 MANIFESTS_IN_FLIGHT: Final = 8
 COMMIT_S_MAX: Final = 10.0
@@ -43,8 +44,8 @@ class IndexPage(NamedTuple, Generic[ManifestT]):
     unreadable: int = 0
 
 
-class Newest(NamedTuple, Generic[ManifestT]):
-    """The newest readable manifest, and the error of the newest one if that is another."""
+class NewestManifest(NamedTuple, Generic[ManifestT]):
+    """The newest readable manifest, and the error of a newer one that is unreadable."""
 
     manifest: ManifestT | None
     unreadable: DecubeError | None
@@ -95,34 +96,34 @@ class ManifestIndex(Generic[ManifestT]):
 
     async def page(self, limit: int, first_id: str = "") -> IndexPage[ManifestT]:
         """Read a page of manifests that begins at `first_id`."""
-        left = [found for found in await self.ids() if not first_id or found <= first_id]
+        remaining = [result for result in await self.ids() if not first_id or result <= first_id]
         manifests: list[ManifestT] = []
         unreadable = 0
-        while left and len(manifests) < limit:
-            batch = left[: min(MANIFESTS_IN_FLIGHT, limit - len(manifests))]
-            left = left[len(batch) :]
-            for found in await asyncio.gather(*map(self._read, batch)):
-                if isinstance(found, DecubeError):
+        while remaining and len(manifests) < limit:
+            batch = remaining[: min(MANIFESTS_IN_FLIGHT, limit - len(manifests))]
+            remaining = remaining[len(batch) :]
+            for result in await asyncio.gather(*map(self._read, batch)):
+                if isinstance(result, DecubeError):
                     unreadable += 1
-                elif found is not None:
-                    manifests.append(found)
-        return IndexPage(tuple(manifests), left[0] if left else "", unreadable)
+                elif result is not None:
+                    manifests.append(result)
+        return IndexPage(tuple(manifests), remaining[0] if remaining else "", unreadable)
 
     async def all(self) -> Sequence[ManifestT]:
         """Read all manifests, newest first."""
         return (await self.page(limit=sys.maxsize)).manifests
 
-    async def newest(self) -> Newest[ManifestT]:
+    async def newest(self) -> NewestManifest[ManifestT]:
         """Find the newest manifest. An older one would silently lose the writes since."""
         unreadable: DecubeError | None = None
         for item_id in await self.ids():
             try:
-                return Newest(await self.get(item_id), unreadable)
+                return NewestManifest(await self.get(item_id), unreadable)
             except NotFound:
                 continue  # unfinished
             except (Damaged, Unimplemented) as error:
                 unreadable = unreadable or error
-        return Newest(None, unreadable)
+        return NewestManifest(None, unreadable)
 
     async def commit(self, manifest: ManifestT) -> None:
         """Write a manifest, which completes the item.
@@ -155,11 +156,11 @@ class ManifestIndex(Generic[ManifestT]):
 
     async def discard(self, item_id: str) -> None:
         """Delete all objects of an item, the manifest first."""
-        found = await self.location.list_objects(self.folder(item_id))
+        objects = await self.location.list_objects(self.folder(item_id))
         manifest_key = self.manifest_key(item_id)
-        if any(stored.key == manifest_key for stored in found):
+        if any(stored.key == manifest_key for stored in objects):
             await self.location.delete([manifest_key])
-        chunks = [stored.key for stored in found if stored.key != manifest_key]
+        chunks = [stored.key for stored in objects if stored.key != manifest_key]
         if chunks:
             await self.location.delete(chunks)
 
@@ -195,7 +196,7 @@ class ManifestIndex(Generic[ManifestT]):
             )
 
     async def _read(self, item_id: str) -> ManifestT | DecubeError | None:
-        """Return a manifest for a list, None if there is none, or the error if it is unreadable."""
+        """Return a manifest, None if it is absent, or the error if it is unreadable."""
         try:
             return await self.get(item_id)
         except NotFound:
@@ -210,3 +211,73 @@ class ManifestIndex(Generic[ManifestT]):
 def _is_archived(error: Unavailable) -> bool:
     """Return whether an object exists, but a rule of the bucket has moved it to an archive tier."""
     return error.details.get("reason") == IN_ARCHIVE_TIER
+
+
+class _Seen(NamedTuple):
+    """The objects of an unfinished item, and since when they have been unchanged."""
+
+    objects: frozenset[StoredObject]
+    since_s: float
+
+
+class UnfinishedChunks:
+    """Garbage-collects the chunks of snapshots and backups that never got a manifest.
+
+    In a shared location, an item being written looks like one that failed, and timestamps there can
+    be wrong. So chunks are removed only after this server has seen them unchanged for
+    `abandoned_after_s`. In an `exclusive` location, the first call removes them at once: they
+    predate a restart. Later ones can be an item that a user is copying there.
+    """
+
+    def __init__(
+        self,
+        index: ManifestIndex[Any],
+        clock: Clock,
+        abandoned_after_s: float,
+        *,
+        exclusive: bool = False,
+    ) -> None:
+        self._index = index
+        self._clock = clock
+        self._abandoned_after_s = abandoned_after_s
+        self._is_first_exclusive_pass = exclusive
+        self._seen: dict[str, _Seen] = {}
+
+    async def remove_abandoned(self, own_ids: Callable[[], Collection[str]]) -> Sequence[str]:
+        """Remove the chunks of abandoned items, and return their ids.
+
+        `own_ids` returns the items that this server is writing.
+        """
+        unfinished = self._unfinished(await self._index.location.list_objects(self._index.root))
+        now_s = self._clock.monotonic_s()
+        self._seen = {
+            item_id: seen
+            if (seen := self._seen.get(item_id)) and seen.objects == objects
+            else _Seen(objects, now_s)
+            for item_id, objects in unfinished.items()
+        }
+        removed = []
+        after_s = 0 if self._is_first_exclusive_pass else self._abandoned_after_s
+        for item_id, seen in self._seen.items():
+            if now_s - seen.since_s < after_s or item_id in own_ids():
+                continue
+            # The listing is old by now: the writer may have continued.
+            current = await self._index.location.list_objects(self._index.folder(item_id))
+            if frozenset(current) == seen.objects and item_id not in own_ids():
+                await self._index.location.delete([stored.key for stored in current])
+                removed.append(item_id)
+        self._is_first_exclusive_pass = False
+        return removed
+
+    def _unfinished(self, stored: Sequence[StoredObject]) -> dict[str, frozenset[StoredObject]]:
+        """Group the objects of items that have no manifest by the item's id."""
+        objects: dict[str, set[StoredObject]] = defaultdict(set)
+        for obj in stored:
+            item_id = obj.key.removeprefix(f"{self._index.root}/").partition("/")[0]
+            if self._index.format.is_id(item_id):
+                objects[item_id].add(obj)
+        return {
+            item_id: frozenset(group)
+            for item_id, group in sorted(objects.items())
+            if all(obj.key != self._index.manifest_key(item_id) for obj in group)
+        }

@@ -10,20 +10,19 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Final, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Generic, Literal, Protocol, TypeVar
 
 import msgspec
 
-from decube.archives.chunk_entry import CHUNK_BYTES_MAX, chunk_name
 from decube.kit.errors import Damaged, Invalid, Unimplemented
-from decube.model.names import shown
+from decube.model.names import quoted
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.archives.chunk_entry import ChunkEntry, Compression, Encryption
     from decube.kit.ids import Ids
 
+CHUNK_BYTES_MAX: Final = 64 << 20
 MANIFEST_NAME: Final = "manifest.json"
 # Entries of 64 MiB list chunks of 30 TB.
 MANIFEST_BYTES_MAX: Final = 64 << 20
@@ -32,6 +31,22 @@ STORED_BYTES_MAX: Final = 2 * CHUNK_BYTES_MAX
 
 _ID_WITHOUT_PREFIX: Final = re.compile(r"-\d{8}T\d{9}Z-[0-9a-f]{8}", re.ASCII)
 _EXAMPLE: Final = "-20260131T120000000Z-1f2e3d4c"
+Compression = Literal["none", "zstd"]
+Encryption = Literal["none", "age"]
+
+
+class ChunkEntry(msgspec.Struct, frozen=True):
+    """One chunk: `plain_bytes` of the dump, stored as `stored_bytes` with that SHA-256 in hex."""
+
+    name: str
+    plain_bytes: int
+    stored_bytes: int
+    sha256: str
+
+
+def chunk_name(index: int) -> str:
+    """Return the object name of the chunk with an index."""
+    return f"chunk-{index}"
 
 
 class Manifest(Protocol):
@@ -65,10 +80,10 @@ class _Head(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True)
 class ManifestFormat(Generic[ManifestT]):
-    """One kind of manifest, and the ids of its objects.
+    """The format of the manifests and ids of one kind of archive.
 
-    `noun` and `content` are words for messages: a snapshot contains a dump. `defect` returns the
-    first contradiction in the fields that only this kind has.
+    `noun` and `content` are words for messages: a snapshot contains a dump. `defect` validates the
+    fields that only this kind has, and returns the first error.
     """
 
     noun: str
@@ -81,19 +96,20 @@ class ManifestFormat(Generic[ManifestT]):
 
     def new_id(self, now: datetime, ids: Ids) -> str:
         """Return a new id. Ids sort by time in milliseconds, and end with random digits."""
-        moment = f"{now:%Y%m%dT%H%M%S}{now.microsecond // 1000:03d}"
-        return f"{self.id_prefix}-{moment}Z-{ids.uid()[-8:]}"
+        timestamp = f"{now:%Y%m%dT%H%M%S}{now.microsecond // 1000:03d}"
+        return f"{self.id_prefix}-{timestamp}Z-{ids.uid()[-8:]}"
 
     def is_id(self, text: str) -> bool:
-        """Return whether a text has the form of an id. Only such texts become parts of keys."""
+        """Return whether a string is a well-formed id, and so safe to use in a key."""
         rest = text.removeprefix(self.id_prefix)
         return rest != text and _ID_WITHOUT_PREFIX.fullmatch(rest) is not None
 
     def check_id(self, text: str) -> str:
-        """Return an id. Raises `Invalid` for any other text."""
+        """Validate an id and return it. Raises `Invalid`."""
         if not self.is_id(text):
             raise Invalid(
-                f"{shown(text)} is not the id of a {self.noun}, such as {self.id_prefix}{_EXAMPLE}",
+                f"{quoted(text)} is not the id of a {self.noun}, such as "
+                f"{self.id_prefix}{_EXAMPLE}",
                 field="id",
             )
         return text
@@ -102,44 +118,42 @@ class ManifestFormat(Generic[ManifestT]):
         """Return a manifest as indented JSON."""
         return msgspec.json.format(msgspec.json.encode(manifest), indent=2) + b"\n"
 
-    def decode(self, wanted_id: str, content: bytes) -> ManifestT:
-        """Read the manifest with an id.
-
-        Raises `Damaged` for a damaged or contradictory manifest, and `Unimplemented` for a newer
-        format.
-        """
-        what = f"{self.noun} {wanted_id}"
+    def decode(self, expected_id: str, content: bytes) -> ManifestT:
+        """Decode and validate a manifest. Raises `Damaged`, or `Unimplemented` if it is newer."""
+        title = f"{self.noun} {expected_id}"
         try:
             head = msgspec.json.decode(content, type=_Head)
             if head.format == self.name and head.format_version > self.version:
                 raise Unimplemented(
-                    f"{what} has format {head.format_version}, and this version reads formats up "
+                    f"{title} has format {head.format_version}, and this version reads formats up "
                     f"to {self.version}: use a newer version",
                     reason="newer_format",
                 )
             manifest = msgspec.json.decode(content, type=self.type)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise Damaged(f"the manifest of {what} is damaged: {error}") from error
+            raise Damaged(f"the manifest of {title} is damaged: {error}") from error
         defect = (
-            _common_defect(manifest, wanted_id) or self.defect(manifest) or _chunk_defect(manifest)
+            _common_defect(manifest, expected_id)
+            or self.defect(manifest)
+            or _chunk_defect(manifest)
         )
         if defect:
-            raise Damaged(f"the manifest of {what} is damaged: {defect}")
+            raise Damaged(f"the manifest of {title} is damaged: {defect}")
         return manifest
 
 
-def _common_defect(manifest: Manifest, wanted_id: str) -> str | None:
-    if manifest.id != wanted_id:
-        return f"it belongs to {shown(manifest.id)}"
+def _common_defect(manifest: Manifest, expected_id: str) -> str | None:
+    if manifest.id != expected_id:
+        return f"it belongs to {quoted(manifest.id)}"
     if not _is_time(manifest.created_at):
-        return f"created_at is {shown(manifest.created_at)}, not a time"
+        return f"created_at is {quoted(manifest.created_at)}, not a time"
     return None
 
 
 def _chunk_defect(manifest: Manifest) -> str | None:
-    for number, chunk in enumerate(manifest.chunks):
-        if chunk.name != chunk_name(number):
-            return f"it lists {shown(chunk.name)} instead of {chunk_name(number)}"
+    for index, chunk in enumerate(manifest.chunks):
+        if chunk.name != chunk_name(index):
+            return f"it lists {quoted(chunk.name)} instead of {chunk_name(index)}"
         is_plain_valid = 0 < chunk.plain_bytes <= CHUNK_BYTES_MAX
         if not is_plain_valid or not 0 < chunk.stored_bytes <= STORED_BYTES_MAX:
             return f"{chunk.name} has an impossible size"

@@ -1,4 +1,4 @@
-"""Reads the content of a snapshot or backup, and checks all of it.
+"""Reads and verifies the content of a snapshot or backup.
 
 One range is requested while another is decoded, so memory is bounded. Bytes are returned before the
 hash of their chunk is known: a consumer must not use them before the stream has ended without an
@@ -19,14 +19,13 @@ from decube.kit.errors import Damaged, NotFound
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Callable, Iterator
 
-    from decube.archives.chunk_entry import ChunkEntry
     from decube.archives.encryption import DecryptionKeys
     from decube.archives.index import ManifestIndex
-    from decube.archives.manifest import Manifest
+    from decube.archives.manifest import ChunkEntry, Manifest
 
 
 class ChunkReader:
-    """Reads one item of an index."""
+    """Reads the chunks of one snapshot or backup."""
 
     def __init__(
         self, index: ManifestIndex[Any], manifest: Manifest, *, keys: DecryptionKeys | None = None
@@ -35,7 +34,7 @@ class ChunkReader:
         self._folder = index.folder(manifest.id)
         self._manifest = manifest
         self._keys = keys
-        self._called = f"{index.format.noun} {manifest.id}"
+        self._title = f"{index.format.noun} {manifest.id}"
         self._content = index.format.content
 
     @property
@@ -58,24 +57,24 @@ class ChunkReader:
         """
         manifest = self._manifest
         if not self.can_decode:
-            raise missing_key(self._called)
+            raise missing_key(self._title)
         # The hashes of unchanged parts already cover all of it.
-        whole = hashlib.sha256() if check_hashes and not self.is_plain else None
+        digest_of_all = hashlib.sha256() if check_hashes and not self.is_plain else None
         size_bytes = 0
         for number, entry in enumerate(manifest.chunks):
             async with aclosing(self.plain(entry, check_hash=check_hashes)) as pieces:
                 async for piece in pieces:
-                    if whole is not None:
-                        await asyncio.to_thread(whole.update, piece)
+                    if digest_of_all is not None:
+                        await asyncio.to_thread(digest_of_all.update, piece)
                     size_bytes += len(piece)
                     yield piece
                     if on_progress is not None:
                         on_progress(size_bytes, number)
         if on_progress is not None:
             on_progress(size_bytes, len(manifest.chunks))
-        if whole is not None and whole.hexdigest() != manifest.checksum:
+        if digest_of_all is not None and digest_of_all.hexdigest() != manifest.checksum:
             raise Damaged(
-                f"{self._called} is damaged: the SHA-256 of its {self._content} differs from the "
+                f"{self._title} is damaged: the SHA-256 of its {self._content} differs from the "
                 "manifest's"
             )
 
@@ -97,12 +96,12 @@ class ChunkReader:
                 await asyncio.to_thread(digest.update, piece)
         if digest.hexdigest() != entry.sha256:
             raise Damaged(
-                f"{self.called(entry)} is damaged: its SHA-256 differs from the manifest's"
+                f"{self.title_of(entry)} is damaged: its SHA-256 differs from the manifest's"
             )
 
     async def stored(self, entry: ChunkEntry) -> AsyncGenerator[bytes, None]:
         """Read a chunk as it is stored. Raises `Damaged` if it is missing or too short."""
-        key, what = f"{self._folder}/{entry.name}", self.called(entry)
+        key, title = f"{self._folder}/{entry.name}", self.title_of(entry)
         ranges = _ranges(entry.stored_bytes, self._location.range_bytes)
         reading = asyncio.ensure_future(self._location.read(key, *next(ranges)))
         try:
@@ -110,13 +109,13 @@ class ChunkReader:
             while left:
                 piece = await reading
                 left -= len(piece)
-                if following := next(ranges, None):
-                    reading = asyncio.ensure_future(self._location.read(key, *following))
+                if next_range := next(ranges, None):
+                    reading = asyncio.ensure_future(self._location.read(key, *next_range))
                 elif left:
-                    raise Damaged(f"{what} is damaged: it is {left} bytes short")
+                    raise Damaged(f"{title} is damaged: it is {left} bytes short")
                 yield piece
         except NotFound as error:
-            raise missing_chunk(what) from error
+            raise missing_chunk(title) from error
         finally:
             reading.cancel()
             await asyncio.gather(reading, return_exceptions=True)
@@ -124,24 +123,24 @@ class ChunkReader:
     def _decoder(self, entry: ChunkEntry, *, check_hash: bool) -> ChunkDecoder:
         sealed = self._manifest.encryption != "none"
         return ChunkDecoder(
-            self.called(entry),
+            self.title_of(entry),
             entry,
             self._manifest.compression,
             self._keys if sealed else None,
             check_hash=check_hash,
         )
 
-    def called(self, entry: ChunkEntry) -> str:
-        """Return the name of a chunk for messages."""
-        return f"{entry.name} of {self._called}"
+    def title_of(self, entry: ChunkEntry) -> str:
+        """Return the name of a chunk for messages, such as `chunk-0 of snapshot ID`."""
+        return f"{entry.name} of {self._title}"
 
 
-def missing_chunk(what: str) -> Damaged:
+def missing_chunk(title: str) -> Damaged:
     """Return the error for a chunk that does not exist."""
-    return Damaged(f"{what} is missing: it was deleted, or never copied")
+    return Damaged(f"{title} is missing: it was deleted, or never copied")
 
 
 def _ranges(size_bytes: int, range_bytes: int) -> Iterator[tuple[int, int]]:
-    """Divide a length into offsets and lengths."""
+    """Split a size into (offset, length) ranges."""
     for offset in range(0, size_bytes, range_bytes):
         yield offset, min(range_bytes, size_bytes - offset)

@@ -1,4 +1,4 @@
-"""Checks of the settings that name a location and keys."""
+"""Validates the settings for the location and the encryption keys of archives."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def naming(setting: str) -> Iterator[None]:
-    """Name the setting in the error."""
+def errors_for_setting(setting: str) -> Iterator[None]:
+    """Prefix any `Invalid` error of the block with the name of a setting."""
     try:
         yield
     except Invalid as error:
-        refused = Invalid(f"{setting}: {error.message}", field=setting)
-        refused.details = {**error.details, "field": setting}
-        raise refused from error
+        invalid = Invalid(f"{setting}: {error.message}", field=setting)
+        invalid.details = {**error.details, "field": setting}
+        raise invalid from error
 
 
-def decrypts_new(recipients: Recipients, identity_file: str) -> bool:
-    """Return whether the key file decrypts new snapshots; true without one."""
+def identity_matches_recipients(recipients: Recipients, identity_file: str) -> bool:
+    """Return whether the identity file can decrypt for these recipients; true without a file."""
     if not identity_file:
         return True
     keys = DecryptionKeys.load(Path(identity_file))

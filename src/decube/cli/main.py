@@ -10,7 +10,7 @@ from typing import Final, NoReturn
 from decube.cli.terminal.errors import INTERRUPTED, PIPE_CLOSED, report_error
 from decube.kit.errors import DecubeError, Exhausted, Invalid
 from decube.kit.imports import absent
-from decube.kit.text import accept_all_characters
+from decube.kit.text import escape_unencodable_output
 
 _OUTPUT_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
 # Commands that users of kubectl try, with the one to use instead if there is one.
@@ -34,7 +34,7 @@ def run(arguments: Sequence[str]) -> int:
     os.environ.setdefault("GRPC_VERBOSITY", "ERROR")
     # Its handlers abort some of the programs that this process starts.
     os.environ.setdefault("GRPC_ENABLE_FORK_SUPPORT", "false")
-    accept_all_characters()
+    escape_unencodable_output()
     try:
         code = _dispatch(_expand_aliases(arguments))
         if sys.stdout is not None:

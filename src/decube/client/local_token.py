@@ -27,7 +27,7 @@ from decube.kit.files import replace_file
 from decube.kit.ids import Ids, RandomIds
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.text import decode
-from decube.model.server_secrets import OWNER_TOKEN_FILE
+from decube.model.reserved_keys import OWNER_TOKEN_FILE
 
 if TYPE_CHECKING:
     from decube.client.rest import RestClient

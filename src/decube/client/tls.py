@@ -22,9 +22,9 @@ class ClientTls:
 
     def context(self) -> ssl.SSLContext:
         """Return the TLS context for connections. Raises `Invalid`."""
-        from decube.kit.crypto.pem import (
-            client_context,  # noqa: PLC0415 - only with TLS
-            load_pair,  # noqa: PLC0415 - only with TLS
+        from decube.kit.crypto.pem import (  # noqa: PLC0415 - only with TLS
+            client_context,
+            load_pair,
         )
 
         if bool(self.cert) != bool(self.key_file):

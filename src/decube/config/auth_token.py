@@ -1,4 +1,4 @@
-"""The key `etcd.auth_token`, in the notation of etcd's flag `--auth-token`. Pure."""
+"""Parses `etcd.auth_token`, which has the syntax of etcd's flag `--auth-token`."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from decube.config import texts
+from decube.config import parsers
 from decube.kit.durations import Duration, parse_duration
 
 SIMPLE: Final = "simple"
@@ -25,10 +25,7 @@ class JwtSettings(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def parse_auth_token(text: str) -> JwtSettings | None:
-    """Return the settings of JSON Web Tokens; None for simple tokens.
-
-    Raises `ValueError` with the reason and the correct notation.
-    """
+    """Return the JWT settings, or None for simple tokens. Raises `ValueError`."""
     kind, *pairs = text.split(",")
     if text == SIMPLE:
         return None
@@ -53,10 +50,10 @@ def parse_auth_token(text: str) -> JwtSettings | None:
 
 
 def read_auth_token(text: str) -> str:
-    """Check the value of the key."""
+    """Validate a value of `etcd.auth_token` and return it unchanged."""
     parse_auth_token(text)
     return text
 
 
 def _file(options: dict[str, str], name: str) -> Path | None:
-    return Path(texts.read_path(options[name])) if name in options else None
+    return Path(parsers.read_path(options[name])) if name in options else None

@@ -1,4 +1,4 @@
-"""Rules for the backend `cluster`: an etcd member on each machine. Pure."""
+"""Validates the settings of the backend `cluster`, which runs an etcd member on each machine."""
 
 from __future__ import annotations
 
@@ -12,8 +12,8 @@ if TYPE_CHECKING:
     from decube.config.settings import Settings
 
 SIZES: Final = (1, 3, 5)
-# A manager's gossip port, compared with the port of its etcd for other members: 2380 and 7980.
-GOSSIP_PORT_DISTANCE: Final = 5600
+# The gossip port is etcd's peer port plus this offset: 2380 and 7980.
+GOSSIP_PORT_OFFSET: Final = 5600
 
 
 def runs_cluster(settings: Settings) -> bool:
@@ -22,17 +22,14 @@ def runs_cluster(settings: Settings) -> bool:
 
 
 def secures_members(settings: Settings) -> bool:
-    """Return whether etcd's ports use certificates that follow from `cluster.secret`.
-
-    They do so between machines. Servers on one machine, as in a trial, need none.
-    """
+    """Return whether etcd uses certificates derived from `cluster.secret`: between machines."""
     peers = settings.node.peer_addresses
     is_remote = len(peers) > 1 and any(not peer.is_loopback for peer in peers)
     return runs_cluster(settings) and is_remote
 
 
-def contradictions(settings: Settings) -> list[str]:
-    """Return one line for each key that a cluster needs otherwise."""
+def validate(settings: Settings) -> list[str]:
+    """Return the errors in the settings of the backend `cluster`."""
     return list(_problems(settings)) if runs_cluster(settings) else []
 
 
@@ -46,10 +43,10 @@ def _problems(settings: Settings) -> Iterator[str]:
             f"one included: 1, 3 or 5 like host:2380, not {len(peers)}"
         )
     for peer in peers:
-        if not 0 < peer.port <= PORT_MAX - GOSSIP_PORT_DISTANCE:
+        if not 0 < peer.port <= PORT_MAX - GOSSIP_PORT_OFFSET:
             yield (
-                f"node.peer_addresses: {peer} needs a port up to {PORT_MAX - GOSSIP_PORT_DISTANCE}"
-                f": gossip uses the one {GOSSIP_PORT_DISTANCE} above it"
+                f"node.peer_addresses: {peer} needs a port up to {PORT_MAX - GOSSIP_PORT_OFFSET}"
+                f": gossip uses the one {GOSSIP_PORT_OFFSET} above it"
             )
     own = settings.cluster.own_address
     if own and own not in map(str, peers):

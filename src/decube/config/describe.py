@@ -1,8 +1,4 @@
-"""Descriptions of the settings: the reference page, the default file, the JSON schema, the values.
-
-All of them are derived from the table of keys. docs/configuration.md is the result of
-`reference()`.
-"""
+"""Generates the reference page, the default file and the JSON schema from the settings."""
 
 from __future__ import annotations
 
@@ -17,7 +13,7 @@ from decube.kit.durations import Duration
 from decube.kit.net.addresses import Address
 
 if TYPE_CHECKING:
-    from decube.config.load import Loaded
+    from decube.config.load import LoadedSettings
 
 MASK: Final = "********"
 
@@ -34,7 +30,7 @@ _HEAD: Final = """\
 
 <!-- Generated from src/decube/config/settings.py by tools/gendocs.py; do not edit. -->
 
-`decube up` reads its settings from these places. Later ones override earlier ones:
+`decube up` reads its settings from these sources. Later ones override earlier ones:
 
 1. the defaults below,
 2. a YAML file: `--config FILE` or `DECUBE_CONFIG`,
@@ -42,7 +38,7 @@ _HEAD: Final = """\
    separate the items of a list,
 4. flags: those of `decube up`, and `--set KEY=VALUE` for any key.
 
-Unknown keys, unknown variables and invalid values are refused by name. One warning at the start
+Unknown keys, unknown variables and invalid values are rejected by name. One warning at the start
 names all keys that have no effect, with the reason.
 
 | command | does |
@@ -52,7 +48,7 @@ names all keys that have no effect, with the reason.
 | `decube config default` | prints a file with all defaults |
 | `decube config schema` | prints a JSON schema for editors |
 
-An empty variable counts as not set, unless an empty text is a valid value of its key. Quotes around
+An empty variable counts as not set, unless the empty string is valid for its key. Quotes around
 a value are removed, except from secrets.
 
 Durations are written as in Go: `1h30m`, `5s`, `100ms`, `0`; days are `7d`. Sizes in bytes may have
@@ -64,7 +60,7 @@ on other interfaces.
 
 
 def type_name(key: Key) -> str:
-    """Return a key's type in words."""
+    """Return the name of a key's type for the reference page."""
     kind = key.bare_type
     choices = [choice for choice in get_args(kind) if isinstance(choice, str)]
     if choices:
@@ -73,13 +69,13 @@ def type_name(key: Key) -> str:
 
 
 def plain(value: object) -> Any:  # noqa: ANN401 - what JSON and YAML hold
-    """Return a setting as the file would hold it."""
+    """Convert a setting's value to a JSON-compatible one."""
     if isinstance(value, Duration):
         return value.short
     if isinstance(value, Address):
         return str(value)
     if isinstance(value, tuple):
-        return [plain(item) for item in value]
+        return [plain(element) for element in value]
     return value
 
 
@@ -131,14 +127,14 @@ def schema() -> dict[str, Any]:
             "environment variables (DECUBE_...) and flags override the file."
         ),
     }
-    places = {"": root}
+    schemas = {"": root}
     for section, struct in sections().items():
         parent, _, name = section.rpartition(".")
-        places[section] = places[parent]["properties"][name] = _object(struct.__doc__)
+        schemas[section] = schemas[parent]["properties"][name] = _object(struct.__doc__)
     for key in keys().values():
         section, _, name = key.path.rpartition(".")
-        one = msgspec.json.schema(key.annotation, schema_hook=_schema_of)
-        places[section]["properties"][name] = {**one, "default": plain(key.default)}
+        key_schema = msgspec.json.schema(key.annotation, schema_hook=_schema_of)
+        schemas[section]["properties"][name] = {**key_schema, "default": plain(key.default)}
     return root
 
 
@@ -152,8 +148,10 @@ def _object(description: str | None) -> dict[str, Any]:
     }
 
 
-def shown(loaded: Loaded, *, changed_only: bool = False) -> dict[str, tuple[Any, str]]:
-    """Return each key's value, secrets masked, and its origin; or only the changed ones."""
+def values_with_origins(
+    loaded: LoadedSettings, *, changed_only: bool = False
+) -> dict[str, tuple[Any, str]]:
+    """Return each key's value and origin, with secrets masked."""
     result = {}
     for path, key in keys().items():
         value = plain(value_of(loaded.settings, path))
@@ -163,15 +161,15 @@ def shown(loaded: Loaded, *, changed_only: bool = False) -> dict[str, tuple[Any,
     return result
 
 
-def nested(loaded: Loaded, *, changed_only: bool = False) -> dict[str, Any]:
-    """Return the values in the shape of the file, secrets masked."""
+def nested_values(loaded: LoadedSettings, *, changed_only: bool = False) -> dict[str, Any]:
+    """Return the values nested as in the configuration file, with secrets masked."""
     root: dict[str, Any] = {}
-    for path, (value, _) in shown(loaded, changed_only=changed_only).items():
-        place = root
+    for path, (value, _) in values_with_origins(loaded, changed_only=changed_only).items():
+        section = root
         *parents, name = path.split(".")
         for parent in parents:
-            place = place.setdefault(parent, {})
-        place[name] = value
+            section = section.setdefault(parent, {})
+        section[name] = value
     return root
 
 

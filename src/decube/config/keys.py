@@ -26,8 +26,8 @@ ENVIRONMENT_PREFIX = "DECUBE_"
 class Key:
     """One setting. `annotation` is its type with its bounds.
 
-    `read` checks text for its purpose. `no_effect` is the reason why its value has no effect now.
-    `bare_number` is the unit of a duration without one; with "", such a duration is refused.
+    `read` validates and normalizes a string value. `no_effect` is why the value currently has no
+    effect. `bare_number` is the default unit of a duration; with "", the unit is required.
     """
 
     path: str
@@ -62,7 +62,7 @@ class Key:
 
     @property
     def accepts_empty(self) -> bool:
-        """Whether an empty text is a valid value."""
+        """Whether the empty string is a valid value."""
         is_text = self.bare_type is str and not self.min_length
         return is_text or self.is_list or bool(self.bare_number)
 
@@ -81,18 +81,18 @@ def sections() -> Mapping[str, type[Section]]:
 
 def value_of(settings: Settings, path: str) -> object:
     """Return the value of a key."""
-    found: object = settings
+    value: object = settings
     for name in path.split("."):
-        found = getattr(found, name)
-    return found
+        value = getattr(value, name)
+    return value
 
 
 def nearest(wrong: str, valid: Iterable[str]) -> str | None:
-    """Return the valid name that is most similar to a wrong one, if one is similar enough."""
+    """Return the valid name closest to a misspelled one, for a "did you mean" hint."""
     candidates = list(valid)
-    found = difflib.get_close_matches(wrong, candidates, n=1, cutoff=0.6)
-    if found:
-        return found[0]
+    matches = difflib.get_close_matches(wrong, candidates, n=1, cutoff=0.6)
+    if matches:
+        return matches[0]
     # A correct name in the wrong section: `rest.address` for `api.rest.address`.
     tails = [name for name in candidates if name.endswith("." + wrong.rpartition(".")[2])]
     return tails[0] if len(tails) == 1 else None

@@ -1,4 +1,4 @@
-"""Creates the settings: defaults < file < environment < flags, each value converted and checked.
+"""Loads the settings: defaults < file < environment < flags, each converted and validated.
 
 The error names all problems at once, each with key, origin and reason. Only the file is read here;
 the caller passes the environment and the flags.
@@ -9,11 +9,11 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.config import listener_tls, replication, unused
-from decube.config.contradictions import contradictions
+from decube.config import listeners, replication, unused
 from decube.config.keys import Key, keys, sections, value_of
 from decube.config.settings import Settings
 from decube.config.sources import Source, read_environment, read_file, read_flags
+from decube.config.validation import validate_settings
 from decube.config.values import convert
 from decube.kit.errors import Invalid
 
@@ -22,45 +22,45 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.config.sections.base import Section
-    from decube.config.values import Given
+    from decube.config.values import RawValue
 
 DEFAULT: Final = "default"
 
 
 class ConfigError(Invalid):
-    """The configuration is refused. `problems` has one line for each problem."""
+    """The configuration is invalid. `problems` has one line for each error."""
 
     def __init__(self, problems: list[str]) -> None:
-        head = "the configuration is refused:"
-        one = len(problems) == 1
-        lines = f" {problems[0]}" if one else "".join(f"\n  {line}" for line in problems)
+        head = "the configuration is invalid:"
+        is_single = len(problems) == 1
+        lines = f" {problems[0]}" if is_single else "".join(f"\n  {line}" for line in problems)
         super().__init__(head + lines, field="config", problems=problems)
         self.problems = problems
 
 
 @dataclass(frozen=True, slots=True)
-class Loaded:
-    """The settings, and the origin of each key's value in words (`default` at least)."""
+class LoadedSettings:
+    """The settings, and where each key's value came from: `default`, a file, a variable, a flag."""
 
     settings: Settings
     origins: Mapping[str, str]
 
     def without_effect(self) -> list[Key]:
-        """Return the keys that were set without effect, always or because of other values."""
-        by_tls = listener_tls.without_effect(self.settings)
+        """Return the keys that were set but have no effect because of other settings."""
+        by_tls = listeners.without_effect(self.settings)
         by_others = {
             **unused.without_effect(self.settings),
             **replication.without_effect(self.settings),
         }
-        idle = []
+        ineffective = []
         for key in keys().values():
             if self.origins[key.path] == DEFAULT:
                 continue
             if key.path in by_others:
-                idle.append(replace(key, no_effect=by_others[key.path]))
+                ineffective.append(replace(key, no_effect=by_others[key.path]))
             elif key.path in by_tls and value_of(self.settings, key.path) != key.default:
-                idle.append(replace(key, no_effect=by_tls[key.path]))
-        return idle
+                ineffective.append(replace(key, no_effect=by_tls[key.path]))
+        return ineffective
 
 
 def load(
@@ -68,7 +68,7 @@ def load(
     file: Path | None = None,
     environment: Mapping[str, str] | None = None,
     flags: Iterable[tuple[str, str, str]] = (),
-) -> Loaded:
+) -> LoadedSettings:
     """Load the settings. Raises `ConfigError`, and `Invalid` for a file that cannot be read."""
     sources = [
         read_file(file) if file is not None else Source(),
@@ -76,25 +76,25 @@ def load(
         read_flags(flags),
     ]
     problems = [problem for source in sources for problem in source.problems]
-    given: dict[str, Given] = {}
+    given: dict[str, RawValue] = {}
     for source in sources:
         given.update(source.given)
     values: dict[str, object] = {}
-    for path, one in given.items():
+    for path, raw_value in given.items():
         try:
-            values[path] = convert(keys()[path], one)
+            values[path] = convert(keys()[path], raw_value)
         except ValueError as error:
-            problems.append(f"{path}: {error} ({one.origin})")
+            problems.append(f"{path}: {error} ({raw_value.origin})")
     settings = _build(Settings, "", values)
 
-    def where(path: str) -> str:
+    def origin_of(path: str) -> str:
         return f" ({given[path].origin})" if path in given else ""
 
-    problems = problems or contradictions(settings, given, where)
+    problems = problems or validate_settings(settings, given, origin_of)
     if problems:
         raise ConfigError(problems)
     origins = {path: given[path].origin if path in given else DEFAULT for path in keys()}
-    return Loaded(settings, origins)
+    return LoadedSettings(settings, origins)
 
 
 def _build(section: type[Section], prefix: str, values: Mapping[str, object]) -> Any:  # noqa: ANN401

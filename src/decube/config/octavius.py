@@ -1,4 +1,4 @@
-"""Reads the settings of Octavius' server, `controller_config.json`, as those of DeCube.
+"""Translates `controller_config.json` of the job runner Octavius to DeCube's settings.
 
     {"etcd_host": "localhost", "etcd_port": 2379, "app_port": 3000, ...}
 
@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.config.values import Given
+from decube.config.values import RawValue
 from decube.kit.logging import level_of
 
 if TYPE_CHECKING:
@@ -24,27 +24,29 @@ _SETTINGS: Final[Mapping[str, tuple[str, Callable[[str], str]]]] = {
     "log_file_path": ("logging.output", str),
     "log_file_max_size_in_mb": ("logging.max_size", str),
 }
-"""Each setting with its key, and how its text becomes that of the key."""
+"""Maps each of Octavius' settings to our key and a converter."""
 _ETCD: Final = ("etcd_host", "etcd_port")
 NAMES: Final = frozenset({*_SETTINGS, *_ETCD})
 
 
 def is_octavius(names: set[str]) -> bool:
-    """Return whether a file with these names is one of Octavius."""
+    """Return whether a configuration file with these top-level keys is Octavius'."""
     return bool(names) and names <= NAMES
 
 
-def translated(given: Mapping[str, Given]) -> dict[str, Given]:
-    """Return the values by DeCube's keys. Raises `ValueError`."""
-    found = {}
+def translate_settings(given: Mapping[str, RawValue]) -> dict[str, RawValue]:
+    """Translate Octavius' settings to DeCube's keys. Raises `ValueError`."""
+    values = {}
     for name, (key, translate) in _SETTINGS.items():
         if name in given and given[name].raw:
-            found[key] = Given(translate(str(given[name].raw)), given[name].origin, in_file=True)
+            values[key] = RawValue(
+                translate(str(given[name].raw)), given[name].origin, in_file=True
+            )
     if "etcd_host" in given:
         port = given["etcd_port"].raw if "etcd_port" in given else "2379"
         origin = given["etcd_host"].origin
-        found["store.backend"] = Given("etcd", origin, in_file=True)
-        found["store.endpoints"] = Given(
+        values["store.backend"] = RawValue("etcd", origin, in_file=True)
+        values["store.endpoints"] = RawValue(
             (f"{given['etcd_host'].raw}:{port}",), origin, in_file=True
         )
-    return found
+    return values

@@ -1,11 +1,11 @@
-"""Rules for the settings of replication. Pure."""
+"""Validates the settings of replication."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
 from decube.config.clusters import runs_cluster
-from decube.config.listener_tls import tls_of
+from decube.config.listeners import tls_of
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -30,21 +30,21 @@ def replicates(settings: Settings) -> bool:
 
 
 def without_effect(settings: Settings) -> Mapping[str, str]:
-    """Return the keys without effect, each with the reason."""
+    """Return the replication keys that have no effect, each with the reason."""
     if replicates(settings):
         return {}
     if settings.replication.role == "none":
-        idle = dict.fromkeys(_KEYS, "replication.role is none")
+        reasons = dict.fromkeys(_KEYS, "replication.role is none")
     else:
         others = (key for key in (*_KEYS, "replication.role") if key != "replication.enabled")
-        idle = dict.fromkeys(others, "replication.enabled is false")
+        reasons = dict.fromkeys(others, "replication.enabled is false")
     if runs_cluster(settings):
-        del idle["node.peer_addresses"]
-    return idle
+        del reasons["node.peer_addresses"]
+    return reasons
 
 
-def contradictions(settings: Settings) -> list[str]:
-    """Return one line for each key that is missing for the role, or contradicts it."""
+def validate(settings: Settings) -> list[str]:
+    """Return the errors in the settings of replication."""
     if not replicates(settings):
         return []
     role, store = settings.replication.role, settings.store

@@ -1,22 +1,22 @@
 """Reads the sources of settings: the file, the environment and the flags.
 
-Each source returns its values by key, with their origin in words, and the problems that are visible
-without the keys' types: unknown names, and sections that are not sections.
+Each source returns its raw values by key, with their origin, and the errors that need no types:
+unknown names, and sections that are not mappings.
 """
 
 from __future__ import annotations
 
+import re
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.config.keys import ENVIRONMENT_PREFIX, keys, nearest, sections
-from decube.config.platform_variables import injected
-from decube.config.values import Given
+from decube.config.values import RawValue
 from decube.kit.errors import Invalid
 from decube.kit.text import read_text
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
     from pathlib import Path
 
     from decube.kit.documents.yaml_parser import RepeatedKey
@@ -36,13 +36,31 @@ CLIENT_VARIABLES: Final = {
     "DECUBE_FENCING_TOKEN": "the fencing token of that lease",
 }
 _YAML_TAG: Final = "tag:yaml.org,2002:"
+_URL: Final = re.compile(r"(tcp|udp|sctp)://\S+:\d+")
+_ADDRESS: Final = re.compile(r"[0-9a-fA-F:.]+")
+_LINK: Final = re.compile(r"/[^/\s]+/[^/\s]+")
+_NUMBER: Final = re.compile(r"\d+")
+_PORT: Final = r"_PORT_\d+_(TCP|UDP|SCTP)"
+# Each variable is a prefix, which is the name in capitals, and one of these.
+_SERVICE_VARIABLES: Final = (
+    (re.compile(r"_SERVICE_HOST"), _ADDRESS),
+    (re.compile(r"_SERVICE_PORT(_\w+)?"), _NUMBER),
+    (re.compile(rf"_PORT|{_PORT}(_START|_END)?"), _URL),
+    (re.compile(rf"{_PORT}_PROTO"), re.compile(r"tcp|udp|sctp")),
+    (re.compile(rf"{_PORT}(_PORT|_PORT_START|_PORT_END)"), _NUMBER),
+    (re.compile(rf"{_PORT}_ADDR"), _ADDRESS),
+)
+_LINK_VARIABLES: Final = (
+    (re.compile(r"_NAME"), _LINK),
+    (re.compile(r"_ENV_\w+"), re.compile(r"(?s).*")),
+)
 
 
 @dataclass(slots=True)
 class Source:
-    """The values of one source, and its problems."""
+    """The raw values of one configuration source, and its errors."""
 
-    given: dict[str, Given] = field(default_factory=dict)
+    given: dict[str, RawValue] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
 
 
@@ -53,10 +71,10 @@ def read_file(path: Path) -> Source:
     """
     # A start without a file does not need these.
     from decube.config.octavius import is_octavius  # noqa: PLC0415
-    from decube.kit.documents.yaml_reader import (
-        SCALARS,  # noqa: PLC0415
-        YamlError,  # noqa: PLC0415
-        parse_document,  # noqa: PLC0415
+    from decube.kit.documents.yaml_reader import (  # noqa: PLC0415
+        SCALARS,
+        YamlError,
+        parse_document,
     )
 
     try:
@@ -84,29 +102,26 @@ def read_file(path: Path) -> Source:
 
 
 def read_environment(environment: Mapping[str, str]) -> Source:
-    """Read the `DECUBE_...` variables.
-
-    An empty variable counts as not set, unless an empty text is a valid value of its key.
-    """
+    """Read the `DECUBE_...` variables. An empty one is unset, unless "" is valid for its key."""
     source = Source()
     by_variable = {key.variable: key for key in keys().values()}
     given = {name: environment[name] for name in environment if name.startswith(ENVIRONMENT_PREFIX)}
-    for variable in sorted(given.keys() - injected(given) - CLIENT_VARIABLES.keys()):
+    for variable in sorted(given.keys() - _injected_variables(given) - CLIENT_VARIABLES.keys()):
         key = by_variable.get(variable)
         if key is None:
             hint = _did_you_mean(variable, [*by_variable, *CLIENT_VARIABLES], ENVIRONMENT_PREFIX)
             source.problems.append(f"{variable}: no such setting{hint}")
         elif given[variable].strip() or key.accepts_empty:
-            source.given[key.path] = Given(given[variable], variable)
+            source.given[key.path] = RawValue(given[variable], variable)
     return source
 
 
 def read_flags(flags: Iterable[tuple[str, str, str]]) -> Source:
-    """Read flags. Each has the key that it sets, its text, and its name."""
+    """Read flags, given as (key, value, flag name)."""
     source = Source()
     for path, raw, flag in flags:
         if path in keys():
-            source.given[path] = Given(raw, flag)
+            source.given[path] = RawValue(raw, flag)
         else:
             hint = _did_you_mean(path, keys())
             source.problems.append(f"{flag}: no such setting {path}{hint}")
@@ -130,24 +145,24 @@ def _read_section(source: Source, path: Path, prefix: str, section: object, *, l
         elif value is not None:
             try:
                 texts = tuple(map(_text, value)) if isinstance(value, list) else _text(value)
-                source.given[full] = Given(texts, where, in_file=True)
+                source.given[full] = RawValue(texts, where, in_file=True)
             except ValueError as error:
                 source.problems.append(f"{full}: {error} ({where})")
 
 
 def _read_octavius(source: Source, path: Path, root: dict[Scalar, Any]) -> None:
-    from decube.config.octavius import translated  # noqa: PLC0415
+    from decube.config.octavius import translate_settings  # noqa: PLC0415
 
     try:
-        source.given = translated(
-            {str(key): Given(_text(value), f"{path}:{key.line}") for key, value in root.items()}
+        source.given = translate_settings(
+            {str(key): RawValue(_text(value), f"{path}:{key.line}") for key, value in root.items()}
         )
     except ValueError as error:
         source.problems.append(f"{path}: {error}")
 
 
 def _text(value: Scalar | list[Any] | dict[Scalar, Any] | None) -> str:
-    """Return a value as it was typed. Raises `ValueError`."""
+    """Return a YAML scalar as the string that was typed. Raises `ValueError`."""
     if value is None or isinstance(value, list | dict):
         raise ValueError("expected a text or a number")
     is_standard = value.tag in ("", "!") or value.tag.startswith(_YAML_TAG)
@@ -160,3 +175,39 @@ def _did_you_mean(wrong: str, valid: Iterable[str], prefix: str = "") -> str:
     # With their common prefix, all names would be similar.
     near = nearest(wrong.removeprefix(prefix), [name.removeprefix(prefix) for name in valid])
     return f"; did you mean {prefix}{near}?" if near else "; `decube config default` lists them all"
+
+
+def _injected_variables(environment: Mapping[str, str]) -> frozenset[str]:
+    """Return the variables that Kubernetes or Docker injected for a Service or link.
+
+    For one named `decube`, they look like settings: `DECUBE_PORT=tcp://10.0.0.1:8080`. They are
+    recognized by name and value, so that a typo like `DECUBE_API_REST_PORT=8080` is still rejected.
+    """
+    names: set[str] = set()
+    for prefix, is_link in _service_prefixes(environment):
+        forms = (*_SERVICE_VARIABLES, *_LINK_VARIABLES) if is_link else _SERVICE_VARIABLES
+        for name, value in environment.items():
+            if name.startswith(prefix) and any(
+                name_pattern.fullmatch(name, len(prefix)) and value_pattern.fullmatch(value)
+                for name_pattern, value_pattern in forms
+            ):
+                names.add(name)
+    return frozenset(names)
+
+
+def _service_prefixes(environment: Mapping[str, str]) -> Iterator[tuple[str, bool]]:
+    """Return the prefix of each service and link, and whether it may be a link of Docker.
+
+    Only a link has a name, like `/web/decube`, which ends with the prefix. It has no address if its
+    container has no port.
+    """
+    for name, value in environment.items():
+        if name.endswith("_SERVICE_HOST"):
+            yield name.removesuffix("_SERVICE_HOST"), False
+        elif name.endswith("_PORT") and _URL.fullmatch(value):
+            yield name.removesuffix("_PORT"), True
+        elif name.endswith("_NAME") and _LINK.fullmatch(value):
+            prefix = name.removesuffix("_NAME")
+            alias = value.rpartition("/")[2]
+            if alias.upper().replace("-", "_") == prefix:
+                yield prefix, True

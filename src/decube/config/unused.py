@@ -1,7 +1,6 @@
-"""Keys without effect because of another one, like those of an unused backend, engine or API.
+"""Finds settings that have no effect because of others, such as those of a disabled API.
 
-This is a table of conditions on the whole settings. If several apply to a key, the first gives the
-reason.
+If several conditions apply to a key, the first gives the reason.
 """
 
 from __future__ import annotations
@@ -201,11 +200,11 @@ _CONDITIONS: Final = (
 
 
 def without_effect(settings: Settings) -> Mapping[str, str]:
-    """Return the keys without effect, each with the reason."""
-    found: dict[str, str] = {}
+    """Return the keys that have no effect, each with the reason."""
+    reasons: dict[str, str] = {}
     for condition in _CONDITIONS:
         if condition.holds(settings):
             for path in keys():
                 if path.startswith(condition.prefixes):
-                    found.setdefault(path, condition.reason)
-    return found
+                    reasons.setdefault(path, condition.reason)
+    return reasons

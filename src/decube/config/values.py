@@ -1,7 +1,7 @@
-"""Converts one value from text to the type of its key.
+"""Converts a raw string value to the type of its setting.
 
-All sources give text, also the file: the key's type decides, not YAML's. So `id: no` is a name,
-and `interval: 1:30`, which is 5400 in YAML 1.1, is refused.
+All sources give strings, also the file: the key's type decides, not YAML's. So `id: no` is a name,
+and `interval: 1:30`, which is 5400 in YAML 1.1, is rejected.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, get_args
 import msgspec
 
 from decube.config.keys import nearest
-from decube.config.texts import tidy
+from decube.config.parsers import unquote
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.net.addresses import Address, parse_address
 
@@ -33,50 +33,50 @@ _SIZE: Final = re.compile(r"(?P<number>\d+)\s*(?P<unit>[A-Za-z]+)")
 
 
 @dataclass(frozen=True, slots=True)
-class Given:
-    """A value as it was given: a text, or the items of a list in the file."""
+class RawValue:
+    """An unparsed value of a setting, a string or a list of them, and where it was set."""
 
     raw: str | tuple[str, ...]
     origin: str
     in_file: bool = False
 
 
-def convert(key: Key, given: Given) -> object:
-    """Convert and check one value. Raises `ValueError` with the reason."""
+def convert(key: Key, given: RawValue) -> object:
+    """Convert and validate a setting's raw value. Raises `ValueError`."""
     if key.is_list:
         items = _items(given.raw) if isinstance(given.raw, str) else given.raw
-        value: object = [_one(key, item, in_file=given.in_file) for item in items]
+        value: object = [_convert_scalar(key, element, in_file=given.in_file) for element in items]
     elif isinstance(given.raw, str):
-        value = _one(key, given.raw, in_file=given.in_file)
+        value = _convert_scalar(key, given.raw, in_file=given.in_file)
     else:
         raise ValueError("accepts one value, not a list")
     try:
-        return msgspec.convert(value, key.annotation, dec_hook=_keep)
+        return msgspec.convert(value, key.annotation, dec_hook=_accept_parsed)
     except msgspec.ValidationError as error:
         reason = str(error).replace("`", "")
         raise ValueError(reason[:1].lower() + reason[1:]) from error
 
 
 def _items(text: str) -> list[str]:
-    """Split a text at its commas, or read it as a JSON list."""
+    """Split a string at commas, or parse it as a JSON list."""
     if text.lstrip().startswith("["):
         try:
-            found = json.loads(text)
+            parsed = json.loads(text)
         except ValueError:
             pass  # an IPv6 address
         else:
-            if all(isinstance(item, str) for item in found):
-                return list(found)
-    return [part for part in tidy(text).split(",") if part.strip()]
+            if all(isinstance(element, str) for element in parsed):
+                return list(parsed)
+    return [part for part in unquote(text).split(",") if part.strip()]
 
 
-def _one(key: Key, text: str, *, in_file: bool) -> object:
+def _convert_scalar(key: Key, text: str, *, in_file: bool) -> object:
     # Bytes of the command line or environment that are not UTF-8 arrive as surrogates.
     if any("\ud800" <= char <= "\udfff" for char in text):
         raise ValueError("is not valid UTF-8")
     if key.secret:
         return text
-    text = tidy(text)
+    text = unquote(text)
     kind = key.item_type
     if choices := [choice for choice in get_args(kind) if isinstance(choice, str)]:
         return _choice(text, choices)
@@ -112,7 +112,7 @@ def _integer(text: str, *, in_bytes: bool, in_file: bool) -> int:
         raise ValueError(f'"{text}" is a base-60 number in YAML: write it in decimal')
     if in_file and re.fullmatch(r"[+-]?0[0-7_]+", text):
         raise ValueError(f'"{text}" is an octal number in YAML: write it without the leading 0')
-    number = _whole(text)
+    number = _parse_integer(text)
     if in_bytes and (size := _SIZE.fullmatch(text)) and size["unit"].lower() in _SIZES:
         number = int(size["number"]) * _SIZES[size["unit"].lower()]
     if number is None:
@@ -123,8 +123,8 @@ def _integer(text: str, *, in_bytes: bool, in_file: bool) -> int:
     return number
 
 
-def _whole(text: str) -> int | None:
-    """Return the value of a decimal or hexadecimal number, also of one like 4e9, if it is whole."""
+def _parse_integer(text: str) -> int | None:
+    """Parse a decimal, hexadecimal or scientific number (4e9); None unless it is an integer."""
     try:
         return int(text, 16) if re.match(r"[+-]?0[xX]", text) else int(text)
     except ValueError:
@@ -142,7 +142,7 @@ def _duration(text: str, bare_number: str) -> Duration:
     return parse_duration(f"{text}{bare_number}" if text.isdecimal() else text)
 
 
-def _keep(kind: type, value: object) -> Any:  # noqa: ANN401 - msgspec's hook
+def _accept_parsed(kind: type, value: object) -> Any:  # noqa: ANN401 - msgspec's hook
     """Accept the types of `kit`, which are parsed already."""
     if isinstance(value, kind):
         return value

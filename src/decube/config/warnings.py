@@ -1,4 +1,4 @@
-"""Warnings about valid settings that are dangerous, or probably a mistake. Pure.
+"""Warnings about valid settings that are dangerous, or probably a mistake.
 
 `decube config check` prints them and still succeeds, because the settings can be intended, for
 example on a protected network. `decube up` logs them at each start.
@@ -11,55 +11,58 @@ from typing import TYPE_CHECKING, Final
 
 from decube.config.clusters import secures_members
 from decube.config.keys import keys, value_of
-from decube.config.listener_tls import tls_of
-from decube.config.listening import configured_addresses
+from decube.config.listeners import configured_addresses, tls_of
 from decube.kit.net.addresses import parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-    from decube.config.load import Loaded
+    from decube.config.load import LoadedSettings
     from decube.config.settings import Settings
 
 
-_LET_IN_USERS: Final = "`decube access init` lets only known users in"
+_ACCESS_CONTROL_HINT: Final = "`decube access init` lets only known users in"
 
 
 @dataclass(frozen=True, slots=True)
-class Warned:
-    """A warning. `fields` are its facts by name, for the log."""
+class ConfigWarning:
+    """A warning about the settings, with structured `fields` for the log."""
 
     text: str
     fields: Mapping[str, object] = field(default_factory=dict)
 
     def __str__(self) -> str:
-        """Return the text with its facts."""
-        facts = (_in_words(value) for value in self.fields.values())
-        return f"{self.text}: {'; '.join(facts)}" if self.fields else self.text
+        """Return the message followed by its fields."""
+        values = (_format_field(value) for value in self.fields.values())
+        return f"{self.text}: {'; '.join(values)}" if self.fields else self.text
 
 
-def warnings_about(loaded: Loaded, *, is_access_controlled: bool = False) -> list[Warned]:
-    """Return all warnings about the settings. Only a running server knows its access control."""
+def warnings_about(
+    loaded: LoadedSettings, *, is_access_controlled: bool = False
+) -> list[ConfigWarning]:
+    """Return all warnings about the settings."""
     settings = loaded.settings
     exposed = _exposed(settings, is_access_controlled=is_access_controlled)
-    found = [*_without_effect(loaded), *exposed, *_open_etcd(settings), *_secrets(settings)]
+    warnings = [*_without_effect(loaded), *exposed, *_open_etcd(settings), *_secrets(settings)]
     if settings.api.rest.enabled and "*" in settings.api.rest.cors_origins:
         text = "every web page that a user on this network opens can call the REST API"
-        found.append(Warned(text, {"setting": "api.rest.cors_origins"}))
+        warnings.append(ConfigWarning(text, {"setting": "api.rest.cors_origins"}))
     if settings.access.insecure_open_routes:
         text = "every client of this server can take over its Kubernetes cluster and its jobs"
         hint = "give scripts a token, and remove the setting: see docs/howto/access.md"
-        found.append(Warned(text, {"setting": "access.insecure_open_routes", "hint": hint}))
+        warnings.append(
+            ConfigWarning(text, {"setting": "access.insecure_open_routes", "hint": hint})
+        )
     if settings.store.backend == "etcd":
         text = "with the backend etcd this server has no etcd API: clients use the endpoints"
-        found.append(Warned(text, {"endpoints": list(settings.store.endpoints)}))
+        warnings.append(ConfigWarning(text, {"endpoints": list(settings.store.endpoints)}))
     if settings.store.backend == "tikv" and not settings.node.advertise_address:
-        found += _unreachable(settings)
-    return found
+        warnings += _unreachable(settings)
+    return warnings
 
 
-def _open_etcd(settings: Settings) -> Iterator[Warned]:
-    """Find an orchestrator on a real etcd without credentials, whose port has no guard."""
+def _open_etcd(settings: Settings) -> Iterator[ConfigWarning]:
+    """Warn if the orchestrator's data is in an etcd that anonymous clients can write to."""
     store, tls = settings.store, tls_of(settings, "etcd")
     if not settings.orchestrator.enabled or store.backend not in ("cluster", "etcd"):
         return
@@ -67,29 +70,29 @@ def _open_etcd(settings: Settings) -> Iterator[Warned]:
     if not (requires_certificates or store.cert_file or store.username):
         text = "every client that reaches etcd can take over the Kubernetes cluster"
         hint = "let etcd require client certificates: see docs/howto/tls.md"
-        yield Warned(text, {"setting": "store.backend", "hint": hint})
+        yield ConfigWarning(text, {"setting": "store.backend", "hint": hint})
 
 
-def _unreachable(settings: Settings) -> Iterator[Warned]:
-    """Find a server whose writes other servers cannot forward."""
+def _unreachable(settings: Settings) -> Iterator[ConfigWarning]:
+    """Warn if other servers of a TiKV store cannot forward writes to this one."""
     listening = settings.node.listen_address
     bare = (endpoint.split("://")[-1].rstrip("/") for endpoint in settings.store.endpoints)
     clusters = map(parse_address, bare)
     if listening.is_loopback and not all(cluster.is_loopback for cluster in clusters):
         text = "servers on other machines cannot reach this one, which has to write for them"
-        yield Warned(text, {"setting": "node.listen_address", "address": str(listening)})
+        yield ConfigWarning(text, {"setting": "node.listen_address", "address": str(listening)})
 
 
-def _without_effect(loaded: Loaded) -> Iterator[Warned]:
+def _without_effect(loaded: LoadedSettings) -> Iterator[ConfigWarning]:
     by_reason: dict[str, list[str]] = {}
     for key in loaded.without_effect():
         by_reason.setdefault(str(key.no_effect), []).append(key.path)
     if by_reason:
-        yield Warned("these settings have no effect", {"settings": by_reason})
+        yield ConfigWarning("these settings have no effect", {"settings": by_reason})
 
 
-def _exposed(settings: Settings, *, is_access_controlled: bool) -> Iterator[Warned]:
-    """Find listeners that other machines reach, and that do not check their clients."""
+def _exposed(settings: Settings, *, is_access_controlled: bool) -> Iterator[ConfigWarning]:
+    """Warn about listeners that other machines can reach without authentication or TLS."""
     unchecked, unencrypted = {}, {}
     for name, (key, address) in configured_addresses(settings).items():
         if name in ("peer", "kubernetes") or (name == "etcd" and secures_members(settings)):
@@ -105,29 +108,31 @@ def _exposed(settings: Settings, *, is_access_controlled: bool) -> Iterator[Warn
     if unchecked:
         missing = "authentication" if settings.security.tls_enabled else "TLS or authentication"
         text = f"other machines can read and change everything without {missing}"
-        hint = {} if is_access_controlled else {"hint": _LET_IN_USERS}
-        yield Warned(text, {"listeners": unchecked, **hint})
+        hint = {} if is_access_controlled else {"hint": _ACCESS_CONTROL_HINT}
+        yield ConfigWarning(text, {"listeners": unchecked, **hint})
     if unencrypted:
         text = "tokens of users travel between machines without encryption"
-        yield Warned(text, {"listeners": unencrypted, "hint": "docs/howto/tls.md describes TLS"})
+        yield ConfigWarning(
+            text, {"listeners": unencrypted, "hint": "docs/howto/tls.md describes TLS"}
+        )
 
 
-def _secrets(settings: Settings) -> Iterator[Warned]:
-    """Find secrets with traces of another program. They are valid, so they are not changed."""
+def _secrets(settings: Settings) -> Iterator[ConfigWarning]:
+    """Warn about secrets with surrounding white space or quotes, a likely paste error."""
     for key in keys().values():
         value = str(value_of(settings, key.path)) if key.secret else ""
         if value != value.strip():
             text = "the secret begins or ends with white space, which counts as a part of it"
-            yield Warned(text, {"setting": key.path})
+            yield ConfigWarning(text, {"setting": key.path})
         elif len(value) > 1 and value[0] == value[-1] and value[0] in "\"'":
             text = "the secret has quotation marks around it, which count as a part of it"
-            yield Warned(text, {"setting": key.path})
+            yield ConfigWarning(text, {"setting": key.path})
 
 
-def _in_words(value: object) -> str:
+def _format_field(value: object) -> str:
     if isinstance(value, dict):
         return "; ".join(
-            f"{', '.join(item)} ({name})" if isinstance(item, list) else f"{name} ({item})"
-            for name, item in value.items()
+            f"{', '.join(detail)} ({name})" if isinstance(detail, list) else f"{name} ({detail})"
+            for name, detail in value.items()
         )
     return ", ".join(value) if isinstance(value, list) else str(value)

@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from decube.config.listener_tls import ListenerName, tls_of
+from decube.config.listeners import ListenerName, tls_of
 from decube.config.warnings import warnings_about
 from decube.daemon.node_state import with_scheme
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.config.load import Loaded
+    from decube.config.listeners import ListenerName
+    from decube.config.load import LoadedSettings
     from decube.config.settings import Settings
     from decube.serving.node_info import NodeInfo
 
@@ -23,7 +24,7 @@ _log = structlog.get_logger("decube.daemon")
 
 
 def log_warnings(
-    loaded: Loaded, *, was_primary: bool = False, is_access_controlled: bool = False
+    loaded: LoadedSettings, *, was_primary: bool = False, is_access_controlled: bool = False
 ) -> None:
     """Log warnings about the settings, and about a former primary that runs without a role."""
     if was_primary:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from msgspec.structs import replace
 
 from decube.access.control import AccessControl
-from decube.access.guarded_mode import GuardedMode, OwnerToken
+from decube.access.guarded_mode import GuardedMode
 from decube.access.planted_tokens import mark_planted_tokens
 from decube.access.restores import AccessPreserver
 from decube.access.web_sessions import WebSessions
@@ -35,7 +35,8 @@ from decube.kit.errors import Exhausted
 from decube.kit.ids import RandomIds
 from decube.kit.log_file import Rotation
 from decube.model.replication import NOT_REPLICATED
-from decube.objects.unreadable import UnreadableRows
+from decube.model.reserved_keys import OwnerToken
+from decube.objects.codec import UnreadableRows
 from decube.parts.access.local_access import LocalAccessPart
 from decube.parts.access.part import AccessPart
 from decube.parts.etcd_clusters.known_clusters import ClusterStatusCache

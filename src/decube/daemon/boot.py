@@ -23,12 +23,12 @@ from decube.daemon.node_state import NodeState
 from decube.daemon.process import notify
 from decube.kit.clock import SystemClock
 from decube.kit.imports import import_structlog
-from decube.kit.process.memory import settle
+from decube.kit.process.memory import freeze_startup_objects
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from decube.config.load import Loaded
+    from decube.config.load import LoadedSettings
     from decube.config.sections.snapshot import SnapshotSettings
     from decube.daemon.data_directory import DataDirectory
 
@@ -37,7 +37,7 @@ _GC_THRESHOLDS = (5_000, 20, 20)
 
 
 async def run_server(
-    loaded: Loaded, directory: DataDirectory, ready: asyncio.Event, stop: asyncio.Event
+    loaded: LoadedSettings, directory: DataDirectory, ready: asyncio.Event, stop: asyncio.Event
 ) -> None:
     """Run a server until `stop`; sets `ready` when clients can use all its APIs.
 
@@ -121,7 +121,7 @@ def _announce_stopping() -> None:
 
 
 async def _announce_ready(
-    loaded: Loaded, directory: DataDirectory, node: NodeState, backend: Backend
+    loaded: LoadedSettings, directory: DataDirectory, node: NodeState, backend: Backend
 ) -> None:
     """Report that the server is ready: in the log, in a file, and to the service manager."""
     from decube.daemon.announce import report_ready  # noqa: PLC0415 - preloaded
@@ -137,7 +137,7 @@ async def _announce_ready(
             "etcd_address": info.etcd_address,
         }
     )
-    settle()
+    freeze_startup_objects()
     # A decoded object has hundreds of containers: the default of 700 would collect on each request.
     gc.set_threshold(*_GC_THRESHOLDS)
     gc.enable()

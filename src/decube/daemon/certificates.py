@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from decube.config.listener_tls import LISTENERS, listeners_without_files, tls_of
+from decube.config.listeners import LISTENERS, listeners_without_files, tls_of
 from decube.kit.errors import Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
     from datetime import datetime
 
-    from decube.config.listener_tls import ListenerName, ListenerTls
+    from decube.config.listeners import ListenerName, ListenerTls
     from decube.config.settings import Settings
     from decube.serving.certificate import ServerCertificate
     from decube.store.embedded import ListenerTls as CoreTls
@@ -64,7 +64,7 @@ def read_certificates(settings: Settings, now: datetime) -> Certificates:
 def _validate_client_usage(certificate: ServerCertificate) -> None:
     """Reject a certificate without client authentication usage, which peers require."""
     tls = certificate.tls
-    if tls.client_auth == "require" and not certificate.material.leaf.calls:
+    if tls.client_auth == "require" and not certificate.material.leaf.allows_client_auth:
         raise Invalid(
             f"{tls.certificate.key}: {tls.certificate.path}: the certificate is for servers only, "
             "but this server is also a client of its peers: issue one for both, with "
@@ -83,7 +83,7 @@ def core_tls(settings: Settings, name: ListenerName) -> CoreTls | None:
     return CoreTls(
         cert_file=tls.certificate.path,
         key_file=tls.private_key.path,
-        ca_file=tls.authorities.path if tls.authorities else None,
+        ca_file=tls.ca.path if tls.ca else None,
         client_auth=tls.client_auth,
         reload_interval_s=settings.security.reload_interval.seconds,
         handshake_timeout_s=settings.security.handshake_timeout.seconds,

@@ -20,7 +20,7 @@ from decube.keyring.sources import SecretSources
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Exhausted, Invalid, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
-from decube.model.server_secrets import SIGNING_KEYS_PREFIX
+from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.store.types import Delete, KeyRange, Revision, Txn, TxnResult, WatchRequest
 
 if TYPE_CHECKING:

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from decube.config.auth_token import parse_auth_token
 from decube.config.keys import keys
-from decube.config.listening import ConfiguredAddress, configured_addresses
+from decube.config.listeners import ConfiguredAddress, configured_addresses
 from decube.daemon.certificates import Certificates, certificate_failure, core_tls
 from decube.daemon.node_state import NodeState, with_scheme
 from decube.kit.errors import Invalid, Unavailable, require
@@ -29,7 +29,10 @@ from decube.kit.files import replace_file
 from decube.kit.net.addresses import Address, parse_address
 from decube.kit.net.unix_sockets import OWNER_SOCKET
 from decube.kit.version import product_version
-from decube.model.server_secrets import OWNER_TOKEN_FILE
+from decube.model.reserved_keys import OWNER_TOKEN_FILE
+
+if TYPE_CHECKING:
+    from decube.config.listeners import ConfiguredAddress, ListenerName
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Coroutine, Iterator, Mapping, Sequence
@@ -40,7 +43,7 @@ if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.access.guarded_mode import GuardedMode
     from decube.access.web_sessions import WebSessions
-    from decube.config.listener_tls import ListenerName
+    from decube.config.listeners import ListenerName
     from decube.config.settings import Settings
     from decube.daemon.orchestrator import Orchestrator
     from decube.parts.replication.membership import Membership
@@ -118,10 +121,10 @@ class Listeners:
         self._drains["etcd"] = listener.stop
 
     def _etcd_options(self, resolved: Address) -> EtcdListenerOptions:
+        from decube.model.reserved_keys import OwnerToken  # noqa: PLC0415 - see above
         from decube.store.embedded import (  # noqa: PLC0415 - see above
             EtcdListenerOptions,
             JwtOptions,
-            OwnerToken,
         )
 
         etcd = self._settings.etcd

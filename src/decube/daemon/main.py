@@ -19,10 +19,10 @@ from decube.daemon.process import run_until_signal
 from decube.kit.process.memory import share_one_heap
 
 if TYPE_CHECKING:
-    from decube.config.load import Loaded
+    from decube.config.load import LoadedSettings
 
 
-def run(loaded: Loaded) -> int:
+def run(loaded: LoadedSettings) -> int:
     """Run a server and return the exit code. Raises `DecubeError` if it fails."""
     if loaded.settings.store.backend == "cluster":
         from decube.daemon.backends.local_member import (  # noqa: PLC0415 - only this backend

@@ -13,7 +13,7 @@ from decube.serving.node_info import NodeInfo
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.config.listener_tls import ListenerName
+    from decube.config.listeners import ListenerName
     from decube.config.settings import Settings
     from decube.parts.etcd_clusters.service import ClusterService
 

@@ -21,7 +21,7 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.ids import RandomIds
-from decube.kit.process.subprocesses import signal_at_parent_end
+from decube.kit.process.subprocesses import parent_death_signal
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import IdentityFiles
@@ -32,7 +32,7 @@ from decube.serving.part import Task
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
 from decube.serving.rest.transport.protocol import ConnectionLimits
-from decube.store.quota_checked import QuotaCheckedStore
+from decube.store.wrappers import QuotaCheckedStore
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine
@@ -201,7 +201,7 @@ async def run_agent(kubeconfig: Path, directory: Path) -> None:
             str(directory),
             stdin=asyncio.subprocess.DEVNULL,
             # The next server starts its own.
-            preexec_fn=signal_at_parent_end(signal.SIGTERM),
+            preexec_fn=parent_death_signal(signal.SIGTERM),
         )
         try:
             code = await process.wait()

@@ -18,7 +18,7 @@ is listed in `__all__` is a public interface, and keeps working in later release
 from __future__ import annotations
 
 from decube.db.conditions import Condition, Field, field, not_
-from decube.db.database import Database
+from decube.db.database import Database, connect, open_directory, open_store
 from decube.db.errors import (
     LockLost,
     LockTimeout,
@@ -29,9 +29,8 @@ from decube.db.errors import (
     UpgradeNeeded,
 )
 from decube.db.locks import Lock
-from decube.db.opening import connect, open_directory, open_store
-from decube.db.planning import Plan
-from decube.db.selecting import Select
+from decube.db.planner import Plan
+from decube.db.query import Select
 from decube.db.table import (
     AutoIncrement,
     Encrypted,

@@ -1,6 +1,6 @@
 """Conditions of queries, made by comparing the fields of a table class.
 
-A condition is data: `planning` looks for an index that fits, and `predicate` checks rows.
+A condition is data: `planner` looks for an index that fits, and `predicate` checks rows.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Condition:
     __ror__ = __or__
 
     def __bool__(self) -> NoReturn:
-        """Refuse `and`, `or`, `not`, `in` and `a < field < b`, which Python cannot pass on."""
+        """Reject `and`, `or`, `not`, `in` and `a < field < b`, which cannot be overloaded."""
         raise TypeError(
             "a condition has no truth value: write (a) & (b), (a) | (b), not_(a) or "
             "field(User.name).in_(values)"
@@ -53,7 +53,7 @@ class Condition:
 
 
 class Comparison(Condition):
-    """A field, an operator and a value."""
+    """A condition that compares a field with a value."""
 
     __slots__ = ("field", "operator", "value")
 
@@ -67,7 +67,7 @@ class Comparison(Condition):
 
 
 class All(Condition):
-    """True if all parts are."""
+    """The conjunction (`&`) of conditions."""
 
     __slots__ = ("parts",)
 
@@ -79,7 +79,7 @@ class All(Condition):
 
 
 class AnyOf(Condition):
-    """True if a part is."""
+    """The disjunction (`|`) of conditions."""
 
     __slots__ = ("parts",)
 
@@ -91,7 +91,7 @@ class AnyOf(Condition):
 
 
 class Not(Condition):
-    """True if the part is not."""
+    """The negation of a condition."""
 
     __slots__ = ("part",)
 
@@ -112,7 +112,7 @@ class Descending(Generic[T]):
 
 
 class Field(Generic[T]):
-    """A field of a table class, for conditions and orders.
+    """A column of a table class, for use in `where` and `order_by`.
 
     None is equal to None and before all values in an order; `<`, `<=`, `>` and `>=` exclude it.
     """
@@ -148,15 +148,15 @@ class Field(Generic[T]):
     def in_(self, values: Iterable[T]) -> Condition:
         """Select rows whose value is one of these."""
         if isinstance(values, str | bytes):
-            raise Invalid(f"{self!r}.in_ takes a list of values, not one text")
+            raise Invalid(f"{self!r}.in_ takes a list of values, not one string")
         return Comparison(self, Operator.IN, tuple(values))
 
     def startswith(self, prefix: str | bytes) -> Condition:
-        """Select rows whose text or bytes start with a prefix."""
+        """Select rows whose string or bytes start with a prefix."""
         return Comparison(self, Operator.STARTSWITH, prefix)
 
     def contains(self, part: object) -> Condition:
-        """Select rows whose text contains a part, whose list an element, whose dict a key."""
+        """Select rows whose string, list or dict contains a substring, element or key."""
         return Comparison(self, Operator.CONTAINS, part)
 
     def descending(self) -> Descending[T]:
@@ -182,7 +182,7 @@ def not_(value: Condition | bool) -> Condition:  # noqa: FBT001 - what type chec
 
 
 def condition(value: object) -> Condition:
-    """Return a condition, also for a field that is a bool by itself."""
+    """Convert a value to a `Condition`: a bare boolean field means `field == True`."""
     if isinstance(value, Condition):
         return value
     if isinstance(value, Field):

@@ -2,29 +2,35 @@
 
 from __future__ import annotations
 
+import asyncio
+from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from decube.db.definition import Row, checked_name
-from decube.db.encryption import Encryption
+from decube.db.catalog import Catalog
+from decube.db.commit import try_fast_insert
+from decube.db.definition import Row, validate_name
 from decube.db.errors import LockLost, LockTimeout, TooManyOperations, UpgradeNeeded
-from decube.db.inserting import insert_at_once
 from decube.db.locks import Lock, locked
-from decube.db.selecting import Select, Source
+from decube.db.query import QueryContext, Select
+from decube.db.rows import FieldCipher
 from decube.db.snapshot import Snapshot
-from decube.db.tables import Tables
 from decube.db.transaction import Transaction
 from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.clock import SystemClock
 from decube.kit.errors import Compacted, Conflict, DecubeError, TooLarge
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable, Iterable, Sequence
+    from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable, Sequence
     from contextlib import AbstractAsyncContextManager
     from types import TracebackType
-    from typing import Self
+    from typing import Any, Self
 
     from decube.db.table import Table
+    from decube.kit.clock import Clock
     from decube.store.protocol import Store
+    from decube.store.types import Revision
 
 T = TypeVar("T")
 
@@ -35,17 +41,20 @@ RETRIED: Final = (Conflict, Compacted)
 _FINAL: Final = (LockLost, LockTimeout, UpgradeNeeded)
 _BATCH_ROWS: Final = 32
 _CONTENTION: Final = BackoffPolicy(initial_s=0.002, max_s=0.2)
+NAMESPACE: Final = "default"
+HISTORY_S: Final = 300.0
+_SYSTEM_CLOCK: Final = SystemClock()
 
 
 class Retries:
-    """The repetitions of one transaction."""
+    """The retry budget and backoff of one transaction."""
 
     def __init__(self, attempts: int) -> None:
         self._attempts = attempts
         self._backoff = Backoff(_CONTENTION)
 
     async def pause(self, error: DecubeError) -> None:
-        """Wait after an error, or raise it after the last attempt or if it will not go away."""
+        """Back off after a conflict. Raise it if it is permanent, or after the last attempt."""
         if isinstance(error, _FINAL) or self._backoff.failures + 1 >= self._attempts:
             raise error
         await self._backoff.pause()
@@ -55,7 +64,7 @@ class Database:
     """The tables of one namespace. Use it on the event loop that opened it.
 
     `insert`, `update`, `upsert` and `delete` are transactions of their own. They are durable when
-    they return, and repeated when another client changes the same row.
+    they return, and retried when another client changes the same row.
     """
 
     def __init__(
@@ -66,8 +75,8 @@ class Database:
         close: Callable[[], Awaitable[None]],
     ) -> None:
         self._store = store
-        self._namespace = checked_name(namespace, "namespace")
-        self._tables = Tables(store, namespace, Encryption(secrets))
+        self._namespace = validate_name(namespace, "namespace")
+        self._tables = Catalog(store, namespace, FieldCipher(secrets))
         self._close = close
 
     async def __aenter__(self) -> Self:
@@ -91,13 +100,13 @@ class Database:
 
     def select(self, table: type[Row]) -> Select[Row]:
         """Return a query of all rows; see `Select`."""
-        source = Source(self._tables, lambda: Snapshot(self._store), self.retry)
+        source = QueryContext(self._tables, lambda: Snapshot(self._store), self.retry)
         return Select(source, table)
 
     async def insert(self, row: Row) -> Row:
-        """Add a row and return it, with its number if it has one. Raises `AlreadyExists`."""
+        """Insert a row and return it, with its auto-increment key. Raises `AlreadyExists`."""
         table = self._tables.find(type(row))
-        inserted = None if table is None else await insert_at_once(self._store, table, row)
+        inserted = None if table is None else await try_fast_insert(self._store, table, row)
         if inserted is not None:
             return inserted
         return await self.retry(lambda transaction: transaction.insert(row))
@@ -105,14 +114,14 @@ class Database:
     async def insert_many(self, rows: Iterable[Row]) -> list[Row]:
         """Add rows in batches and return them.
 
-        Each batch is complete or not done at all: after an error, earlier batches stay. To add all
-        or none, use `Transaction.insert_many`.
+        Each batch is atomic: after an error, earlier batches stay. To add all or none, use
+        `Transaction.insert_many`.
         """
         added: list[Row] = []
-        waiting = list(rows)
+        pending = list(rows)
         size = _BATCH_ROWS
-        while waiting:
-            batch = waiting[:size]
+        while pending:
+            batch = pending[:size]
             try:
                 added += await self.retry(partial(Transaction.insert_many, rows=batch))
             except (TooManyOperations, TooLarge):
@@ -120,7 +129,7 @@ class Database:
                     raise
                 size //= 2
             else:
-                del waiting[:size]
+                del pending[:size]
         return added
 
     async def update(self, row: Row) -> Row:
@@ -153,10 +162,10 @@ class Database:
         attempts: int = ATTEMPTS,
         lock: Lock | None = None,
     ) -> T:
-        """Run a function with a transaction, again when it conflicts with another client.
+        """Run a function in a transaction, and retry it on conflicts.
 
-        The function can run several times, so it must not do anything else that counts. Raises
-        `Conflict` after the last attempt.
+        The function can run several times, so it must have no other side effects. Raises `Conflict`
+        after the last attempt.
         """
         retries = Retries(attempts)
         while True:
@@ -175,3 +184,113 @@ class Database:
         The lock is released after the block, or `ttl` seconds after this program disappeared.
         """
         return locked(self._store, Lock(self._namespace, name), timeout, ttl)
+
+
+class Opening:
+    """A database that is being opened: `async with opening as db`, or `db = await opening`."""
+
+    def __init__(self, opened: Callable[[], Coroutine[Any, Any, Database]]) -> None:
+        self._opened = opened
+        self._database: Database | None = None
+
+    def __await__(self) -> Generator[Any, None, Database]:
+        return self._opened().__await__()
+
+    async def __aenter__(self) -> Database:
+        self._database = await self._opened()
+        return self._database
+
+    async def __aexit__(
+        self,
+        kind: type[BaseException] | None,
+        error: BaseException | None,
+        traceback: TracebackType | None,
+    ) -> None:
+        if self._database is not None:
+            await self._database.close()
+
+
+def open_directory(
+    directory: str | Path, *, namespace: str = NAMESPACE, secrets: Sequence[str | bytes] = ()
+) -> Opening:
+    """Open a database in a directory, which is created if it is absent.
+
+    Only one process can use it at a time: several share a server through `connect`. All data must
+    fit into memory. Raises `Unavailable` if another process uses the directory, `Denied` and
+    `Corrupt`.
+    """
+
+    async def opened() -> Database:
+        from decube.store.embedded import EmbeddedOptions, EmbeddedStore  # noqa: PLC0415
+
+        store = await EmbeddedStore.open(EmbeddedOptions(log_dir=Path(directory)))
+        compacting = asyncio.create_task(compact_regularly(store), name="decube db compaction")
+
+        async def close() -> None:
+            compacting.cancel()
+            await store.close()
+
+        return Database(store, namespace, secrets, close)
+
+    return Opening(opened)
+
+
+def connect(  # noqa: PLR0913 - all by name
+    *endpoints: str,
+    namespace: str = NAMESPACE,
+    secrets: Sequence[str | bytes] = (),
+    username: str | None = None,
+    password: str = "",
+    ca_file: str | Path | None = None,
+    cert_file: str | Path | None = None,
+    key_file: str | Path | None = None,
+) -> Opening:
+    """Connect to DeCube's etcd port or to an etcd cluster: `connect("http://localhost:2379")`.
+
+    Several endpoints are members of one cluster. `https://` or a `ca_file` turns TLS on;
+    `cert_file` and `key_file` are the certificate of the client. Raises `Unavailable` if no
+    endpoint responds.
+    """
+
+    async def opened() -> Database:
+        # grpcio takes longer to import than all the rest.
+        from decube.store.remote import (  # noqa: PLC0415
+            Credentials,
+            RemoteOptions,
+            RemoteStore,
+            TlsOptions,
+        )
+
+        files = (ca_file, cert_file, key_file)
+        ca, cert, key = (None if file is None else Path(file) for file in files)
+        tls = TlsOptions(ca_file=ca, cert_file=cert, key_file=key) if any(files) else None
+        user = None if username is None else Credentials(username=username, password=password)
+        store = await RemoteStore.connect(
+            RemoteOptions(endpoints=endpoints, tls=tls, credentials=user)
+        )
+        return Database(store, namespace, secrets, store.close)
+
+    return Opening(opened)
+
+
+def open_store(
+    store: Store, *, namespace: str = NAMESPACE, secrets: Sequence[str | bytes] = ()
+) -> Database:
+    """Return a database on an open store, which the caller must close."""
+
+    async def close() -> None:
+        """Leave the store open."""
+
+    return Database(store, namespace, secrets, close)
+
+
+async def compact_regularly(store: Store, clock: Clock = _SYSTEM_CLOCK) -> None:
+    """Compact an embedded store periodically, or its history would fill the memory."""
+    seen: Revision | None = None
+    while True:
+        with suppress(DecubeError):
+            revision = (await store.status()).revision
+            if seen is not None and seen < revision:
+                await store.compact(seen)
+            seen = revision
+        await clock.sleep(HISTORY_S)

@@ -1,4 +1,4 @@
-"""Reads a table class: its fields, marks and indexes. Refuses what cannot work, by name."""
+"""Introspects and validates a table class: its fields, marks and indexes."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from typing import (
 import msgspec
 from msgspec import inspect
 
-from decube.db.ordering import KINDS, Kind
+from decube.db.ordering import KEY_ENCODINGS, KeyEncoding
 from decube.db.table import Mark, Table
 from decube.kit.errors import Invalid, require
 
@@ -33,18 +33,18 @@ _INDEXED: Final = frozenset({Mark.UNIQUE, Mark.INDEXED})
 
 
 class FieldInfo(msgspec.Struct, frozen=True):
-    """A field: its name in Python, its `stored` name in JSON, and its order, if it has one."""
+    """A column: its Python name, its `stored` JSON name, and its key encoding (`kind`), if any."""
 
     name: str
     stored: str
     type: Any
     marks: frozenset[Mark]
-    kind: Kind | None
+    kind: KeyEncoding | None
     is_enum: bool
     is_optional: bool
 
     def plain(self, value: Any) -> Any:  # noqa: ANN401 - any value of the field
-        """Return the value that is encoded: that of an enum's member."""
+        """Return the value to encode: `.value` for an enum member, else the value itself."""
         return value.value if self.is_enum and isinstance(value, Enum) else value
 
     def encoder(self) -> Callable[[Any], bytes]:
@@ -58,13 +58,13 @@ class FieldInfo(msgspec.Struct, frozen=True):
         return (lambda value: entry(self.plain(value))) if self.is_enum else entry
 
     @property
-    def ordered(self) -> Kind:
-        """The order of a key or an indexed field, which always has one."""
+    def ordered(self) -> KeyEncoding:
+        """The order-preserving encoding of a primary key or indexed field."""
         require(self.kind is not None, f"{self.name} has no order")
-        return cast("Kind", self.kind)
+        return cast("KeyEncoding", self.kind)
 
     def rank(self, value: Any) -> Any:  # noqa: ANN401
-        """Return a value that Python compares in the order of the field. Not for None."""
+        """Return the sort key of a non-null value of this field."""
         plain = self.plain(value)
         return plain if self.kind is None or self.kind.rank is None else self.kind.rank(plain)
 
@@ -82,7 +82,7 @@ class Index(msgspec.Struct, frozen=True):
 
 
 class Definition(msgspec.Struct, Generic[Row], frozen=True):
-    """All that a table class says.
+    """The fields, primary key and indexes that a table class declares.
 
     `encrypted` has stored names. `shape` is a hash of the types, as JSON schema has them.
     """
@@ -99,12 +99,12 @@ class Definition(msgspec.Struct, Generic[Row], frozen=True):
 
     @property
     def is_numbered(self) -> bool:
-        """Whether the store numbers new rows."""
+        """Whether the primary key is auto-increment."""
         return Mark.AUTO_INCREMENT in self.key.marks
 
 
-def checked_name(name: str, what: str) -> str:
-    """Return a name that can be a part of a key. Raises `Invalid`."""
+def validate_name(name: str, what: str) -> str:
+    """Validate the name of a table or namespace, and return it. Raises `Invalid`."""
     if not _NAME.fullmatch(name):
         raise Invalid(
             f"{what} {name!r} is not a name: use up to 100 of a-z, 0-9, '_', '-' and '.'",
@@ -115,7 +115,7 @@ def checked_name(name: str, what: str) -> str:
 
 @cache
 def definition_of(table: type[Row]) -> Definition[Row]:
-    """Read a class. Raises `Invalid` if it cannot be a table."""
+    """Return the definition of a table class. Raises `Invalid` if the class is not valid."""
     if not issubclass(table, Table):
         raise Invalid(f"{table!r} is not a subclass of decube.db.Table")
     title = table.__name__
@@ -143,7 +143,7 @@ def definition_of(table: type[Row]) -> Definition[Row]:
         )
     return Definition(
         table,
-        checked_name(table.__table_name__, "table"),
+        validate_name(table.__table_name__, "table"),
         table.__table_version__,
         fields,
         keys[0],
@@ -181,8 +181,10 @@ def _field(title: str, name: str, stored: str, hint: Any) -> FieldInfo:  # noqa:
 
 
 def _default(table: type[Table], field: FieldInfo) -> Any:  # noqa: ANN401 - any value
-    (found,) = (each for each in msgspec.structs.fields(table) if each.name == field.name)
-    return None if found.default is msgspec.NODEFAULT else msgspec.to_builtins(found.default)
+    (declared,) = (
+        candidate for candidate in msgspec.structs.fields(table) if candidate.name == field.name
+    )
+    return None if declared.default is msgspec.NODEFAULT else msgspec.to_builtins(declared.default)
 
 
 def _has_marks(hint: Any) -> bool:  # noqa: ANN401 - any annotation
@@ -190,8 +192,8 @@ def _has_marks(hint: Any) -> bool:  # noqa: ANN401 - any annotation
     return any(isinstance(part, Mark) or _has_marks(part) for part in inner)
 
 
-def _order(info: inspect.Type) -> tuple[Kind | None, bool, bool]:
-    """Return the order of a type, whether it is an enum, and whether it allows None."""
+def _order(info: inspect.Type) -> tuple[KeyEncoding | None, bool, bool]:
+    """Return a type's key encoding, whether it is an enum, and whether it is optional."""
     is_optional = False
     if isinstance(info, inspect.UnionType):
         rest = [part for part in info.types if not isinstance(part, inspect.NoneType)]
@@ -206,21 +208,21 @@ def _order(info: inspect.Type) -> tuple[Kind | None, bool, bool]:
     return _KIND_OF_INFO.get(type(info)), False, is_optional
 
 
-def _common_kind(values: Any) -> Kind | None:  # noqa: ANN401 - of an enum or a literal
+def _common_kind(values: Any) -> KeyEncoding | None:  # noqa: ANN401 - of an enum or a literal
     types = {type(value) for value in values}
-    return KINDS.get(types.pop().__name__) if len(types) == 1 else None
+    return KEY_ENCODINGS.get(types.pop().__name__) if len(types) == 1 else None
 
 
-_KIND_OF_INFO: Final[Mapping[type[inspect.Type], Kind]] = {
-    inspect.BoolType: KINDS["bool"],
-    inspect.IntType: KINDS["int"],
-    inspect.FloatType: KINDS["float"],
-    inspect.StrType: KINDS["str"],
-    inspect.BytesType: KINDS["bytes"],
-    inspect.DateTimeType: KINDS["datetime"],
-    inspect.DateType: KINDS["date"],
-    inspect.TimeType: KINDS["time"],
-    inspect.TimeDeltaType: KINDS["timedelta"],
-    inspect.DecimalType: KINDS["Decimal"],
-    inspect.UUIDType: KINDS["UUID"],
+_KIND_OF_INFO: Final[Mapping[type[inspect.Type], KeyEncoding]] = {
+    inspect.BoolType: KEY_ENCODINGS["bool"],
+    inspect.IntType: KEY_ENCODINGS["int"],
+    inspect.FloatType: KEY_ENCODINGS["float"],
+    inspect.StrType: KEY_ENCODINGS["str"],
+    inspect.BytesType: KEY_ENCODINGS["bytes"],
+    inspect.DateTimeType: KEY_ENCODINGS["datetime"],
+    inspect.DateType: KEY_ENCODINGS["date"],
+    inspect.TimeType: KEY_ENCODINGS["time"],
+    inspect.TimeDeltaType: KEY_ENCODINGS["timedelta"],
+    inspect.DecimalType: KEY_ENCODINGS["Decimal"],
+    inspect.UUIDType: KEY_ENCODINGS["UUID"],
 }

@@ -1,4 +1,4 @@
-"""Errors of tables. Each has a kind of `decube.kit.errors`, which can be caught instead."""
+"""The errors of tables. Each subclasses a general error of `decube.kit.errors`."""
 
 from __future__ import annotations
 

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.db.errors import LockLost, LockTimeout
-from decube.db.footprint import ABSENT, is_at
+from decube.db.schema import ABSENT, is_at
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Compacted, DecubeError, Invalid, NotFound, Unavailable
 from decube.store.types import (
@@ -63,14 +63,14 @@ class Lock:
 
 
 def is_held(lock: Lock) -> Compare:
-    """Return the condition that a lock is still held."""
+    """Return the compare that holds while a lock is still held."""
     return Compare(
         KeyRange(lock.key), CompareTarget.CREATE_REVISION, CompareOperator.EQUAL, lock.token
     )
 
 
-async def _keep(store: Store, lock: Lock, lease: LeaseId, ttl_s: float, clock: Clock) -> None:
-    """Renew the lease of a lock until it has ended, or was not renewed in time."""
+async def _keep_alive(store: Store, lock: Lock, lease: LeaseId, ttl_s: float, clock: Clock) -> None:
+    """Renew a lock's lease until it expires, then mark the lock as lost."""
     pause_s = ttl_s / _RENEWALS_PER_TTL
     renewed_s = clock.monotonic_s()
     with suppress(DecubeError):
@@ -94,23 +94,23 @@ async def locked(
 ) -> AsyncIterator[Lock]:
     """Hold a lock during a block. Raises `LockTimeout`."""
     lease = (await store.lease_grant(ttl_s)).id
-    keeping = asyncio.create_task(
-        _keep(store, lock, lease, ttl_s, clock), name=f"decube lock {lock.name}"
+    keep_alive = asyncio.create_task(
+        _keep_alive(store, lock, lease, ttl_s, clock), name=f"decube lock {lock.name}"
     )
     try:
-        await _take(store, lock, lease, timeout_s)
+        await _acquire(store, lock, lease, timeout_s)
         yield lock
     finally:
-        keeping.cancel()
+        keep_alive.cancel()
         # If it cannot be revoked now, the lease ends by itself.
         with suppress(DecubeError, TimeoutError):
             async with asyncio.timeout(_REVOKE_S_MAX):
                 await store.lease_revoke(lease)
 
 
-async def _take(store: Store, lock: Lock, lease: LeaseId, timeout_s: float | None) -> None:
-    """Create the key of a lock as soon as it is absent."""
-    held_since = await _try(store, lock, lease)
+async def _acquire(store: Store, lock: Lock, lease: LeaseId, timeout_s: float | None) -> None:
+    """Acquire a lock, waiting until its holder releases it."""
+    held_since = await _try_acquire(store, lock, lease)
     try:
         async with asyncio.timeout(timeout_s):
             while held_since is not None:
@@ -121,15 +121,15 @@ async def _take(store: Store, lock: Lock, lease: LeaseId, timeout_s: float | Non
                 with suppress(Compacted):
                     async with store.watch(request) as batches:
                         await anext(batches)
-                held_since = await _try(store, lock, lease)
+                held_since = await _try_acquire(store, lock, lease)
     except TimeoutError as error:
         raise LockTimeout(
             f"another client holds the lock {lock.name!r}: try again later"
         ) from error
 
 
-async def _try(store: Store, lock: Lock, lease: LeaseId) -> Revision | None:
-    """Take a lock, or return a revision at which another client holds it."""
+async def _try_acquire(store: Store, lock: Lock, lease: LeaseId) -> Revision | None:
+    """Try to acquire a lock. Return None, or a revision at which another client holds it."""
     read = RangeRequest(range=KeyRange(lock.key))
     claim = Txn(
         compares=(is_at(lock.key, ABSENT),), success=(Put(lock.key, b"", lease),), failure=(read,)
@@ -141,9 +141,11 @@ async def _try(store: Store, lock: Lock, lease: LeaseId) -> Revision | None:
     if result.succeeded:
         lock.token = result.revision
         return None
-    holder = next((each.kvs for each in result.results if isinstance(each, RangeResult)), ())
+    holder = next(
+        (response.kvs for response in result.results if isinstance(response, RangeResult)), ()
+    )
     if holder and holder[0].lease == lease:
-        # The answer to an earlier try was lost.
+        # The response to an earlier attempt was lost.
         lock.token = holder[0].create_revision
         return None
     return result.revision

@@ -1,4 +1,4 @@
-r"""Encodes values so that their bytes sort as the values do: the keys of rows and index entries.
+r"""Order-preserving key encodings, for primary keys and index entries.
 
     int        count of bytes + 128, then the bytes; negative numbers inverted      7  81 07
     float      IEEE 754, sign bit inverted; negative numbers inverted
@@ -6,7 +6,7 @@ r"""Encodes values so that their bytes sort as the values do: the keys of rows a
     datetime   microseconds since year 1, in UTC; those without a zone come first
     Decimal    sign, exponent, digits; NaN comes first
 
-An index entry continues after the value, so a text or bytes there end with `00 01`, and a `00` in
+An index entry continues after the value, so strings and bytes there end with `00 01`, and a `00` in
 them becomes `00 FF`: no value is a prefix of another one.
 """
 
@@ -31,11 +31,11 @@ _MICROSECOND: Final = timedelta(microseconds=1)
 _YEAR_1: Final = datetime(1, 1, 1)  # noqa: DTZ001 - the offset is subtracted separately
 
 
-class Kind(msgspec.Struct, frozen=True):
-    """A type whose values have an order. `name` is stored in schemas.
+class KeyEncoding(msgspec.Struct, frozen=True):
+    """The order-preserving key encoding of a type. `name` is stored in schemas.
 
-    `rank` converts a value to one that Python compares correctly; None if values compare as they
-    are. `ends` is whether the encoding shows its own end.
+    `rank` returns a value's sort key; None if values compare as they are. `ends` is whether the
+    encoding is self-delimiting.
     """
 
     name: str
@@ -53,7 +53,7 @@ class Kind(msgspec.Struct, frozen=True):
         return _PRESENT + self.encode(value).replace(b"\0", b"\0\xff") + b"\0\1"
 
     def prefix(self, value: object) -> bytes:
-        """Encode the beginning of a text or bytes for the middle of a key."""
+        """Encode a prefix of a string or bytes, for a prefix scan of an index."""
         return _PRESENT + self.encode(value).replace(b"\0", b"\0\xff")
 
 
@@ -84,17 +84,17 @@ def _text(text: str) -> bytes:
         raise Invalid(f"{text!r} contains a half of a surrogate pair, which is not text") from error
 
 
-def _datetime(moment: datetime) -> bytes:
-    offset = moment.utcoffset()
-    elapsed = moment.replace(tzinfo=None) - _YEAR_1
+def _datetime(timestamp: datetime) -> bytes:
+    offset = timestamp.utcoffset()
+    elapsed = timestamp.replace(tzinfo=None) - _YEAR_1
     if offset is None:
         return b"\x00" + _integer(elapsed // _MICROSECOND)
     # Not by astimezone, which fails near the years 1 and 9999.
     return b"\x01" + _integer((elapsed - offset) // _MICROSECOND)
 
 
-def _time(moment: time) -> bytes:
-    return _datetime(datetime.combine(date(1, 1, 1), moment))
+def _time(timestamp: time) -> bytes:
+    return _datetime(datetime.combine(date(1, 1, 1), timestamp))
 
 
 def _decimal(number: Decimal) -> bytes:
@@ -114,19 +114,19 @@ def _duration(duration: timedelta) -> bytes:
     return _integer(duration // _MICROSECOND)
 
 
-KINDS: Final[Mapping[str, Kind]] = {
+KEY_ENCODINGS: Final[Mapping[str, KeyEncoding]] = {
     kind.name: kind
     for kind in (
-        Kind("bool", bool, lambda value: b"\1" if value else b"\0"),
-        Kind("int", int, _integer),
-        Kind("float", float, _float),
-        Kind("str", str, _text, ends=False),
-        Kind("bytes", bytes, bytes, ends=False),
-        Kind("datetime", datetime, _datetime, rank=_datetime),
-        Kind("date", date, lambda day: _integer(day.toordinal())),
-        Kind("time", time, _time, rank=_time),
-        Kind("timedelta", timedelta, _duration),
-        Kind("Decimal", Decimal, _decimal, rank=_decimal),
-        Kind("UUID", UUID, lambda value: value.bytes),
+        KeyEncoding("bool", bool, lambda value: b"\1" if value else b"\0"),
+        KeyEncoding("int", int, _integer),
+        KeyEncoding("float", float, _float),
+        KeyEncoding("str", str, _text, ends=False),
+        KeyEncoding("bytes", bytes, bytes, ends=False),
+        KeyEncoding("datetime", datetime, _datetime, rank=_datetime),
+        KeyEncoding("date", date, lambda day: _integer(day.toordinal())),
+        KeyEncoding("time", time, _time, rank=_time),
+        KeyEncoding("timedelta", timedelta, _duration),
+        KeyEncoding("Decimal", Decimal, _decimal, rank=_decimal),
+        KeyEncoding("UUID", UUID, lambda value: value.bytes),
     )
 }

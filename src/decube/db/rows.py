@@ -15,18 +15,19 @@ from typing import TYPE_CHECKING, Any, Final, Generic
 import msgspec
 
 from decube.db.definition import Row
-from decube.db.errors import UnreadableRow
-from decube.db.ordering import KINDS
+from decube.db.errors import SecretNeeded, UnreadableRow
+from decube.db.ordering import KEY_ENCODINGS
+from decube.kit.crypto import encryption
+from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue
 from decube.kit.errors import Invalid
 from decube.kit.text import escaped
 from decube.objects.unknown_fields import keep_unknown
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Collection, Iterable
+    from collections.abc import Callable, Collection, Iterable, Sequence
 
     from decube.db.definition import Definition, FieldInfo, Index
-    from decube.db.encryption import Encryption
-    from decube.db.schema import Keys, Rewrite
+    from decube.db.schema import Rewrite, TableKeys
     from decube.db.table import Table
     from decube.store.types import KeyValue
 
@@ -37,10 +38,12 @@ _VERSION_BYTES_MAX: Final = len(_VERSION) + 20
 _CANNOT_ENCODE: Final = (TypeError, ValueError, OverflowError, RecursionError)
 
 
-class Rows(Generic[Row]):
-    """Converts the rows of one class."""
+class RowCodec(Generic[Row]):
+    """Encodes, validates, encrypts and decodes the rows of one table class."""
 
-    def __init__(self, definition: Definition[Row], keys: Keys, encryption: Encryption) -> None:
+    def __init__(
+        self, definition: Definition[Row], keys: TableKeys, encryption: FieldCipher
+    ) -> None:
         self.definition = definition
         self.keys = keys
         self._encryption = encryption
@@ -49,7 +52,7 @@ class Rows(Generic[Row]):
         self._primary = definition.key.name
         self._encode_primary = definition.key.encoder()
         self._decoder = msgspec.json.Decoder(definition.row_type)
-        self._place = keys.prefix.decode().removeprefix("/decube/tables/")
+        self._field_prefix = keys.prefix.decode().removeprefix("/decube/tables/")
 
     def key(self, value: Any) -> bytes:  # noqa: ANN401 - any primary key
         """Return the key of the row with a primary key. Raises `Invalid` for another type."""
@@ -57,13 +60,13 @@ class Rows(Generic[Row]):
         return self.keys.row + encoded(self.definition, field, value)
 
     def primary(self, row: Row) -> bytes:
-        """Return the encoded primary key of a row that was checked."""
+        """Return the encoded primary key of a validated row."""
         return self._encode_primary(getattr(row, self._primary))
 
-    def encode(self, row: Row, before: bytes | None = None) -> tuple[Row, bytes]:
-        """Return the row as it will be read, and its JSON. Raises `Invalid` if a field is wrong.
+    def encode(self, row: Row, old_json: bytes | None = None) -> tuple[Row, bytes]:
+        """Return the row as it will be read back, and its JSON. Raises `Invalid`.
 
-        `before` is the JSON that it replaces, whose unknown fields are kept.
+        `old_json` is the JSON that it replaces, whose unknown fields are kept.
         """
         title = self._title
         for name in self.definition.required:
@@ -75,12 +78,12 @@ class Rows(Generic[Row]):
             checked = self._decoder.decode(text)
         except _CANNOT_ENCODE as error:
             raise Invalid(f"cannot store this {title}: {error}") from error
-        if checked != row and _has_no_json(msgspec.to_builtins(row)):
+        if checked != row and _has_non_finite(msgspec.to_builtins(row)):
             raise Invalid(f"cannot store this {title}: JSON has no NaN and no infinity")
-        if before is not None:
-            known = _ENCODER.encode(self._decoder.decode(before))
-            if known != before:
-                merged = keep_unknown(*map(msgspec.json.decode, (before, known, text)))
+        if old_json is not None:
+            known = _ENCODER.encode(self._decoder.decode(old_json))
+            if known != old_json:
+                merged = keep_unknown(*map(msgspec.json.decode, (old_json, known, text)))
                 text = _ENCODER.encode(merged)
         return checked, text
 
@@ -89,7 +92,9 @@ class Rows(Generic[Row]):
         if self.definition.encrypted:
             fields = _FIELDS.decode(text)
             for name in fields.keys() & self.definition.encrypted:
-                sealed = self._encryption.encrypt(bytes(fields[name]), self._place + name, key)
+                sealed = self._encryption.encrypt(
+                    bytes(fields[name]), self._field_prefix + name, key
+                )
                 fields[name] = msgspec.Raw(_ENCODER.encode(sealed))
             text = _ENCODER.encode(fields)
         return text if self._version == 1 else b"%s%s%d}" % (text[:-1], _VERSION, self._version)
@@ -116,7 +121,9 @@ class Rows(Generic[Row]):
             raise self._unreadable(kv.key, error) from error
         for name in fields.keys() & set(encrypted):
             value = msgspec.json.decode(fields[name])
-            fields[name] = msgspec.Raw(self._encryption.decrypt(value, self._place + name, kv.key))
+            fields[name] = msgspec.Raw(
+                self._encryption.decrypt(value, self._field_prefix + name, kv.key)
+            )
         return _ENCODER.encode(fields)
 
     def decode(self, key: bytes, text: bytes) -> Row:
@@ -130,15 +137,15 @@ class Rows(Generic[Row]):
         return UnreadableRow(f"{escaped(key)} is not a {self._title}: {error}")
 
 
-class Entries:
-    """The index entries of rows: by their keys, with whether the value must be unique.
+class IndexEncoder:
+    """Computes the index entries of rows: each entry's key, and whether it must be unique.
 
     `indexes` are those of the stored schema. Values of fields that the class does not know come
     from the JSON; without a class, all of them.
     """
 
     def __init__(
-        self, definition: Definition[Any] | None, indexes: Iterable[Index], keys: Keys
+        self, definition: Definition[Any] | None, indexes: Iterable[Index], keys: TableKeys
     ) -> None:
         fields = () if definition is None else definition.fields.values()
         own = {field.stored: field for field in fields}
@@ -153,21 +160,21 @@ class Entries:
 
     def of(self, key: bytes, row: Table | None, text: bytes) -> dict[bytes, bool]:
         """Return the entries of a row. `key` is the encoded primary key."""
-        found = {}
+        entries = {}
         for name, entry, prefix, is_unique in self._known:
             value = getattr(row, name)
             # Any number of rows can have None in a unique field.
             unique = is_unique and value is not None
-            found[prefix + entry(value) + (b"" if unique else key)] = unique
+            entries[prefix + entry(value) + (b"" if unique else key)] = unique
         if self._foreign:
             fields = _FIELDS.decode(text)
             for index, prefix in self._foreign:
-                kind, raw = KINDS[index.kind], fields.get(index.field)
+                kind, raw = KEY_ENCODINGS[index.kind], fields.get(index.field)
                 builtin = index.default if raw is None else msgspec.json.decode(raw)
                 value = msgspec.convert(builtin, kind.type | None)
                 unique = index.unique and value is not None
-                found[prefix + kind.entry(value) + (b"" if unique else key)] = unique
-        return found
+                entries[prefix + kind.entry(value) + (b"" if unique else key)] = unique
+        return entries
 
 
 def encoded(definition: Definition[Any], field: FieldInfo, value: Any) -> bytes:  # noqa: ANN401
@@ -176,7 +183,7 @@ def encoded(definition: Definition[Any], field: FieldInfo, value: Any) -> bytes:
 
 
 def converted(definition: Definition[Any], field: FieldInfo, value: Any) -> Any:  # noqa: ANN401
-    """Return a value as the field has it. Raises `Invalid` for another type."""
+    """Convert a value to a field's type. Raises `Invalid` if it does not fit."""
     try:
         return msgspec.convert(value, field.type)
     except msgspec.ValidationError as error:
@@ -185,9 +192,35 @@ def converted(definition: Definition[Any], field: FieldInfo, value: Any) -> Any:
         raise Invalid(f"the value for {title} is wrong: {error}", field=field.name) from error
 
 
-def _has_no_json(value: Any) -> bool:  # noqa: ANN401 - what msgspec makes of a row
+def _has_non_finite(value: Any) -> bool:  # noqa: ANN401 - what msgspec makes of a row
     if isinstance(value, dict):
-        return any(map(_has_no_json, value.values()))
+        return any(map(_has_non_finite, value.values()))
     if isinstance(value, list | tuple):
-        return any(map(_has_no_json, value))
+        return any(map(_has_non_finite, value))
     return isinstance(value, float) and not math.isfinite(value)
+
+
+class FieldCipher:
+    """Encrypts fields with the database's secrets, bound to the row's primary key."""
+
+    def __init__(self, secrets: Sequence[str | bytes] = ()) -> None:
+        """Raise `Invalid` if a secret is too short."""
+        self._encryption = encryption.Encryption(secrets, "decube.db")
+
+    def encrypt(self, value: bytes, field: str, key: bytes) -> str:
+        """Encrypt the value of a field, such as `default/user/token`, in the row with a key."""
+        try:
+            return self._encryption.encrypt(value, field, key)
+        except UnknownSecret as error:
+            raise SecretNeeded(
+                f"{field} is encrypted: open the database with secrets=[...]"
+            ) from error
+
+    def decrypt(self, stored: object, field: str, key: bytes) -> bytes:
+        """Decrypt the value of a field. Raises `SecretNeeded` and `UnreadableRow`."""
+        try:
+            return self._encryption.decrypt(stored, field, key)
+        except UnknownSecret as error:
+            raise SecretNeeded(f"{error.message}: add it to secrets=[...]") from error
+        except UnreadableValue as error:
+            raise UnreadableRow(error.message) from error

@@ -19,17 +19,21 @@ import msgspec
 
 from decube.db.definition import Index
 from decube.db.errors import MigrationNeeded, UpgradeNeeded
-from decube.store.types import KeyRange
+from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, Revision
 
 if TYPE_CHECKING:
     from decube.db.definition import Definition
 
 ROOT: Final = "/decube/tables/"
+ABSENT: Final = Revision(0)
 _SHAPES_MAX: Final = 16
+# Looking up an enum member takes as long as creating a compare.
+_MOD_REVISION: Final = CompareTarget.MOD_REVISION
+_EQUAL: Final = CompareOperator.EQUAL
 
 
 class Rewrite(msgspec.Struct, frozen=True):
-    """A migration or the building of indexes: every row is written again, once."""
+    """A migration or index build in progress, which rewrites every row once."""
 
     version: int
     """The version, indexes and encrypted fields that rows have until they are rewritten."""
@@ -38,7 +42,7 @@ class Rewrite(msgspec.Struct, frozen=True):
 
 
 class Schema(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The present schema. `shapes` are the classes that have read all rows, by their hashes."""
+    """A table's stored schema. `shapes` are hashes of the classes known to fit all rows."""
 
     version: int
     indexes: tuple[Index, ...] = ()
@@ -47,9 +51,14 @@ class Schema(msgspec.Struct, frozen=True, omit_defaults=True):
     rewrite: Rewrite | None = None
 
     def with_shape(self, shape: str) -> Schema:
-        """Add a class that can read all rows."""
-        shapes = (*(each for each in self.shapes if each != shape), shape)
+        """Record that the class with this hash can read all rows."""
+        shapes = (*(existing for existing in self.shapes if existing != shape), shape)
         return msgspec.structs.replace(self, shapes=shapes[-_SHAPES_MAX:])
+
+
+def is_at(key: bytes, revision: Revision) -> Compare:
+    """Return the compare that a key's mod revision is `revision`, or that it is `ABSENT`."""
+    return Compare(KeyRange(key), _MOD_REVISION, _EQUAL, revision)
 
 
 def encoded_schema(schema: Schema) -> bytes:
@@ -62,8 +71,8 @@ def finished(schema: Schema) -> Schema:
     return msgspec.structs.replace(schema, rewrite=None)
 
 
-class Keys:
-    """The keys of one table."""
+class TableKeys:
+    """The layout of one table's keys in the store."""
 
     def __init__(self, namespace: str, table: str) -> None:
         self.prefix = f"{ROOT}{namespace}/{table}/".encode()
@@ -114,7 +123,7 @@ def must_wait(stored: Schema, definition: Definition[Any]) -> bool:
 
 
 def next_schema(stored: Schema, definition: Definition[Any]) -> Schema:
-    """Return the schema with what this program needs; the stored one if it has everything.
+    """Return the stored schema, extended by the indexes and version that a class needs.
 
     Raises `MigrationNeeded` for a change that older programs could not live with.
     """

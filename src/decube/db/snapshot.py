@@ -1,19 +1,18 @@
-"""Reads at one revision of the store: that of the first read."""
+"""Snapshot isolation: all reads use the store revision of the first read."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.errors import Conflict
-from decube.store.backwards import last_page
-from decube.store.pages import FIRST_PAGE_KEYS, next_page_keys
+from decube.store.pages import FIRST_PAGE_KEYS, last_page, next_page_keys
 from decube.store.types import LATEST, KeyRange, RangeRequest, RangeResult, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping, Sequence
 
-    from decube.db.footprint import Change
-    from decube.db.tables import OpenTable
+    from decube.db.catalog import OpenTable
+    from decube.db.commit import RowWrite
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 
@@ -23,7 +22,7 @@ _PAGE_BYTES: Final = 512 * 1024
 
 
 class SchemaChanged(Conflict):
-    """The table must be opened again."""
+    """A table's schema changed while it was read: the table must be reopened."""
 
 
 class Snapshot:
@@ -35,12 +34,12 @@ class Snapshot:
         self.revision = LATEST
 
     @property
-    def is_plain(self) -> bool:
-        """Whether it only reads: a transaction also has to remember what."""
+    def is_read_only(self) -> bool:
+        """Whether it is read-only, and not part of a transaction that records its reads."""
         return True
 
-    def changes(self, table: OpenTable[Any]) -> Mapping[bytes, Change]:
-        """Return the changes of a table that are not in the store yet, by the keys of the rows."""
+    def changes(self, table: OpenTable[Any]) -> Mapping[bytes, RowWrite]:
+        """Return a table's buffered writes, by row key."""
         del table
         return {}
 
@@ -55,12 +54,13 @@ class Snapshot:
     ) -> list[RangeResult]:
         """Read the first entries of several ranges of an index.
 
-        Raises `SchemaChanged` if the index is perhaps another one since the table was opened.
+        Raises `SchemaChanged` if the schema, and so possibly the index, changed since the table was
+        opened.
         """
-        schema, *found = await self._read([KeyRange(table.keys.schema), *ranges], limit)
+        schema, *pages = await self._read([KeyRange(table.keys.schema), *ranges], limit)
         if not schema.kvs or schema.kvs[0].mod_revision != table.schema_revision:
             raise SchemaChanged(f"the schema of {table.definition.name} has changed: retry")
-        return found
+        return pages
 
     async def pages(
         self,
@@ -109,17 +109,17 @@ class Snapshot:
 
         In this process, a read takes microseconds, but a transaction waits for earlier writes.
         """
-        found: list[RangeResult] = []
+        results: list[RangeResult] = []
         size = 1 if self._is_local else RANGES_PER_READ
         for start in range(0, len(ranges), size):
             reads = [self._request(keys, limit) for keys in ranges[start : start + size]]
             if len(reads) == 1:
-                found.append(await self._store.range(reads[0]))
+                results.append(await self._store.range(reads[0]))
             else:
-                answer = await self._store.txn(Txn(success=tuple(reads)))
-                found += [read for read in answer.results if isinstance(read, RangeResult)]
-            self.revision = self.revision or found[-1].revision
-        return found
+                response = await self._store.txn(Txn(success=tuple(reads)))
+                results += [read for read in response.results if isinstance(read, RangeResult)]
+            self.revision = self.revision or results[-1].revision
+        return results
 
     def _request(self, keys: KeyRange, limit: int, *, keys_only: bool = False) -> RangeRequest:
         return RangeRequest(range=keys, revision=self.revision, limit=limit, keys_only=keys_only)

@@ -18,7 +18,7 @@ from contextlib import contextmanager
 from functools import wraps
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, TypeVar
 
-from decube.db import database, opening, selecting, transaction
+from decube.db import database, query, transaction
 from decube.db.definition import Row
 
 if TYPE_CHECKING:
@@ -61,7 +61,7 @@ class Loop:
 
 
 class Waiting(Generic[A]):
-    """An object of `decube.db` with the loop that it belongs to."""
+    """A blocking wrapper of an async `decube.db` object, with the loop that it runs on."""
 
     def __init__(self, inner: A, loop: Loop) -> None:
         self.inner = inner
@@ -71,7 +71,7 @@ class Waiting(Generic[A]):
 def _waits(
     method: Callable[Concatenate[A, P], Coroutine[Any, Any, T]],
 ) -> Callable[Concatenate[Waiting[A], P], T]:
-    """Return a method that waits for the result of an asynchronous one."""
+    """Wrap an async method as a blocking one."""
 
     @wraps(method)
     def wait(self: Waiting[A], /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -81,33 +81,33 @@ def _waits(
 
 
 def _selects(
-    method: Callable[Concatenate[selecting.Select[Row], P], selecting.Select[Row]],
-) -> Callable[Concatenate[Waiting[selecting.Select[Row]], P], Select[Row]]:
-    """Return a method that returns another query."""
+    method: Callable[Concatenate[query.Select[Row], P], query.Select[Row]],
+) -> Callable[Concatenate[Waiting[query.Select[Row]], P], Select[Row]]:
+    """Wrap a query builder method so that it returns a blocking `Select`."""
 
     @wraps(method)
     def select(
-        self: Waiting[selecting.Select[Row]], /, *args: P.args, **kwargs: P.kwargs
+        self: Waiting[query.Select[Row]], /, *args: P.args, **kwargs: P.kwargs
     ) -> Select[Row]:
         return Select(method(self.inner, *args, **kwargs), self.loop)
 
     return select
 
 
-class Select(Waiting[selecting.Select[Row]], Generic[Row]):
+class Select(Waiting[query.Select[Row]], Generic[Row]):
     """See `decube.db.Select`."""
 
-    where = _selects(selecting.Select.where)
-    order_by = _selects(selecting.Select.order_by)
-    limit = _selects(selecting.Select.limit)
-    skip = _selects(selecting.Select.skip)
-    all = _waits(selecting.Select.all)
-    first = _waits(selecting.Select.first)
-    one = _waits(selecting.Select.one)
-    count = _waits(selecting.Select.count)
-    explain = _waits(selecting.Select.explain)
-    update = _waits(selecting.Select.update)
-    delete = _waits(selecting.Select.delete)
+    where = _selects(query.Select.where)
+    order_by = _selects(query.Select.order_by)
+    limit = _selects(query.Select.limit)
+    skip = _selects(query.Select.skip)
+    all = _waits(query.Select.all)
+    first = _waits(query.Select.first)
+    one = _waits(query.Select.one)
+    count = _waits(query.Select.count)
+    explain = _waits(query.Select.explain)
+    update = _waits(query.Select.update)
+    delete = _waits(query.Select.delete)
 
     def __iter__(self) -> Iterator[Row]:
         """Iterate over the rows, which are read in pages."""
@@ -195,12 +195,12 @@ class Database(Waiting[database.Database]):
         attempts: int = database.ATTEMPTS,
         lock: Lock | None = None,
     ) -> T:
-        """Run a function with a transaction, again when it conflicts with another client."""
+        """Run a function in a transaction, and retry it on conflicts."""
         retries = database.Retries(attempts)
         while True:
             try:
-                with self.transaction(lock=lock) as begun:
-                    return function(begun)
+                with self.transaction(lock=lock) as tx:
+                    return function(tx)
             except database.RETRIED as error:
                 self.loop.run(retries.pause(error))
 
@@ -217,8 +217,8 @@ class Database(Waiting[database.Database]):
             self.loop.run(holding.__aexit__(None, None, None))
 
 
-def _opens(function: Callable[P, opening.Opening]) -> Callable[P, Database]:
-    """Return a function that returns an open database."""
+def _opens(function: Callable[P, database.Opening]) -> Callable[P, Database]:
+    """Wrap an async open function so that it returns a blocking `Database`."""
 
     @wraps(function)
     def opened(*args: P.args, **kwargs: P.kwargs) -> Database:
@@ -232,7 +232,7 @@ def _opens(function: Callable[P, opening.Opening]) -> Callable[P, Database]:
     return opened
 
 
-async def _opened(pending: opening.Opening) -> database.Database:
+async def _opened(pending: database.Opening) -> database.Database:
     return await pending
 
 
@@ -240,7 +240,7 @@ async def _next(pages: AsyncGenerator[list[Row], None]) -> list[Row] | None:
     return await anext(pages, None)
 
 
-open_directory = _opens(opening.open_directory)
-connect = _opens(opening.connect)
+open_directory = _opens(database.open_directory)
+connect = _opens(database.connect)
 
 __all__ = ["Database", "Select", "Transaction", "connect", "open_directory"]

@@ -25,7 +25,7 @@ T = TypeVar("T")
 
 
 class Mark(Enum):
-    """What a field is, besides its type."""
+    """A constraint or index that an annotation declares for a field."""
 
     PRIMARY_KEY = "primary key"
     AUTO_INCREMENT = "auto-increment"
@@ -48,7 +48,7 @@ Indexed = Annotated[T, Mark.INDEXED]
 """A field with an index, so that filters and orders by it do not read the whole table."""
 
 Required = Annotated[T, Mark.REQUIRED]
-"""A field that is not None, nor an empty text, list or dictionary. 0 and False are values."""
+"""A field that is not None, nor an empty string, list or dictionary. 0 and False are allowed."""
 
 Encrypted = Annotated[T, Mark.ENCRYPTED]
 """A field that is stored encrypted. It can be filtered, which reads the rows, but not indexed."""
@@ -100,7 +100,7 @@ class Table(msgspec.Struct, metaclass=TableMeta):
     """
 
     def __repr__(self) -> str:
-        """Show the fields, without the values of encrypted ones: rows get into logs."""
+        """Show the fields, masking encrypted ones, because rows end up in logs."""
         hidden = _hidden_fields(type(self))
         values = (
             f"{name}={'***' if name in hidden else repr(getattr(self, name))}"

@@ -19,10 +19,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import msgspec
 
-from decube.db.committing import commit
+from decube.db.commit import Footprint, RowWrite, commit
 from decube.db.errors import UnreadableRow
-from decube.db.footprint import Change, Footprint
-from decube.db.selecting import Select, Source
+from decube.db.query import QueryContext, Select
 from decube.db.snapshot import Snapshot
 from decube.kit.errors import Closed, Conflict, NotFound
 from decube.store.pages import FIRST_PAGE_KEYS
@@ -33,9 +32,9 @@ if TYPE_CHECKING:
     from types import TracebackType
     from typing import Self
 
+    from decube.db.catalog import Catalog, OpenTable
     from decube.db.definition import Row
     from decube.db.locks import Lock
-    from decube.db.tables import OpenTable, Tables
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, RangeResult
 
@@ -43,24 +42,24 @@ T = TypeVar("T")
 
 
 class _Reads(Snapshot):
-    """A snapshot that remembers what was read, and shows the transaction's own changes."""
+    """A transaction's snapshot: it records the read set, and overlays buffered writes."""
 
     def __init__(self, store: Store) -> None:
         super().__init__(store)
         self.footprints: dict[bytes, Footprint] = {}
 
     @property
-    def is_plain(self) -> bool:
+    def is_read_only(self) -> bool:
         return False
 
     def footprint(self, table: OpenTable[Any]) -> Footprint:
-        """Return the transaction's part in a table."""
-        found = self.footprints.get(table.keys.prefix)
-        if found is None:
-            found = self.footprints[table.keys.prefix] = Footprint(table)
-        return found
+        """Return the transaction's read set and write set in a table."""
+        footprint = self.footprints.get(table.keys.prefix)
+        if footprint is None:
+            footprint = self.footprints[table.keys.prefix] = Footprint(table)
+        return footprint
 
-    def changes(self, table: OpenTable[Any]) -> Mapping[bytes, Change]:
+    def changes(self, table: OpenTable[Any]) -> Mapping[bytes, RowWrite]:
         return self.footprint(table).changes
 
     async def get(self, table: OpenTable[Any], keys: Sequence[bytes]) -> list[KeyValue | None]:
@@ -80,9 +79,9 @@ class _Reads(Snapshot):
     async def last_page(
         self, table: OpenTable[Any], keys: KeyRange, size: int
     ) -> tuple[list[KeyValue], KeyRange]:
-        found, rest = await super().last_page(table, keys, size)
+        kvs, rest = await super().last_page(table, keys, size)
         self.footprint(table).ranges.append(KeyRange(rest.end, keys.end))
-        return found, rest
+        return kvs, rest
 
     async def pages(
         self,
@@ -93,15 +92,15 @@ class _Reads(Snapshot):
         keys_only: bool = False,
     ) -> AsyncIterator[tuple[KeyValue, ...]]:
         footprint = self.footprint(table)
-        place = len(footprint.ranges)
+        index = len(footprint.ranges)
         footprint.ranges.append(keys)
         async for page in super().pages(table, keys, first, keys_only=keys_only):
             if not keys_only and page[0].key.startswith(table.keys.row):
                 footprint.rows.update((kv.key, kv) for kv in page)
             # A query with a limit stops here, and then the rest was not read.
-            footprint.ranges[place] = KeyRange(keys.key, page[-1].key + b"\0")
+            footprint.ranges[index] = KeyRange(keys.key, page[-1].key + b"\0")
             yield page
-        footprint.ranges[place] = keys
+        footprint.ranges[index] = keys
 
 
 class Transaction:
@@ -113,7 +112,7 @@ class Transaction:
     and `LockLost`. Do not use it from several tasks at once.
     """
 
-    def __init__(self, store: Store, tables: Tables, lock: Lock | None = None) -> None:
+    def __init__(self, store: Store, tables: Catalog, lock: Lock | None = None) -> None:
         self._store = store
         self._tables = tables
         self._lock = lock
@@ -147,10 +146,10 @@ class Transaction:
 
     def select(self, table: type[Row]) -> Select[Row]:
         """Return a query of all rows, which sees the changes of this transaction."""
-        return Select(Source(self._tables, lambda: self._reads, self._run), table)
+        return Select(QueryContext(self._tables, lambda: self._reads, self._run), table)
 
     async def insert(self, row: Row) -> Row:
-        """Add a row and return it, with its number if it has one.
+        """Insert a row and return it, with its auto-increment key.
 
         A key or unique value that exists is reported at the end of the transaction.
         """
@@ -167,7 +166,7 @@ class Transaction:
         if footprint.rows.get(key) if change is None else change.text:
             raise table.exists(key, key, text)
         entries = table.entries_of(key, checked, text)
-        footprint.changes[key] = Change(text, entries, is_numbered)
+        footprint.changes[key] = RowWrite(text, entries, is_numbered)
         return checked
 
     async def insert_many(self, rows: Iterable[Row]) -> list[Row]:
@@ -200,15 +199,15 @@ class Transaction:
         row_key = opened.rows.key(key)
         if await self._text(opened, row_key) is None:
             return False
-        self._reads.footprint(opened).changes[row_key] = Change(None, {})
+        self._reads.footprint(opened).changes[row_key] = RowWrite(None, {})
         return True
 
     async def _numbered(self, table: OpenTable[Row], row: Row) -> Row:
-        """Return a row with its number, which is then not given to other rows."""
+        """Return the row with its auto-increment key assigned or reserved."""
         name = table.definition.key.name
         number = getattr(row, name)
         if type(number) is not int:
-            return row  # its type is refused later
+            return row  # its type is rejected later
         try:
             if number != 0:
                 await table.numbers.skip(number)
@@ -218,11 +217,11 @@ class Transaction:
             self._tables.forget(table)
             raise
 
-    def _replace(self, table: OpenTable[Row], key: bytes, row: Row, before: bytes) -> Row:
-        checked, text = table.rows.encode(row, before)
-        if text != before:
+    def _replace(self, table: OpenTable[Row], key: bytes, row: Row, old_json: bytes) -> Row:
+        checked, text = table.rows.encode(row, old_json)
+        if text != old_json:
             entries = table.entries_of(key, checked, text)
-            self._reads.footprint(table).changes[key] = Change(text, entries)
+            self._reads.footprint(table).changes[key] = RowWrite(text, entries)
         return checked
 
     async def _text(self, table: OpenTable[Any], key: bytes) -> bytes | None:

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Compacted, Internal
-from decube.model.leader_key import LEADER_KEY
+from decube.model.reserved_keys import LEADER_KEY
 from decube.store.types import (
     Compare,
     CompareOperator,
@@ -72,13 +72,13 @@ class Observation(msgspec.Struct, frozen=True):
 
 
 class Election:
-    """Operations on the key. It keeps no state: every answer is read from the store."""
+    """Reads, claims and watches the leader election key. It keeps no state."""
 
     def __init__(self, store: Store) -> None:
         self._store = store
 
     async def observe(self) -> Observation:
-        """Read the present leader."""
+        """Read the current leader."""
         return observation(await self._store.range(READ_HOLDER))
 
     async def wait_for_change(self, after: Revision, within_s: float) -> None:
@@ -90,10 +90,7 @@ class Election:
                 await anext(batches)
 
     async def claim(self, candidate: Candidate, lease: LeaseId) -> Observation:
-        """Write the key if it is absent, and return its holder.
-
-        Raises `NotFound` when the lease has ended.
-        """
+        """Write the key if it is absent, and return its holder. `NotFound`: the lease expired."""
         put = Put(ELECTION_KEY, msgspec.json.encode(candidate), lease)
         claimed = await self._store.txn(
             Txn(
@@ -116,7 +113,7 @@ class Election:
 
 
 def compare_term(term: Revision) -> Compare:
-    """Return the condition that a term is the present one."""
+    """Return the compare that holds while `term` is the current term."""
     return Compare(READ_HOLDER.range, CompareTarget.CREATE_REVISION, CompareOperator.EQUAL, term)
 
 
@@ -127,10 +124,10 @@ def observation(read: OperationResult) -> Observation:
     return Observation(read.revision, _leader(read.kvs[0]) if read.kvs else None)
 
 
-def _leader(found: KeyValue) -> Leader:
+def _leader(kv: KeyValue) -> Leader:
     try:
-        candidate = msgspec.json.decode(found.value, type=Candidate)
+        candidate = msgspec.json.decode(kv.value, type=Candidate)
     except msgspec.DecodeError:
         # Another program wrote the value. Its lease still holds the key.
         candidate = Candidate("", "")
-    return Leader(candidate, found.lease, found.create_revision, found.mod_revision)
+    return Leader(candidate, kv.lease, kv.create_revision, kv.mod_revision)

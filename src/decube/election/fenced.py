@@ -1,4 +1,4 @@
-"""A store for a leader, which rejects writes after the leader's term.
+"""Fencing: a store for a leader, which rejects writes once its term has ended.
 
 A process can be paused between any two instructions for longer than the TTL of its lease, and does
 not notice. Checking the clock therefore makes no write safe; the store itself must reject it. Each
@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, TypeVar
 
 from decube.election.election import READ_HOLDER, Election, compare_term, observation
 from decube.kit.errors import Internal, NotLeader
-from decube.store.delegating import WRITES, DelegatingStore
 from decube.store.types import Txn, TxnResult
+from decube.store.wrappers import WRITES, DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -39,13 +39,13 @@ class FencedStore(DelegatingStore):
         self._election = Election(store)
 
     async def txn(self, request: Txn) -> TxnResult:
-        """Evaluate a transaction if the term lasts; see `Store.txn`."""
+        """Evaluate a transaction if the term is still current; see `Store.txn`."""
         fenced = Txn(
             compares=(compare_term(self._term),), success=(request,), failure=(READ_HOLDER,)
         )
-        answer = await self._store.txn(fenced)
-        (result,) = answer.results
-        if not answer.succeeded:
+        response = await self._store.txn(fenced)
+        (result,) = response.results
+        if not response.succeeded:
             raise self._not_leader(observation(result))
         if not isinstance(result, TxnResult):
             raise Internal("a nested transaction returned another result")

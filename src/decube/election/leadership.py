@@ -1,4 +1,4 @@
-"""Follows the leader of a shared store, and takes over when there is none.
+"""Leader election: follows the leader of a shared store, and campaigns when there is none.
 
 The task is level-triggered: it reads the present leader, waits for the key to change or for a short
 time, and reads again. A watch that breaks or is compacted therefore costs time, never correctness.
@@ -43,9 +43,9 @@ if TYPE_CHECKING:
 
     LeaderWork = Callable[[FencedStore], Coroutine[Any, Any, None]]
 
-# A lease is renewed after a third of its TTL, so that two tries can fail.
+# A lease is renewed after a third of its TTL, so that two attempts can fail.
 RENEWALS_PER_TTL: Final = 3
-# The longest time between two reads of the leader. An answer is valid for three times as long.
+# The longest time between two reads of the leader. A result is valid three times as long.
 RECHECK_S_MAX: Final = 10.0
 # Clocks drift by far less; the rest is time for background work to stop.
 SAFETY_MARGIN: Final = 0.1
@@ -56,7 +56,7 @@ _log = structlog.get_logger("decube.leadership")
 
 
 class Leadership:
-    """The present leader, and whether it is this server. Cancelling the task of `run` resigns.
+    """Tracks the current leader, and campaigns to become it. Cancelling `run` resigns.
 
     `work` runs in each term of this server, with a store that is fenced to the term, and is
     cancelled when the term ends. It can return or raise `NotLeader`; `run` raises any other error.
@@ -89,12 +89,12 @@ class Leadership:
     @property
     def is_leader(self) -> bool:
         """Whether this server is the leader now."""
-        return self._leads and self._in_time()
+        return self._leads and self._is_fresh()
 
     @property
     def leader_address(self) -> str:
         """The leader's address; "" while there is no leader or it is unknown."""
-        if self._leader is None or not self._in_time():
+        if self._leader is None or not self._is_fresh():
             return ""
         leader = self._leader.candidate
         # A key with our address and another lease is of an earlier process: there is no leader.
@@ -117,7 +117,7 @@ class Leadership:
     async def _follow(self) -> None:
         """Follow the leader until there is none."""
         while True:
-            asked_s = self._clock.monotonic_s()
+            sent_at_s = self._clock.monotonic_s()
             observed = await self._election.observe()
             leader = observed.leader
             if leader is None:
@@ -128,7 +128,7 @@ class Leadership:
                 continue
             self._log_leader(leader)
             self._leader, self._leads = leader, False
-            self._deadline_s = asked_s + self._recheck_s * RENEWALS_PER_TTL
+            self._deadline_s = sent_at_s + self._recheck_s * RENEWALS_PER_TTL
             await self._election.wait_for_change(observed.revision, self._recheck_s)
             self._backoff.reset()
 
@@ -136,9 +136,9 @@ class Leadership:
         """Log the leader, once a term."""
         if self._leader is not None and self._leader.term == leader.term:
             return
-        other, own = leader.candidate, self._candidate
-        _log.info("another server is the leader", leader=other.node_id, address=other.address)
-        if other.node_id == own.node_id and other.address != own.address:
+        peer, own = leader.candidate, self._candidate
+        _log.info("another server is the leader", leader=peer.node_id, address=peer.address)
+        if peer.node_id == own.node_id and peer.address != own.address:
             _log.warning(
                 "the leader has the same node.id as this server: change one of them", id=own.node_id
             )
@@ -154,59 +154,60 @@ class Leadership:
             await self._store.lease_revoke(leader.lease)
 
     async def _campaign(self) -> None:
-        """Try to take the key, and lead while it is ours."""
-        asked_s = self._clock.monotonic_s()
+        """Try to claim the election key, and lead for as long as it is ours."""
+        sent_at_s = self._clock.monotonic_s()
         lease = await self._store.lease_grant(self._ttl_s)
         self._lease = lease.id
         try:
             claimed = await self._election.claim(self._candidate, lease.id)
             if claimed.leader is not None and claimed.leader.lease == lease.id:
                 self._leader, self._leads = claimed.leader, True
-                self._renewed(asked_s, lease.ttl_s)
+                self._renewed(sent_at_s, lease.ttl_s)
                 await self._lead(claimed.leader, lease)
         finally:
             # Also when the response to the claim was lost: the key can be ours.
             await self._revoke(lease)
 
     async def _lead(self, leader: Leader, lease: LeaseGrant) -> None:
-        """Lead until a part of the term returns the reason for its end."""
+        """Lead for one term: run the leader's work until the lease or the key is lost."""
         _log.info("this server is the leader", term=leader.term, ttl_s=lease.ttl_s)
         store = FencedStore(self._store, leader.term)
-        parts: list[Coroutine[Any, Any, str | None]] = [
-            self._end_in_time(),
+        coroutines: list[Coroutine[Any, Any, str | None]] = [
+            self._await_deadline(),
             self._renew(lease),
             self._watch_key(leader, lease),
         ]
-        parts += [_until_fenced_off(work, store) for work in self._work]
-        over: asyncio.Future[str] = asyncio.get_running_loop().create_future()
+        coroutines += [_until_fenced_off(work, store) for work in self._work]
+        term_end: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         async with asyncio.TaskGroup() as tasks:
             running = [
-                tasks.create_task(_end_with(part, over), name="leadership-term") for part in parts
+                tasks.create_task(_end_with(coroutine, term_end), name="leadership-term")
+                for coroutine in coroutines
             ]
             try:
-                reason = await over
+                reason = await term_end
                 _log.warning("this server is no longer the leader", term=leader.term, reason=reason)
             finally:
                 self._forget()
                 for task in running:
                     task.cancel()
 
-    async def _end_in_time(self) -> str:
-        """Wait until the term's time is over. Each renewal extends it."""
-        while (left_s := self._deadline_s - self._clock.monotonic_s()) > 0:
-            await self._clock.sleep(left_s)
+    async def _await_deadline(self) -> str:
+        """Wait until the lease deadline passes. Each renewal extends it."""
+        while (remaining_s := self._deadline_s - self._clock.monotonic_s()) > 0:
+            await self._clock.sleep(remaining_s)
         return "the lease was not renewed in time"
 
     async def _renew(self, lease: LeaseGrant) -> str:
-        """Renew the lease until it has ended. `_end_in_time` ends the term if that is late."""
+        """Renew the lease until it is gone. `_await_deadline` ends the term if that is late."""
         interval_s = lease.ttl_s / RENEWALS_PER_TTL
         backoff = Backoff(BackoffPolicy(max_s=interval_s), clock=self._clock)
         delay_s = interval_s
         while True:
             await self._clock.sleep(delay_s)
-            asked_s = self._clock.monotonic_s()
+            sent_at_s = self._clock.monotonic_s()
             try:
-                self._renewed(asked_s, await self._store.lease_keep_alive(lease.id))
+                self._renewed(sent_at_s, await self._store.lease_keep_alive(lease.id))
             except (NotFound, Closed) as error:
                 return f"the lease cannot be renewed: {error.message}"
             except DecubeError as error:
@@ -241,13 +242,13 @@ class Leadership:
             async with asyncio.timeout(REVOKE_S_MAX):
                 await self._store.lease_revoke(lease.id)
 
-    def _renewed(self, asked_s: float, ttl_s: int) -> None:
-        self._deadline_s = asked_s + ttl_s * (1 - SAFETY_MARGIN)
+    def _renewed(self, sent_at_s: float, ttl_s: int) -> None:
+        self._deadline_s = sent_at_s + ttl_s * (1 - SAFETY_MARGIN)
 
     def _forget(self) -> None:
         self._leader, self._leads = None, False
 
-    def _in_time(self) -> bool:
+    def _is_fresh(self) -> bool:
         return self._clock.monotonic_s() < self._deadline_s
 
 
@@ -260,7 +261,9 @@ async def _until_fenced_off(work: LeaderWork, store: FencedStore) -> str | None:
     return None
 
 
-async def _end_with(part: Coroutine[Any, Any, str | None], over: asyncio.Future[str]) -> None:
-    reason = await part
-    if reason is not None and not over.done():
-        over.set_result(reason)
+async def _end_with(
+    coroutine: Coroutine[Any, Any, str | None], term_end: asyncio.Future[str]
+) -> None:
+    reason = await coroutine
+    if reason is not None and not term_end.done():
+        term_end.set_result(reason)

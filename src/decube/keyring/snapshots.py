@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable
 
     from decube.keyring.service import Keyring
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
     from decube.store.types import Revision
 
     Restore = Callable[[AsyncIterator[DumpPiece]], Awaitable[Revision]]

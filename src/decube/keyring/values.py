@@ -107,7 +107,7 @@ async def values_in_store(store: Store, *, serializable: bool = False) -> list[E
 
 async def read_dump(chunks: AsyncIterable[bytes]) -> DumpContents:
     """Return the keyring and the encrypted values of a dump. Raises `Damaged`."""
-    from decube.store.dump_items import dump_items  # noqa: PLC0415 - loads the extension module
+    from decube.store.dumps import dump_items  # noqa: PLC0415 - loads the extension module
 
     row: bytes | None = None
     values: list[EncryptedValue] = []

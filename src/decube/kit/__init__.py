@@ -1,1 +1,1 @@
-"""Clock, ids, durations, backoff, errors, logging. Knows no domain."""
+"""General-purpose building blocks that know nothing about DeCube's domain."""

@@ -1,7 +1,7 @@
-"""Delays between retries: growing, limited, and different for each client.
+"""Exponential backoff with jitter.
 
-The delay before try n is drawn from `(1 - jitter) * d .. d`, where `d` is `initial * factor ** n`,
-capped. So clients that lost the same server do not all return at the same moment.
+The delay before attempt n is drawn from `(1 - jitter) * d .. d`, where `d` is `initial * factor **
+n`, capped. So clients that lost the same server do not all retry at once.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ class BackoffPolicy(msgspec.Struct, frozen=True, kw_only=True):
     jitter: float = 0.5
 
     def __post_init__(self) -> None:
-        """Refuse values that would retry without a pause, shrink or overflow."""
+        """Reject delays that are zero, shrink or overflow."""
         require(
             0 < self.initial_s <= self.max_s,
             "the first delay must be above 0 and not above the last",
@@ -39,10 +39,7 @@ class BackoffPolicy(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Backoff:
-    """The delays of one repeated operation. Call `reset` after a success.
-
-    `seed` makes the delays repeatable. Do not share it between tasks.
-    """
+    """The retry delays of one operation in one task. `seed` makes them repeatable."""
 
     def __init__(
         self,
@@ -67,7 +64,7 @@ class Backoff:
         return ceiling_s * (1 - self._policy.jitter * self._draw())
 
     async def pause(self) -> None:
-        """Count a failure and wait after it."""
+        """Count a failure and sleep for the next delay."""
         await self._clock.sleep(self.next_delay_s())
 
     def reset(self) -> None:

@@ -1,7 +1,4 @@
-"""The time since the boot, and timestamps, for processes that import almost nothing.
-
-The time since the boot also counts while the machine is suspended, as other machines count it.
-"""
+"""Uptime and timestamps, for processes that cannot afford to import asyncio."""
 
 from __future__ import annotations
 
@@ -9,7 +6,7 @@ import time
 
 
 def boot_s() -> float:
-    """Return the seconds since the boot of this machine, also those in suspension."""
+    """Return the seconds since boot, including time spent suspended."""
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 

@@ -17,10 +17,10 @@ from decube.kit.errors import require
 
 
 class Clock(Protocol):
-    """The clock that the product uses."""
+    """The source of time, injected so that tests can control it."""
 
     def monotonic_s(self) -> float:
-        """Seconds since an arbitrary moment; never decreases."""
+        """Return seconds since an arbitrary epoch; never decreases."""
         ...
 
     def now(self) -> datetime:
@@ -36,7 +36,7 @@ class SystemClock:
     """The machine's clocks."""
 
     def monotonic_s(self) -> float:
-        """Seconds since an arbitrary moment; never decreases."""
+        """Return seconds since an arbitrary epoch; never decreases."""
         return time.monotonic()
 
     def now(self) -> datetime:
@@ -75,7 +75,7 @@ class ManualClock:
         return sum(not wake.done() for _, _, wake in self._sleepers)
 
     async def sleep(self, duration_s: float) -> None:
-        """Wait until the clock has advanced by `seconds`."""
+        """Wait until the clock has advanced by `duration_s`."""
         if duration_s <= 0:
             await asyncio.sleep(0)
             return

@@ -1,4 +1,4 @@
-"""Lengths of time in the notation of the configuration and the command line, which is Go's.
+"""Durations in Go's notation, for settings and flags.
 
 `1h30m`, `100ms`, `-1.5s`, `0`, and also `1d`, `2w`, `5 minutes`. Only 0 needs no unit. The value is
 a whole number of nanoseconds (an int64, as in Go), so that text -> value -> text loses nothing.
@@ -64,7 +64,7 @@ class Duration:
 
     @property
     def short(self) -> str:
-        """The notation people write: `1h30m`, `24h`, where Go says `1h30m0s`, `24h0m0s`."""
+        """The duration without zero units: `1h30m` instead of Go's `1h30m0s`."""
         text = str(self)
         if text.endswith("m0s"):
             text = text.removesuffix("0s")
@@ -100,10 +100,7 @@ class Duration:
 
 
 def parse_duration(text: str) -> Duration:
-    """Read a duration; white space is ignored.
-
-    Raises `ValueError` with the reason and the correct notation.
-    """
+    """Parse a duration, ignoring white space. Raises `ValueError`."""
     bare = text.strip()
     sign, body = (-1, bare[1:]) if bare[:1] == "-" else (1, bare.removeprefix("+"))
     if body == "0":

@@ -1,8 +1,8 @@
 """All errors of the product. Their kinds tell the caller what to do.
 
-A kind is a class. Facts about an error are in attributes, not only in the text. Only the last step
-of the transports and of the CLI translates a kind, by `ERROR_MAPPINGS`. Text is lower case,
-names the operation and the object, and does not repeat its cause (`raise ... from cause`).
+A kind is a class. Details are in attributes, not only in the message. Only the outermost layer of
+the transports and of the CLI translates a kind, by `ERROR_MAPPINGS`. Messages are lower case, name
+the operation and the object, and do not repeat their cause (`raise ... from cause`).
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 class DecubeError(Exception):
     """The base of all errors that the product raises deliberately.
 
-    `message` is the text; `details` contains facts by name for programs, in types that JSON has.
+    `details` holds machine-readable fields with JSON types.
     """
 
     code: ClassVar[str] = "internal"
@@ -45,13 +45,13 @@ class NotFound(DecubeError):
 
 
 class OfVersion(DecubeError):
-    """The common part of the two kinds with an object's version. Do not catch it."""
+    """The base of errors that carry an object's `resource_version`. Do not catch it."""
 
     def __init__(
         self, message: str, *, resource_version: str | None = None, **details: object
     ) -> None:
-        known = {} if resource_version is None else {"resource_version": resource_version}
-        super().__init__(message, **known, **details)
+        version = {} if resource_version is None else {"resource_version": resource_version}
+        super().__init__(message, **version, **details)
         self.resource_version = resource_version
 
 
@@ -168,7 +168,7 @@ class Internal(DecubeError):
 
 @dataclass(frozen=True, slots=True)
 class ErrorMapping:
-    """The representation of a kind: HTTP status, name of the gRPC code, exit code of the CLI."""
+    """How a kind of error is reported: HTTP status, gRPC code and the CLI's exit code."""
 
     http_status: int
     grpc_code: str
@@ -198,7 +198,7 @@ ERROR_MAPPINGS: Mapping[type[DecubeError], ErrorMapping] = {
 
 
 def mapping_of(error: DecubeError) -> ErrorMapping:
-    """Return the entry of the kind, or of its nearest base class."""
+    """Return the status codes for an error's class, or for its nearest base class."""
     for kind in type(error).__mro__:
         if kind in ERROR_MAPPINGS:
             return ERROR_MAPPINGS[kind]
@@ -206,11 +206,11 @@ def mapping_of(error: DecubeError) -> ErrorMapping:
 
 
 def require(condition: object, message: str) -> None:
-    """Raise `Internal` unless a condition that DeCube's own code guarantees is true."""
+    """Assert an invariant: raise `Internal` if the condition is false."""
     if not condition:
         raise Internal(message)
 
 
 def system_reason(error: OSError) -> str:
-    """Return the system's reason, as the end of a sentence."""
+    """Return an `OSError`'s `strerror` in lower case, for use in a message."""
     return (error.strerror or str(error)).lower()

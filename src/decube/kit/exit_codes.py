@@ -1,7 +1,4 @@
-"""Exit codes for the reasons why a server did not start or stopped: docs/exit-codes.md.
-
-Codes of general errors are in `kit.errors.ANSWERS`; the codes here are higher.
-"""
+"""Exit codes for why a server did not start or stopped; `kit.errors` has the general ones."""
 
 from __future__ import annotations
 
@@ -35,7 +32,7 @@ MEANINGS: Mapping[ExitCode, str] = {
     ExitCode.DATA_DIRECTORY_NOT_WRITABLE: "The data directory cannot be created or written.",
     ExitCode.DISK_FULL: "The disk of the data directory is full.",
     ExitCode.NEWER_FORMAT: "The data was written by a newer version.",
-    ExitCode.STORE_UNREACHABLE: "Backends `etcd` and `tikv`: no endpoint answered.",
+    ExitCode.STORE_UNREACHABLE: "Backends `etcd` and `tikv`: no endpoint responded.",
     ExitCode.CANNOT_LISTEN: "An address is not one of this machine, its name cannot be resolved, "
     "or its port is not allowed.",
     ExitCode.CERTIFICATE_UNUSABLE: "A certificate, key or CA of `security` is missing, expired or "
@@ -49,7 +46,7 @@ MEANINGS: Mapping[ExitCode, str] = {
 
 
 class StartFailure(DecubeError):
-    """The server cannot start or continue. Scripts use `exit_code`, people the hint."""
+    """The server cannot start or continue, and exits with `exit_code` and a hint."""
 
     code = "start_failed"
 

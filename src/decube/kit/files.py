@@ -11,25 +11,23 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
+FileSignature = tuple[int, int, int] | None
+
 PARTIAL: Final = ".partial"
-"""The end of the names of unfinished files."""
+"""The suffix of temporary files that are not yet renamed into place."""
 _CLOSE_ON_EXEC: Final = 1
 
 
 def replace_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
-    """Write a file in one step: readers see either the old or the new one. Raises `OSError`.
+    """Replace a file atomically, through a unique temporary file. Raises `OSError`.
 
-    The content is durable. The rename is after `sync_directory`. Of several writers, the last one
-    decides, so each has a partial file of its own.
+    The content is fsynced. The rename is durable only after `sync_directory`.
     """
     _write(path, content, mode, os.replace)
 
 
 def create_file(path: Path, content: bytes, *, mode: int = 0o600) -> None:
-    """Write a new file in one step, like `replace_file`. Of several writers, the first one decides.
-
-    Raises `FileExistsError` and other `OSError`s.
-    """
+    """Create a file atomically. Raises `FileExistsError` and other `OSError`s."""
     _write(path, content, mode, os.link)
 
 
@@ -47,23 +45,29 @@ def _write(path: Path, content: bytes, mode: int, publish: Callable[[Path, Path]
             partial.unlink()
 
 
-def sync_directory(folder: Path) -> None:
+def sync_directory(directory: Path) -> None:
     """Make the renames in a directory durable. Raises `OSError`."""
-    descriptor = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(descriptor)
     finally:
         os.close(descriptor)
 
 
-def memory_file(name: str) -> int:
-    """Return the descriptor of a new file that is on no disk. The name is only for people.
+def file_signature(path: Path) -> FileSignature:
+    """Return a file's inode, size and mtime, to detect changes; None if `stat` fails."""
+    try:
+        stat = path.stat()
+    except OSError:
+        return None
+    return stat.st_ino, stat.st_size, stat.st_mtime_ns
 
-    Builds of Python for old systems, such as conda-forge's, lack `os.memfd_create`.
-    """
+
+def memory_file(name: str) -> int:
+    """Return the descriptor of a new memfd, for secrets that libraries read only from files."""
     if hasattr(os, "memfd_create"):
         return os.memfd_create(name)
-    import ctypes  # noqa: PLC0415 - rarely needed
+    import ctypes  # noqa: PLC0415 - only conda-forge's Python lacks the call
 
     system = ctypes.CDLL(None, use_errno=True)
     descriptor = int(system.memfd_create(name.encode(), _CLOSE_ON_EXEC))

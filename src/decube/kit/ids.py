@@ -1,7 +1,4 @@
-"""Creates all random ids and secrets.
-
-They cannot be guessed, except those of the sequential fake for tests.
-"""
+"""Generates all random ids and secrets, with a sequential fake for tests."""
 
 from __future__ import annotations
 

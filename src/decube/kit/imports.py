@@ -1,4 +1,4 @@
-"""Prevents optional imports that cost more than they give."""
+"""Keeps libraries from importing their slow optional dependencies."""
 
 from __future__ import annotations
 
@@ -12,11 +12,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def absent(name: str) -> Iterator[None]:
-    """Let the import of a package fail inside the block, unless it is already imported.
-
-    Use it for optional dependencies of libraries: an installed one can take longer to import than
-    the library itself.
-    """
+    """Make a package unimportable inside the block, unless it is already imported."""
     if name in sys.modules:
         yield
         return
@@ -29,7 +25,7 @@ def absent(name: str) -> Iterator[None]:
 
 
 def import_structlog() -> None:
-    """Import structlog without what it uses if it can, which is most of its memory and time."""
+    """Import structlog without rich and greenlet, which are most of its import cost."""
     with absent("rich"), absent("greenlet"):
         import structlog  # noqa: F401, PLC0415
 

@@ -42,7 +42,7 @@ _SYSTEM_CLOCK: Final = SystemClock()
 
 
 class Rotation:
-    """When a file is rotated, and which old files stay. 0 backups or age: no limit."""
+    """When a log file is rotated, and how many backups are kept for how long. 0: no limit."""
 
     def __init__(
         self, *, max_size_bytes: int = 100 << 20, backups_max: int = 0, age_s_max: float = 0
@@ -53,7 +53,7 @@ class Rotation:
 
 
 class RotatedFile:
-    """The file. One thread uses it. Every method can raise `OSError`, and can then be repeated."""
+    """A log file with rotation. Not thread-safe. Methods can be retried after an `OSError`."""
 
     def __init__(self, path: Path, rotation: Rotation, clock: Clock = _SYSTEM_CLOCK) -> None:
         self._path = path.absolute()
@@ -69,9 +69,9 @@ class RotatedFile:
 
     def write(self, lines: bytes) -> None:
         """Append whole lines; rotate first if they do not fit."""
-        if not self._is_in_place():
+        if not self._is_still_at_path():
             self.reopen()
-        elif self._is_due(len(lines)):
+        elif self._needs_rotation(len(lines)):
             self._rotate()
         if self._is_mid_line:
             lines = b"\n" + lines
@@ -82,7 +82,7 @@ class RotatedFile:
             lines = lines[written:]
 
     def reopen(self) -> None:
-        """Close the file, which may have been moved, and open the one that has its name."""
+        """Reopen the path, for example after logrotate moved the file."""
         self.close()
         self._open()
 
@@ -103,12 +103,12 @@ class RotatedFile:
         self._size = os.fstat(self._descriptor).st_size
         self._is_mid_line = False
 
-    def _is_due(self, coming: int) -> bool:
-        if not self._size or self._size + coming <= self._rotation.max_size_bytes:
+    def _needs_rotation(self, size_bytes: int) -> bool:
+        if not self._size or self._size + size_bytes <= self._rotation.max_size_bytes:
             return False
         return stat.S_ISREG(os.fstat(self._descriptor).st_mode)
 
-    def _is_in_place(self) -> bool:
+    def _is_still_at_path(self) -> bool:
         if self._descriptor < 0:
             return False
         try:
@@ -122,7 +122,7 @@ class RotatedFile:
         """Rename the file and start a new one; if this fails, continue with the old one."""
         mode = os.fstat(self._descriptor).st_mode & 0o777
         try:
-            self._path.rename(self._free_backup())
+            self._path.rename(self._unused_backup_path())
         except OSError:
             # Try again after another `max_size_bytes`.
             self._size = 0
@@ -132,14 +132,14 @@ class RotatedFile:
         with contextlib.suppress(OSError):
             self.remove_old()
 
-    def _free_backup(self) -> Path:
-        moment = self._clock.now().astimezone(UTC)
+    def _unused_backup_path(self) -> Path:
+        timestamp = self._clock.now().astimezone(UTC)
         while True:
-            stamp = f"{moment.strftime(_STAMP)}.{moment.microsecond // 1000:03}"
+            stamp = f"{timestamp.strftime(_STAMP)}.{timestamp.microsecond // 1000:03}"
             backup = self._path.with_name(f"{self._path.stem}-{stamp}{self._path.suffix}")
             if not backup.exists():
                 return backup
-            moment += timedelta(milliseconds=1)
+            timestamp += timedelta(milliseconds=1)
 
     def _plan_removals(self) -> list[Path]:
         backups = []
@@ -153,7 +153,7 @@ class RotatedFile:
         removed = [file for _, file in backups[kept:]]
         if age_s_max := self._rotation.age_s_max:
             oldest = self._clock.now() - timedelta(seconds=age_s_max)
-            removed += [file for moment, file in backups[:kept] if moment < oldest]
+            removed += [file for timestamp, file in backups[:kept] if timestamp < oldest]
         return removed
 
 
@@ -166,10 +166,10 @@ class LogFileHandler(logging.Handler):
         super().__init__()
         self._path = path
         # Lines to write, calls to make between them, and None at the end.
-        self._waiting: queue.Queue[str | Callable[[], None] | None] = queue.Queue(LINES_WAITING_MAX)
+        self._queue: queue.Queue[str | Callable[[], None] | None] = queue.Queue(LINES_WAITING_MAX)
         self._not_queued = 0
         self._not_written = 0
-        self._told_lost = 0
+        self._reported_lost = 0
         self._is_failing = False
         self._is_closed = False
         self._thread = threading.Thread(target=self._work, name="decube-log", daemon=True)
@@ -183,7 +183,7 @@ class LogFileHandler(logging.Handler):
     def emit(self, record: logging.LogRecord) -> None:
         """Queue a line; if the queue is full, count it as lost."""
         try:
-            self._waiting.put_nowait(self.format(record))
+            self._queue.put_nowait(self.format(record))
         except queue.Full:
             self._not_queued += 1
         except Exception:  # noqa: BLE001 - a record that cannot be formatted is its logger's defect
@@ -192,57 +192,61 @@ class LogFileHandler(logging.Handler):
     def reopen(self) -> None:
         """Reopen the file after it was moved, as SIGHUP requests."""
         with contextlib.suppress(queue.Full):
-            self._waiting.put_nowait(self._file.reopen)
+            self._queue.put_nowait(self._file.reopen)
 
     def flush(self) -> None:
-        """Wait until earlier lines are written, for a limited time."""
+        """Wait until the queued lines are written, with a timeout."""
         written = threading.Event()
         with contextlib.suppress(queue.Full):
-            self._waiting.put_nowait(written.set)
+            self._queue.put_nowait(written.set)
             if self._thread.is_alive():
                 written.wait(CLOSE_S_MAX)
 
     def close(self) -> None:
-        """Write the waiting lines, for a limited time, and close the file. Can be called again."""
+        """Flush the queue, with a timeout, and close the file. Idempotent."""
         if not self._is_closed:
             self._is_closed = True
             with contextlib.suppress(queue.Full):
-                self._waiting.put(None, timeout=CLOSE_S_MAX)
+                self._queue.put(None, timeout=CLOSE_S_MAX)
                 self._thread.join(CLOSE_S_MAX)
         super().close()
 
     def _work(self) -> None:
         """Write lines in order until `close`. Runs in the thread."""
         self._attempt(self._file.remove_old)
-        item: str | Callable[[], None] | None = ""
-        while item is not None:
-            item = self._waiting.get()
+        entry: str | Callable[[], None] | None = ""
+        while entry is not None:
+            entry = self._queue.get()
             lines = []
-            while isinstance(item, str):
-                lines.append(item)
-                if len(lines) == LINES_WRITTEN_TOGETHER_MAX or self._waiting.empty():
+            while isinstance(entry, str):
+                lines.append(entry)
+                if len(lines) == LINES_WRITTEN_TOGETHER_MAX or self._queue.empty():
                     break
-                item = self._waiting.get()
+                entry = self._queue.get()
             self._write(lines)
-            if callable(item):
-                self._attempt(item)
+            if callable(entry):
+                self._attempt(entry)
         self._file.close()
 
     def _write(self, lines: list[str]) -> None:
         if not lines:
             return
         lost = self.lines_lost
-        told = [self.format(_lost_record(lost - self._told_lost))] if lost > self._told_lost else []
-        text = "".join(f"{line}\n" for line in (*told, *lines))
+        notice = (
+            [self.format(_lost_record(lost - self._reported_lost))]
+            if lost > self._reported_lost
+            else []
+        )
+        text = "".join(f"{line}\n" for line in (*notice, *lines))
         try:
             self._file.write(text.encode(errors="backslashreplace"))
         except OSError as error:
             self._not_written += len(lines)
-            self._tell_failure(error)
+            self._report_failure(error)
         else:
-            self._told_lost, self._is_failing = lost, False
+            self._reported_lost, self._is_failing = lost, False
 
-    def _tell_failure(self, error: OSError) -> None:
+    def _report_failure(self, error: OSError) -> None:
         """Report the first failure on stderr."""
         if not self._is_failing:
             self._is_failing = True
@@ -262,7 +266,7 @@ def log_files() -> list[LogFileHandler]:
 
 
 class Reopenable(Protocol):
-    """Another log with a file, like the audit log."""
+    """A log file outside of `logging`, such as the audit log."""
 
     def reopen(self) -> None:
         """Reopen the file after it was moved, without waiting for the disk."""

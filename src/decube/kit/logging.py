@@ -84,7 +84,7 @@ def configure(
 
 
 def level_of(text: str) -> str:
-    """Return the level for `configure` that a Go program means. Raises `ValueError`."""
+    """Map a Go program's log level, such as `fatal`, to ours. Raises `ValueError`."""
     level = text.lower()
     level = _GO_LEVELS.get(level, level)
     if level not in _LEVELS:
@@ -98,13 +98,13 @@ def forward(
     """Log an event of the Rust core with its original time."""
     name = target.replace("::", ".")
     logger = logging.getLogger(name)
-    number = _LEVELS[level]
-    if not logger.isEnabledFor(number):
+    level_number = _LEVELS[level]
+    if not logger.isEnabledFor(level_number):
         return
     extra = {
         f"{key}_" if key in _RUST_FIELDS_RESERVED else key: value for key, value in fields.items()
     }
-    record = logging.LogRecord(name, number, "", 0, event, None, None)
+    record = logging.LogRecord(name, level_number, "", 0, event, None, None)
     record.created = wall_s
     record.fields = extra
     logger.handle(record)
@@ -148,8 +148,8 @@ def _formatter(*, as_json: bool, colors: bool) -> logging.Formatter:
 def _take_record(_logger: object, _method: str, event: EventDict) -> EventDict:
     """Copy time, level and logger from the record, also for lines of libraries."""
     record: logging.LogRecord = event["_record"]
-    moment = datetime.fromtimestamp(record.created, UTC)
-    event["timestamp"] = moment.isoformat(timespec="microseconds").replace("+00:00", "Z")
+    timestamp = datetime.fromtimestamp(record.created, UTC)
+    event["timestamp"] = timestamp.isoformat(timespec="microseconds").replace("+00:00", "Z")
     event["level"] = record.levelname.lower()
     event["logger"] = record.name
     event.update(getattr(record, "fields", {}))

@@ -23,7 +23,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 LARGE: Final = 1_000
-"""The least weight that leaves the loop."""
+"""The smallest weight that is offloaded to a thread."""
 HUGE: Final = 30_000
 _BYTES_PER_UNIT: Final = 100
 _SWITCH_INTERVAL_S: Final = 0.0005
@@ -34,7 +34,7 @@ _huge: Final = ThreadPoolExecutor(1, "decube-huge")
 
 
 def weigh(json_text: bytes) -> int:
-    """Return the weight of a JSON text. Punctuation within its strings counts too."""
+    """Estimate the CPU cost of processing a JSON document, from its size and punctuation."""
     values = json_text.count(b",") + json_text.count(b"{") + json_text.count(b"[")
     return values + len(json_text) // _BYTES_PER_UNIT
 
@@ -42,7 +42,7 @@ def weigh(json_text: bytes) -> int:
 async def offload(
     weight: int, function: Callable[P, T], /, *arguments: P.args, **keywords: P.kwargs
 ) -> T:
-    """Call a function, in a thread if its input is not light."""
+    """Call a function: inline if `weight` is small, otherwise in a worker thread."""
     if weight < LARGE:
         return function(*arguments, **keywords)
 
@@ -59,7 +59,7 @@ class _QuickSwitches:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         self._threads = 0
-        self._usual_s = sys.getswitchinterval()
+        self._default_s = sys.getswitchinterval()
 
     def __enter__(self) -> None:
         with self._lock:
@@ -70,7 +70,7 @@ class _QuickSwitches:
         with self._lock:
             self._threads -= 1
             if not self._threads:
-                sys.setswitchinterval(self._usual_s)
+                sys.setswitchinterval(self._default_s)
 
 
 _quick_switches: Final = _QuickSwitches()

@@ -1,8 +1,7 @@
-"""Runs a background task, and starts it again after an unexpected error.
+"""Restarts a background task with backoff after an unexpected error.
 
-A defect in one task, or an error that it does not expect from its surroundings, must not end a
-process that can continue. Only `StartFailure` ends it: a task raises that when a restart of the
-process is the remedy.
+A bug in one task must not end the process. Only `StartFailure` does: a task raises it when
+restarting the process is the remedy.
 """
 
 from __future__ import annotations
@@ -26,11 +25,11 @@ _log = structlog.get_logger("decube.daemon")
 
 
 class Task(Protocol):
-    """A name for the log, and the work, which can begin again."""
+    """A named background task that can be restarted."""
 
     @property
     def name(self) -> str:
-        """The name."""
+        """The name in logs."""
         ...
 
     @property
@@ -43,13 +42,13 @@ async def run_supervised(task: Task, clock: Clock = _SYSTEM_CLOCK) -> None:
     """Run a task until it ends by itself or is cancelled. Raises `StartFailure` from the task."""
     backoff = Backoff(_RESTARTS, clock=clock)
     while True:
-        began_s = clock.monotonic_s()
+        started_s = clock.monotonic_s()
         try:
             await task.run()
         except StartFailure:
             raise
         except Exception:  # noqa: BLE001 - the root of a task, which logs it
-            if clock.monotonic_s() - began_s > _RESTARTS.max_s:
+            if clock.monotonic_s() - started_s > _RESTARTS.max_s:
                 backoff.reset()
             delay_s = backoff.next_delay_s()
             _log.exception(

@@ -17,9 +17,10 @@ T = TypeVar("T")
 
 
 async def in_network_thread(call: Callable[[], T]) -> T:
-    """Call a function in a new thread. If this is cancelled, the thread ends by itself later.
+    """Run a blocking network call in its own daemon thread, which outlives a cancellation.
 
-    The caller limits the number of calls, and the function the time of each.
+    `asyncio.to_thread` has a small shared pool, and the process waits for it at exit, so one
+    unresponsive server could block everything. The caller limits concurrency and sets timeouts.
     """
     loop = asyncio.get_running_loop()
     result: asyncio.Future[T] = loop.create_future()
@@ -47,9 +48,9 @@ def is_being_cancelled() -> bool:
     return task is None or task.cancelling() > 0
 
 
-async def in_portions(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
-    """Return the present items, a few at a time."""
-    found = list(items)
-    for start in range(0, len(found), size):
-        yield found[start : start + size]
+async def cooperative_batches(items: Iterable[T], size: int) -> AsyncIterator[list[T]]:
+    """Yield a copy of `items` in batches, and let other tasks run between them."""
+    snapshot = list(items)
+    for start in range(0, len(snapshot), size):
+        yield snapshot[start : start + size]
         await asyncio.sleep(0)

@@ -19,15 +19,12 @@ _ESCAPE: Final = re.compile(rb"\\(?:x(?P<byte>[0-9a-fA-F]{2}))?")
 
 
 def read_text(path: Path) -> str:
-    """Return the text of a file without a byte-order mark.
-
-    Raises `OSError`, and `ValueError` with the line that is not text.
-    """
+    """Read a UTF-8, UTF-16 or UTF-32 file, without its BOM. Raises `OSError` and `ValueError`."""
     return decode(path.read_bytes())
 
 
 def decode(data: bytes) -> str:
-    """Return the text of a file's bytes. Raises `ValueError` with the line that is not text."""
+    """Decode a text file's bytes. Raises `ValueError` with the number of the invalid line."""
     # The zero bytes of the first characters show the encoding, as in JSON.
     encoding = json.detect_encoding(data)
     try:
@@ -37,8 +34,8 @@ def decode(data: bytes) -> str:
         raise ValueError(f"line {line} is not valid UTF-8: save the file as UTF-8") from error
 
 
-def accept_all_characters() -> None:
-    """Let stdout and stderr of this process accept all text."""
+def escape_unencodable_output() -> None:
+    """Make stdout and stderr escape characters that the locale cannot encode, not raise."""
     codecs.register_error(_NAME, _replaced)
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
@@ -46,7 +43,7 @@ def accept_all_characters() -> None:
 
 
 def _replaced(error: UnicodeError) -> tuple[str | bytes, int]:
-    """Return the original bytes of a path that is not text, and escapes for other characters."""
+    """Handle an encoding error: restore the raw bytes of paths, and escape other characters."""
     if not isinstance(error, UnicodeEncodeError):
         raise error
     try:
@@ -61,7 +58,7 @@ def escaped(content: bytes) -> str:
 
 
 def unescaped(text: bytes) -> bytes:
-    """Convert the text of `escaped` back. Raises `Invalid` for a backslash without an escape."""
+    """Reverse `escaped`. Raises `Invalid` for a backslash that does not start an escape."""
     return _ESCAPE.sub(_unescaped_byte, text)
 
 
@@ -71,11 +68,11 @@ def _escaped_char(char: str) -> str:
     return "".join(f"\\x{byte:02x}" for byte in char.encode(errors="surrogateescape"))
 
 
-def _unescaped_byte(found: re.Match[bytes]) -> bytes:
-    if found["byte"]:
-        return bytes.fromhex(found["byte"].decode())
+def _unescaped_byte(match: re.Match[bytes]) -> bytes:
+    if match["byte"]:
+        return bytes.fromhex(match["byte"].decode())
     raise Invalid(
-        f"the backslash at byte {found.start()} needs x and two hexadecimal digits after it; "
+        f"the backslash at byte {match.start()} needs x and two hexadecimal digits after it; "
         r"write \x5c for a backslash",
         field="key",
     )

@@ -1,19 +1,22 @@
-"""Makes the source read-only by etcd's own means: the alarm NOSPACE.
+"""Fences the source during the cutover: makes it read-only, and marks the cutover as begun.
 
-etcd and DeCube then refuse puts and new leases, also after a restart, until the alarm is ended.
-Deletes and the end of leases remain possible. The alarm has a member id of its own, so that it is
-not mistaken for that of a full store.
+With the alarm NOSPACE, etcd and DeCube reject puts and new leases, also after a restart. Deletes
+and lease expiry remain possible. The alarm has its own member id, unlike that of a full store.
+
+The target's record cannot prove that a cutover is complete: the response can be lost, and the
+source be made writable again. So the source holds the lease `MARK` during the cutover, and revoking
+it is the commit point. A read-only source accepts that, and its revision stays the same.
 """
 
 from __future__ import annotations
 
 import asyncio
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.errors import AlreadyExists, DecubeError, Exhausted, NotFound, Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.types import Alarm
+from decube.store.types import Alarm, LeaseId
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -22,10 +25,13 @@ if TYPE_CHECKING:
 
 ALARM: Final = Alarm(int.from_bytes(b"migrate"), "NOSPACE")
 UNDO_S_MAX: Final = 30.0
+MARK: Final = LeaseId(int.from_bytes(b"migrate"))
+# An interrupted migration can continue much later.
+_TTL_S: Final = 10 * 365 * 24 * 60 * 60
 
 
 async def make_writable(source: RemoteStore) -> None:
-    """End our alarm, if it is raised."""
+    """Disarm the migration's alarm, if it is raised."""
     if ALARM in await source.alarms():
         await source.disarm(ALARM)
 
@@ -50,3 +56,20 @@ async def read_only(source: RemoteStore) -> AsyncIterator[None]:
                 " SOURCE`",
             ) from error
         raise
+
+
+async def begin_switch(source: RemoteStore) -> None:
+    """Grant the marker lease. A full source rejects it; an undone cutover cannot resume then."""
+    with suppress(AlreadyExists, Exhausted):
+        await source.lease_grant(_TTL_S, MARK)
+
+
+async def complete_switch(source: RemoteStore) -> None:
+    """Commit the cutover by revoking the marker lease."""
+    with suppress(NotFound):
+        await source.lease_revoke(MARK)
+
+
+async def is_incomplete(source: RemoteStore) -> bool:
+    """Return whether a cutover began and was not completed."""
+    return MARK in await source.leases()

@@ -1,4 +1,4 @@
-"""The leases of the source, granted at the target under their own ids.
+"""Mirrors the leases of the source at the target, under the same ids.
 
 They get their full TTL and are kept alive until the switch. After it, their owners do it as soon as
 they have moved. A lease that the source no longer has is revoked when none of its keys is left:
@@ -12,15 +12,15 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import AlreadyExists, DecubeError, NotFound
-from decube.migration.concurrent import for_each
-from decube.migration.switch_mark import MARK
+from decube.migration.fence import MARK
+from decube.migration.tasks import for_each
 from decube.store.types import LeaseId
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from decube.kit.clock import Clock
-    from decube.migration.source import Change
+    from decube.migration.source import KeyWrite
     from decube.store.remote import RemoteStore
 
 AT_ONCE: Final = 32
@@ -30,8 +30,8 @@ REVIEW_S: Final = 60.0
 ENDED_TTL_S: Final = 60
 
 
-class Leases:
-    """Call `keep` in a task until the switch, and `keep_shared` after it."""
+class LeaseMirror:
+    """Mirrors leases. Run `keep` in a task until the cutover, and `keep_shared` after it."""
 
     def __init__(
         self, source: RemoteStore, target: RemoteStore, clock: Clock, *, moves_all: bool
@@ -46,15 +46,12 @@ class Leases:
         self._granted = 0
 
     async def grant_all(self) -> bool:
-        """Grant what the source has, also leases without keys.
-
-        Return whether any was new at the target, or may be.
-        """
+        """Grant all leases of the source at the target. Return whether any may have been new."""
         if not self._moves_all:
             return True
-        before = self._granted
+        granted = self._granted
         await self._grant(lease for lease in await self._source.leases() if lease != MARK)
-        return self._granted > before
+        return self._granted > granted
 
     async def grant_again(self) -> None:
         """Grant all leases again after some were lost."""
@@ -62,7 +59,7 @@ class Leases:
         self.lost = False
         await self.grant_all()
 
-    async def grant_for(self, changes: Iterable[Change]) -> None:
+    async def grant_for(self, changes: Iterable[KeyWrite]) -> None:
         """Grant the leases that these changes need."""
         await self._grant({LeaseId(lease) for _, _, lease in changes if lease})
 
@@ -83,7 +80,7 @@ class Leases:
         self._ttls[lease] = ttl_s
 
     async def keep(self) -> None:
-        """Renew the leases until the task is cancelled, and revoke ended ones each minute."""
+        """Renew the leases until cancelled, and revoke expired ones every minute."""
         reviewed_s = self._clock.monotonic_s()
         while True:
             await self._wait()
@@ -130,7 +127,7 @@ class Leases:
                 self.lost = True
 
     async def revoke_ended(self) -> None:
-        """Revoke what the source no longer has, if no key at the target is left."""
+        """Revoke the leases that the source no longer has, once they have no keys left."""
         ended = self._ttls.keys() - set(await self._source.leases())
         await for_each(ended, self._revoke_one, at_once=AT_ONCE)
 

@@ -1,6 +1,6 @@
 """The steps of a migration, from the first check to the last comparison.
 
-Copy all keys, follow the changes, compare, wait for the operator, switch, compare again.
+Copy all keys, replay the changes, compare, wait for the operator, cut over, compare again.
 """
 
 from __future__ import annotations
@@ -13,22 +13,26 @@ import msgspec
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Compacted, Conflict, DecubeError, NotFound
-from decube.migration.changes import Changes
-from decube.migration.checking import check, current_revision
-from decube.migration.comparing import Comparing, named
-from decube.migration.concurrent import stopped
+from decube.migration.change_stream import ChangeStream
+from decube.migration.comparison import KeyComparator, format_keys
+from decube.migration.cutover import finish, switch
 from decube.migration.fence import make_writable
-from decube.migration.following import Following
-from decube.migration.leases import Leases
-from decube.migration.options import DifferentError, Observer, Options, Sides
+from decube.migration.leases import LeaseMirror
+from decube.migration.options import (
+    DivergenceError,
+    MigrationContext,
+    MigrationObserver,
+    MigrationOptions,
+)
+from decube.migration.preflight import current_revision, preflight
 from decube.migration.record import Stage
-from decube.migration.replica import Replica
-from decube.migration.switching import finish, switch
+from decube.migration.replica import Replica, Replicator
 from decube.migration.target import Target
+from decube.migration.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.migration.checking import Plan
+    from decube.migration.preflight import MigrationPlan
     from decube.store.remote import RemoteStore
 
 PASSES_MAX: Final = 20
@@ -44,96 +48,96 @@ class Migration:
         self,
         source: RemoteStore,
         target: RemoteStore,
-        options: Options,
-        observer: Observer,
+        options: MigrationOptions,
+        observer: MigrationObserver,
         clock: Clock = _SYSTEM_CLOCK,
     ) -> None:
-        self._sides = Sides(
+        self._context = MigrationContext(
             source=source,
             target=Target(target),
-            leases=Leases(source, target, clock, moves_all=not options.naming.prefix),
+            leases=LeaseMirror(source, target, clock, moves_all=not options.prefixes.prefix),
             options=options,
             observer=observer,
             clock=clock,
         )
 
     async def check(self) -> None:
-        """Check both sides and report it. Changes nothing. Raises a `DecubeError`."""
-        await check(self._sides)
+        """Run and report the preflight checks, changing nothing. Raises a `DecubeError`."""
+        await preflight(self._context)
 
     async def run(self) -> None:
-        """Migrate, or continue. Raises a `DecubeError`; the next start continues."""
-        sides = self._sides
-        plan = await check(sides)
+        """Run or resume the migration. After a `DecubeError`, the next run resumes it."""
+        context = self._context
+        plan = await preflight(context)
         record, switch_s = plan.record, None
         if record.stage is not Stage.SWITCHED:
-            if sides.options.makes_read_only and record.writes:
+            if context.options.makes_read_only and record.writes:
                 # An earlier start may have been killed during the switch.
-                await make_writable(sides.source)
-            replica = Replica(sides.target, sides.leases, sides.naming, record)
-            if await sides.leases.grant_all() and record.revision:
+                await make_writable(context.source)
+            replica = Replica(context.target, context.leases, context.prefixes, record)
+            if await context.leases.grant_all() and record.revision:
                 # Leases may have ended at the target since the last start, with their keys.
-                await replica.start_again()
+                await replica.resync()
             try:
                 switch_s = await self._synchronize(plan, replica)
             except BaseException:
                 await _leave(replica)
                 raise
             record = replica.record
-            if not sides.options.switches:
+            if not context.options.switches:
                 await replica.mark(record)
                 return
-        keeping = asyncio.create_task(sides.leases.keep_shared(), name="migration-leases")
+        keeping = asyncio.create_task(context.leases.keep_shared(), name="migration-leases")
         try:
-            await finish(sides, plan, record, switch_s)
+            await finish(context, plan, record, switch_s)
         finally:
-            await stopped(keeping)
+            await cancel_and_wait(keeping)
 
-    async def _synchronize(self, plan: Plan, replica: Replica) -> float | None:
-        """Copy, follow and switch, and return the duration of the switch.
+    async def _synchronize(self, plan: MigrationPlan, replica: Replica) -> float | None:
+        """Copy, replay and cut over, and return the duration of the cutover.
 
         If history or a lease is lost, all keys are compared and copied again.
         """
-        sides, keys = self._sides, self._sides.naming.source
+        context, keys = self._context, self._context.prefixes.source
         reason = ""
-        keeping = asyncio.create_task(sides.leases.keep(), name="migration-leases")
+        keeping = asyncio.create_task(context.leases.keep(), name="migration-leases")
         try:
             for _ in range(PASSES_MAX):
-                revision = replica.record.revision or await current_revision(sides.source, keys)
+                revision = replica.record.revision or await current_revision(context.source, keys)
                 try:
-                    async with Changes.after(sides.source, keys, revision) as changes:
-                        following = Following(sides, replica, changes)
-                        await following.copy(plan.keys)
-                        await following.rise()
-                        await following.until(self._prepare(plan, replica))
-                        if not sides.options.switches:
-                            await following.catch_up()
+                    async with ChangeStream.after(context.source, keys, revision) as changes:
+                        replicator = Replicator(context, replica, changes)
+                        await replicator.copy(plan.keys)
+                        await replicator.raise_revision()
+                        await replicator.until(self._prepare(plan, replica))
+                        if not context.options.switches:
+                            await replicator.catch_up()
                             return None
-                        return await switch(sides, replica, following)
-                except (Compacted, NotFound, DifferentError) as error:
+                        return await switch(context, replica, replicator)
+                except (Compacted, NotFound, DivergenceError) as error:
                     reason = str(error)
-                    sides.observer.reached("repeated", reason=reason)
-                    await sides.leases.grant_again()
-                    await replica.start_again()
+                    context.observer.reached("repeated", reason=reason)
+                    await context.leases.grant_again()
+                    await replica.resync()
         finally:
-            await stopped(keeping)
+            await cancel_and_wait(keeping)
         raise Conflict(
             f"the target differs from the source again and again; at last: {reason}",
             hint="does another client write to the target?",
         )
 
-    async def _prepare(self, plan: Plan, replica: Replica) -> None:
+    async def _prepare(self, plan: MigrationPlan, replica: Replica) -> None:
         """Compare all keys, and wait for the operator."""
-        result = await Comparing(self._sides, lambda: replica.states).run(plan.keys)
+        result = await KeyComparator(self._context, lambda: replica.states).run(plan.keys)
         if result.different:
-            raise DifferentError(f"different keys: {named(result.different)}")
-        self._sides.observer.reached("compared", keys=result.equal)
-        if self._sides.options.switches:
-            await self._sides.observer.decided()
+            raise DivergenceError(f"different keys: {format_keys(result.different)}")
+        self._context.observer.reached("compared", keys=result.equal)
+        if self._context.options.switches:
+            await self._context.observer.decided()
 
 
 async def _leave(replica: Replica) -> None:
-    """Write a record after an interruption: all later writes are those of clients."""
+    """Write the record after an interruption, so that later writes count as clients'."""
     with suppress(DecubeError, TimeoutError):
         async with asyncio.timeout(LEAVE_S_MAX):
             await replica.mark(msgspec.structs.replace(replica.record, stage=Stage.COPYING))

@@ -1,4 +1,4 @@
-"""What is moved, and who follows it."""
+"""The options of a migration, its observer, and the context that its steps share."""
 
 from __future__ import annotations
 
@@ -9,31 +9,31 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.kit.clock import Clock
-    from decube.migration.leases import Leases
-    from decube.migration.source import Naming
+    from decube.migration.leases import LeaseMirror
+    from decube.migration.source import PrefixMapping
     from decube.migration.target import Target
     from decube.store.remote import RemoteStore
 
 
 @dataclass(frozen=True, kw_only=True)
-class Options:
-    """What is moved, and how far. `makes_read_only`: the source, for the switch.
+class MigrationOptions:
+    """Which keys and users to migrate, and whether and how to cut over (switch).
 
     A switch that takes longer than `switch_s_max` is undone. `passwords` has those of all users of
     the source; None leaves users and roles out.
     """
 
-    naming: Naming
+    prefixes: PrefixMapping
     passwords: Mapping[str, str] | None = field(default=None, repr=False)
     makes_read_only: bool = True
     switches: bool = True
     switch_s_max: float = 20.0
 
 
-class Observer(Protocol):
-    """Follows the stages, and decides when to switch."""
+class MigrationObserver(Protocol):
+    """Receives progress reports of a migration, and decides when to cut over."""
 
-    def reached(self, stage: str, **facts: object) -> None:
+    def reached(self, stage: str, **details: object) -> None:
         """Report a finished stage."""
         ...
 
@@ -42,26 +42,26 @@ class Observer(Protocol):
         ...
 
     async def decided(self) -> None:
-        """Wait until the operator wants the switch."""
+        """Wait until the operator confirms the cutover."""
         ...
 
 
 @dataclass(frozen=True, kw_only=True)
-class Sides:
-    """The two stores of a migration, and what their parts share."""
+class MigrationContext:
+    """The two stores of a migration, and the state that its steps share."""
 
     source: RemoteStore
     target: Target
-    leases: Leases
-    options: Options
-    observer: Observer
+    leases: LeaseMirror
+    options: MigrationOptions
+    observer: MigrationObserver
     clock: Clock
 
     @property
-    def naming(self) -> Naming:
-        """The keys that are moved, and their new names."""
-        return self.options.naming
+    def prefixes(self) -> PrefixMapping:
+        """The mapping of source keys to target keys."""
+        return self.options.prefixes
 
 
-class DifferentError(Exception):
-    """The target lacks something that was copied before: all keys must be compared again."""
+class DivergenceError(Exception):
+    """The target has diverged from the source: all keys must be compared again."""

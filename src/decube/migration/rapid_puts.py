@@ -1,8 +1,8 @@
 """Puts the same key thousands of times, which raises the revision of any etcd by as much.
 
-Only a write raises etcd's revision, and only by one. A call of grpcio takes 250 µs of processor
-time, one of this client 5 µs: all requests are the same bytes except for the number of the stream,
-and of the responses it only needs to know whether they have a message (RFC 9113).
+Only a write raises etcd's revision, and only by one. A call of grpcio takes 250 µs of CPU time, one
+of this client 5 µs: all requests are the same bytes except for the stream id, and of the responses
+it only needs to know whether they have a message (RFC 9113).
 """
 
 from __future__ import annotations
@@ -31,11 +31,11 @@ WINDOW_BYTES: Final = 65_535
 # Enough for the responses to 50 million requests.
 OUR_WINDOW_BYTES: Final = 2**31 - 1 - WINDOW_BYTES
 AT_ONCE: Final = 1000
-ANSWER_S_MAX: Final = 60.0
+RESPONSE_S_MAX: Final = 60.0
 
 
 class RapidPuts:
-    """One connection, which is used for one call of `run`."""
+    """A minimal HTTP/2 client that pipelines identical puts, for one call of `run`."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self._reader = reader
@@ -43,7 +43,7 @@ class RapidPuts:
         self._received = b""
         self._window = WINDOW_BYTES
         self._at_once = AT_ONCE
-        self._answered = 0
+        self._succeeded = 0
         self._ended = 0
 
     @classmethod
@@ -75,8 +75,8 @@ class RapidPuts:
         sent = 0
         try:
             while self._ended < count:
-                room = min(self._at_once - sent + self._ended, self._window // len(body))
-                more = max(0, min(room, count - sent))
+                capacity = min(self._at_once - sent + self._ended, self._window // len(body))
+                more = max(0, min(capacity, count - sent))
                 self._writer.write(
                     b"".join(
                         _frame(HEADERS, END_HEADERS, 2 * number + 1, headers)
@@ -86,7 +86,7 @@ class RapidPuts:
                 )
                 sent += more
                 self._window -= more * len(body)
-                async with asyncio.timeout(ANSWER_S_MAX):
+                async with asyncio.timeout(RESPONSE_S_MAX):
                     await self._read()
         except (OSError, TimeoutError) as error:
             raise Unavailable(f"the connection to the target failed: {error}") from error
@@ -96,30 +96,32 @@ class RapidPuts:
         if not (more := await self._reader.read(1 << 18)):
             raise Unavailable("the target closed the connection")
         received = self._received + more
-        at, end = 0, len(received) - FRAME_HEAD_BYTES
-        while at <= end:
-            size = int.from_bytes(received[at : at + 3])
-            if at + FRAME_HEAD_BYTES + size > len(received):
+        offset, end = 0, len(received) - FRAME_HEAD_BYTES
+        while offset <= end:
+            size = int.from_bytes(received[offset : offset + 3])
+            if offset + FRAME_HEAD_BYTES + size > len(received):
                 break
-            kind, flags = received[at + 3], received[at + 4]
+            kind, flags = received[offset + 3], received[offset + 4]
             if kind == DATA:
-                self._answered += 1
+                self._succeeded += 1
             elif kind == HEADERS:
                 # The end of a response, which only has a message if the call succeeded.
                 self._ended += flags & END_STREAM
             else:
-                start = at + FRAME_HEAD_BYTES
-                self._control(kind, flags, received[at + 5 : start], received[start : start + size])
-            at += FRAME_HEAD_BYTES + size
-        self._received = received[at:]
-        if self._ended > self._answered:
-            raise Unavailable("the target refused a write")
+                start = offset + FRAME_HEAD_BYTES
+                self._control(
+                    kind, flags, received[offset + 5 : start], received[start : start + size]
+                )
+            offset += FRAME_HEAD_BYTES + size
+        self._received = received[offset:]
+        if self._ended > self._succeeded:
+            raise Unavailable("the target rejected a write")
 
     def _control(self, kind: int, flags: int, stream: bytes, payload: bytes) -> None:
         if kind == SETTINGS and not flags & ACK:
-            for at in range(0, len(payload), 6):
-                if int.from_bytes(payload[at : at + 2]) == MAX_CONCURRENT_STREAMS:
-                    self._at_once = min(AT_ONCE, int.from_bytes(payload[at + 2 : at + 6]))
+            for offset in range(0, len(payload), 6):
+                if int.from_bytes(payload[offset : offset + 2]) == MAX_CONCURRENT_STREAMS:
+                    self._at_once = min(AT_ONCE, int.from_bytes(payload[offset + 2 : offset + 6]))
             self._writer.write(_frame(SETTINGS, ACK))
         elif kind == PING and not flags & ACK:
             self._writer.write(_frame(PING, ACK, payload=payload))
@@ -148,7 +150,7 @@ def _header_block(metadata: Metadata, *, is_secure: object) -> bytes:
 
 
 def _text(text: str) -> bytes:
-    """Encode a string with its length, of which the first byte has seven bits."""
+    """Encode an HPACK string literal (RFC 7541, section 5.2)."""
     encoded = text.encode()
     if (rest := len(encoded) - 0x7F) < 0:
         return bytes((len(encoded),)) + encoded

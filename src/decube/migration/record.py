@@ -7,9 +7,8 @@ from typing import Final
 
 import msgspec
 
-from decube.model.leader_key import LEADER_KEY
 from decube.model.recovery import TIMELINE_KEY
-from decube.model.server_secrets import SERVER_SECRETS
+from decube.model.reserved_keys import LEADER_KEY, SERVER_SECRETS
 
 RECORD_KEY: Final = b"/decube/migration"
 FILLER_KEY: Final = b"/decube/migration-revision"
@@ -19,15 +18,15 @@ OWN_KEYS: Final = frozenset({RECORD_KEY, FILLER_KEY, LEADER_KEY, TIMELINE_KEY}) 
 
 
 class Stage(StrEnum):
-    """How far a migration is."""
+    """The stage of a migration."""
 
     COPYING = "copying"
     SWITCHED = "switched"
     """Clients use the target, unless the switch is incomplete."""
 
 
-class Record(msgspec.Struct, frozen=True, kw_only=True):
-    """The keys before `cursor` are as they were at the source at `revision`.
+class MigrationRecord(msgspec.Struct, frozen=True, kw_only=True):
+    """A migration's checkpoint: the keys before `cursor` match the source at `revision`.
 
     An empty cursor stands for the end: all keys. `source` is the cluster's id. `writes` counts the
     records that were written, so that each one differs from the others.
@@ -42,11 +41,11 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     writes: int = 0
 
     def is_of(self, source: int, prefix: bytes, to_prefix: bytes) -> bool:
-        """Return whether this is the record of such a migration."""
+        """Return whether this record belongs to a migration with this source and these prefixes."""
         return (self.source, self.prefix, self.to_prefix) == (source, prefix, to_prefix)
 
-    def advanced(self, *, revision: int, cursor: bytes | None = None) -> Record:
-        """Return the record of a later state."""
+    def advanced(self, *, revision: int, cursor: bytes | None = None) -> MigrationRecord:
+        """Return a copy with a later revision, and optionally a later cursor."""
         return msgspec.structs.replace(
             self, revision=revision, cursor=self.cursor if cursor is None else cursor
         )

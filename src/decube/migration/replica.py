@@ -1,35 +1,48 @@
-"""The target's copy of the data: pages are added, and changes repeated in what is copied."""
+"""Copies the source's keys to the target page by page, and replays its changes."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+import asyncio
+from typing import TYPE_CHECKING, Any, Final
 
+from decube.migration.options import DivergenceError
+from decube.migration.preflight import current_revision
 from decube.migration.record import OWN_KEYS
-from decube.migration.source import read_range
+from decube.migration.source import PageReader, read_range
+from decube.migration.tasks import cancel_and_wait
 from decube.store.types import RangeRequest
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Awaitable, Sequence
 
-    from decube.migration.leases import Leases
-    from decube.migration.record import Record
-    from decube.migration.source import Change, Naming, Page
+    from decube.migration.change_stream import ChangeStream
+    from decube.migration.leases import LeaseMirror
+    from decube.migration.options import MigrationContext
+    from decube.migration.record import MigrationRecord
+    from decube.migration.replica import Replica
+    from decube.migration.source import KeyWrite, Page, PrefixMapping
     from decube.migration.target import Target
     from decube.store.types import Event, KeyRange
+# The target may be this many revisions below the source until the switch.
+LAG_MAX: Final = 500
+# The revision is raised in steps of this size, between which changes are replayed.
+RAISE_AT_ONCE: Final = 10_000
+# The target is compacted after this many filler revisions.
+HISTORY_MAX: Final = 500_000
+QUIET_S: Final = 0.1
 
 
 class Replica:
-    """`states` pairs a revision of the source with the one of the target that has the same keys.
+    """The target's copy of the data. `states` pairs matching source and target revisions."""
 
-    That holds for the keys before the record's cursor.
-    """
-
-    def __init__(self, target: Target, leases: Leases, naming: Naming, record: Record) -> None:
+    def __init__(
+        self, target: Target, leases: LeaseMirror, prefixes: PrefixMapping, record: MigrationRecord
+    ) -> None:
         self.record = record
         self.states = (record.revision, target.written_at)
         self._target = target
         self._leases = leases
-        self._naming = naming
+        self._prefixes = prefixes
         self._has_more = True
         """Whether the target may have keys after the cursor, of an interrupted copy."""
 
@@ -38,20 +51,20 @@ class Replica:
         """Whether all keys are copied."""
         return not self.record.cursor
 
-    async def start_again(self) -> None:
+    async def resync(self) -> None:
         """Compare all keys with the source again, and copy those that differ."""
         self._has_more = True
-        await self._write([], self.record.advanced(revision=0, cursor=self._naming.source.key))
+        await self._write([], self.record.advanced(revision=0, cursor=self._prefixes.source.key))
 
-    async def repeat(self, events: Sequence[Event], revision: int) -> None:
-        """Repeat the source's changes up to a revision. Later pages have those of other keys."""
+    async def replay(self, events: Sequence[Event], revision: int) -> None:
+        """Replay the source's changes to keys before the cursor, up to a revision."""
         cursor = self.record.cursor
-        latest: dict[bytes, Change] = {}
+        latest: dict[bytes, KeyWrite] = {}
         for event in events:
             key = event.kv.key
             if key in OWN_KEYS or (cursor and key >= cursor):
                 continue
-            name = self._naming.renamed(key)
+            name = self._prefixes.renamed(key)
             latest[name] = (name, None if event.deleted else event.kv.value, event.kv.lease)
         record = self.record.advanced(revision=revision)
         if latest:
@@ -61,39 +74,134 @@ class Replica:
             self.record, self.states = record, (revision, self.states[1])
 
     async def add(self, page: Page) -> None:
-        """Add the next page. All changes up to its revision must have been repeated."""
-        renamed = self._naming.renamed
-        changes: list[Change] = [
+        """Copy the next page. All changes up to its revision must have been replayed."""
+        renamed = self._prefixes.renamed
+        changes: list[KeyWrite] = [
             (renamed(kv.key), kv.value, kv.lease) for kv in page.kvs if kv.key not in OWN_KEYS
         ]
         if self._has_more:
             # Also leases of keys that do not differ must be kept alive.
             await self._leases.grant_for(changes)
-            changes = await self._different(changes, self._naming.range_from(page.start, page.end))
+            changes = await self._different(
+                changes, self._prefixes.range_from(page.start, page.end)
+            )
             self._has_more = bool(page.end) and await self._has_keys(page.end)
         await self._write(changes, self.record.advanced(revision=page.revision, cursor=page.end))
 
-    async def mark(self, record: Record) -> None:
-        """Write a record without changes."""
+    async def mark(self, record: MigrationRecord) -> None:
+        """Write the migration record alone, as a checkpoint."""
         await self._write([], record)
 
-    async def _write(self, changes: list[Change], record: Record) -> None:
+    async def _write(self, changes: list[KeyWrite], record: MigrationRecord) -> None:
         await self._leases.grant_for(changes)
         self.record = await self._target.apply(changes, record)
         self.states = (record.revision, self._target.written_at)
 
-    async def _different(self, wanted: list[Change], keys: KeyRange) -> list[Change]:
-        """Return the changes that the target needs, with deletes of what the source lacks."""
+    async def _different(self, desired: list[KeyWrite], keys: KeyRange) -> list[KeyWrite]:
+        """Return the puts and deletes that make a range of the target match `desired`."""
         present: dict[bytes, Any] = {
             change[0]: change
-            for change in await read_range(self._target.store, keys, about=len(wanted))
+            for change in await read_range(self._target.store, keys, about=len(desired))
         }
-        changes = [change for change in wanted if present.pop(change[0], None) != change]
+        changes = [change for change in desired if present.pop(change[0], None) != change]
         return changes + [(key, None, 0) for key in present.keys() - OWN_KEYS]
 
     async def _has_keys(self, start: bytes) -> bool:
         request = RangeRequest(
-            range=self._naming.range_from(start, b""), limit=len(OWN_KEYS) + 1, keys_only=True
+            range=self._prefixes.range_from(start, b""), limit=len(OWN_KEYS) + 1, keys_only=True
         )
-        found = await self._target.store.range(request)
-        return any(kv.key not in OWN_KEYS for kv in found.kvs)
+        result = await self._target.store.range(request)
+        return any(kv.key not in OWN_KEYS for kv in result.kvs)
+
+
+class Replicator:
+    """Keeps a replica up to date with the changes of its source."""
+
+    def __init__(self, context: MigrationContext, replica: Replica, changes: ChangeStream) -> None:
+        self._context = context
+        self._replica = replica
+        self._changes = changes
+        self._raised = 0
+
+    async def copy(self, keys: int) -> None:
+        """Copy the keys after the cursor, prefetching the next page. `keys` is an estimate."""
+        replica, copied = self._replica, 0
+        if replica.is_complete:
+            return
+        pages = PageReader(self._context.source, self._context.prefixes.source)
+        reading = asyncio.create_task(pages.read(replica.record.cursor))
+        try:
+            while True:
+                page = await reading
+                if page.end:
+                    reading = asyncio.create_task(pages.read(page.end))
+                await self._replay_until(page.revision)
+                await replica.add(page)
+                copied += len(page.kvs)
+                self._context.observer.progressed("copying", copied, max(keys, copied))
+                if not page.end:
+                    break
+        finally:
+            await cancel_and_wait(reading)
+        self._context.observer.reached("copied", keys=copied)
+
+    async def until(self, work: Awaitable[None]) -> None:
+        """Replay changes until `work` is done."""
+        task = asyncio.ensure_future(work)
+        task.add_done_callback(lambda _: self._changes.wake())
+        try:
+            while not task.done():
+                events = await self._changes.take()
+                await self._replica.replay(events, self._changes.position)
+                await self.raise_revision()
+                if self._context.leases.lost:
+                    raise DivergenceError("a lease ended at the target")
+            await task
+        finally:
+            await cancel_and_wait(task)
+
+    async def catch_up(self) -> None:
+        """Replay all changes up to the source's current revision."""
+        await self._replay_until(
+            await current_revision(self._context.source, self._context.prefixes.source)
+        )
+
+    async def drain(self) -> int:
+        """Replay the last changes and return the final revision. A writable source must idle."""
+        has_waited = self._context.options.makes_read_only
+        while True:
+            end = await current_revision(self._context.source, self._context.prefixes.source)
+            had_events = await self._replay_until(end)
+            if has_waited and not (had_events and not self._context.options.makes_read_only):
+                break
+            await self._context.clock.sleep(QUIET_S)
+            has_waited = True
+        while (missing := end - self._context.target.revision) > 0:
+            await self._context.target.raise_revision(missing)
+        return end
+
+    async def raise_revision(self) -> None:
+        """Raise the target's revision to near the source's, replaying changes in between."""
+        target, first = self._context.target, None
+        while (missing := self._changes.position - target.revision) > LAG_MAX:
+            first = first or missing
+            if first > RAISE_AT_ONCE:
+                done = max(0, first - missing)
+                self._context.observer.progressed("raising the revision", done, first)
+            count = min(missing - LAG_MAX // 2, RAISE_AT_ONCE)
+            await target.raise_revision(count)
+            self._raised += count
+            if self._raised > HISTORY_MAX and not self._context.prefixes.to_prefix:
+                self._raised = 0
+                await self._replica.mark(self._replica.record)
+                await target.compact()
+            await self._replica.replay(self._changes.take_nowait(), self._changes.position)
+
+    async def _replay_until(self, revision: int) -> bool:
+        """Replay the changes up to a revision, and return whether there were any."""
+        had_events = False
+        while self._changes.position < revision:
+            events = await self._changes.take_until(revision)
+            had_events = had_events or bool(events)
+            await self._replica.replay(events, self._changes.position)
+        return had_events

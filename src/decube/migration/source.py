@@ -1,4 +1,4 @@
-"""The source: pages of its current keys, and the names that they get at the target."""
+"""Reads the source in pages, and maps its keys to those of the target."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.pb.etcd.kv_pb2 import KeyValue
     from decube.store.remote import RemoteStore
 
-Change = tuple[bytes, bytes | None, int]
+KeyWrite = tuple[bytes, bytes | None, int]
 """A key of the target, its value (None: it is deleted), and its lease."""
 
 PAGE_BYTES: Final = 2 * 1024 * 1024
@@ -25,8 +25,8 @@ PAGE_KEYS_MAX: Final = 5000
 FIRST_PAGE_KEYS: Final = 100
 
 
-class Naming(msgspec.Struct, frozen=True):
-    """Keys with `prefix` at the source have `to_prefix` instead at the target."""
+class PrefixMapping(msgspec.Struct, frozen=True):
+    """Maps keys with `prefix` at the source to keys with `to_prefix` at the target."""
 
     prefix: bytes = b""
     to_prefix: bytes = b""
@@ -65,8 +65,8 @@ class Page:
     revision: int
 
 
-class Pages:
-    """Reads pages whose sizes follow those of the values."""
+class PageReader:
+    """Reads a key range in pages, adapting their key limit to the size of the values."""
 
     def __init__(
         self, store: RemoteStore, keys: KeyRange, first_keys: int = FIRST_PAGE_KEYS
@@ -84,21 +84,21 @@ class Pages:
         kvs = response.kvs
         if kvs:
             bytes_each = response.ByteSize() // len(kvs) + 1
-            wanted = min(PAGE_BYTES // bytes_each, 4 * self._keys, PAGE_KEYS_MAX)
-            self._keys = max(1, wanted)
+            limit = min(PAGE_BYTES // bytes_each, 4 * self._keys, PAGE_KEYS_MAX)
+            self._keys = max(1, limit)
         end = kvs[-1].key + b"\0" if response.more else b""
         return Page(kvs, start, end, revision or response.header.revision)
 
 
 async def read_range(
     store: RemoteStore, keys: KeyRange, *, about: int, revision: int = 0
-) -> list[Change]:
-    """Read all keys of a range that has about as many as a page."""
-    pages, start = Pages(store, keys, about + len(OWN_KEYS)), keys.key
-    found: list[Change] = []
+) -> list[KeyWrite]:
+    """Read all keys of a range, which is expected to have `about` keys."""
+    pages, start = PageReader(store, keys, about + len(OWN_KEYS)), keys.key
+    writes: list[KeyWrite] = []
     while True:
         page = await pages.read(start, revision=revision)
-        found += [(kv.key, kv.value, kv.lease) for kv in page.kvs]
+        writes += [(kv.key, kv.value, kv.lease) for kv in page.kvs]
         if not page.end:
-            return found
+            return writes
         start = page.end

@@ -14,10 +14,10 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Compacted, Conflict, Denied, Invalid, TooLarge, Unavailable
-from decube.migration.concurrent import for_each
 from decube.migration.rapid_puts import RapidPuts
-from decube.migration.record import FILLER_KEY, RECORD_KEY, Record
-from decube.model.guarded_keys import JOB_PREFIXES
+from decube.migration.record import FILLER_KEY, RECORD_KEY, MigrationRecord
+from decube.migration.tasks import for_each
+from decube.model.reserved_keys import JOB_PREFIXES
 from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote.errors import TOO_MANY_OPERATIONS
 from decube.store.types import KeyRange, LeaseId, Put, RangeRequest, Revision
@@ -25,7 +25,7 @@ from decube.store.types import KeyRange, LeaseId, Put, RangeRequest, Revision
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from decube.migration.source import Change
+    from decube.migration.source import KeyWrite
     from decube.store.remote import RemoteStore
 
 # One of etcd's 128 operations writes the record or the filler key.
@@ -35,7 +35,7 @@ AT_ONCE: Final = 16
 
 
 class Target:
-    """The store that gets the data. `revision` is the highest one that it returned."""
+    """Writes to the target store. `revision` is the highest revision that it has returned."""
 
     def __init__(self, store: RemoteStore) -> None:
         self.store = store
@@ -43,25 +43,25 @@ class Target:
         self.written_at = 0
         """The revision of the last record, whose transaction was the last of its call."""
         self.left_out = 0
-        """Keys of jobs that the target did not accept."""
+        """The number of keys of jobs that the target denied."""
         # Reduced when the target has lower limits.
         self._keys_max = BATCH_KEYS_MAX
         self._bytes_max = BATCH_BYTES_MAX
 
-    async def find_record(self) -> Record | None:
+    async def find_record(self) -> MigrationRecord | None:
         """Return the record of a migration to this target. Raises `Conflict` if it is damaged."""
-        found = await self.store.range(RangeRequest(range=KeyRange(RECORD_KEY)))
-        self.revision = max(self.revision, found.revision)
-        if not found.kvs:
+        result = await self.store.range(RangeRequest(range=KeyRange(RECORD_KEY)))
+        self.revision = max(self.revision, result.revision)
+        if not result.kvs:
             self.written_at = 0
             return None
-        self.written_at = found.kvs[0].mod_revision
+        self.written_at = result.kvs[0].mod_revision
         try:
-            return msgspec.json.decode(found.kvs[0].value, type=Record)
+            return msgspec.json.decode(result.kvs[0].value, type=MigrationRecord)
         except msgspec.DecodeError as error:
             raise Conflict(f"the key {RECORD_KEY.decode()} of the target is damaged") from error
 
-    async def apply(self, changes: Sequence[Change], record: Record) -> Record:
+    async def apply(self, changes: Sequence[KeyWrite], record: MigrationRecord) -> MigrationRecord:
         """Apply changes, then write the record. Returns it as it was written."""
         batches = list(self._batches(changes))
         # The last batch shares its transaction with the record.
@@ -72,7 +72,7 @@ class Target:
         return record
 
     async def remove_record(self) -> None:
-        """End the migration."""
+        """Delete the migration's own keys, which ends the migration."""
         request = self._guarded([(RECORD_KEY, None, 0), (FILLER_KEY, None, 0)])
         await self.store.send(lambda member: member.kv.Txn, request)
 
@@ -91,25 +91,27 @@ class Target:
             async with RapidPuts.to(endpoint, tls) as puts:
                 await puts.run(FILLER_KEY, count, metadata)
         except Unavailable:
-            # This put waits for the target, or reports why it is refused.
+            # This put waits for the target, or reports why it is rejected.
             await self.store.put(Put(FILLER_KEY, b""))
         await self.find_record()
 
-    def _batches(self, changes: Sequence[Change]) -> Iterator[Sequence[Change]]:
+    def _batches(self, changes: Sequence[KeyWrite]) -> Iterator[Sequence[KeyWrite]]:
         start = size = 0
-        for at, (key, value, _) in enumerate(changes):
+        for index, (key, value, _) in enumerate(changes):
             bytes_more = len(key) + len(value or b"")
-            if at - start >= self._keys_max or (size + bytes_more > self._bytes_max and at > start):
-                yield changes[start:at]
-                start, size = at, 0
+            if index - start >= self._keys_max or (
+                size + bytes_more > self._bytes_max and index > start
+            ):
+                yield changes[start:index]
+                start, size = index, 0
             size += bytes_more
         if start < len(changes):
             yield changes[start:]
 
-    async def _send(self, batch: Sequence[Change]) -> None:
+    async def _send(self, batch: Sequence[KeyWrite]) -> None:
         """Send changes, in smaller transactions where the target has lower limits."""
         try:
-            answer = await self._send_marked(batch)
+            response = await self._send_marked(batch)
         except TooLarge:
             self._bytes_max = max(1, self._bytes_max // 2)
         except Invalid as error:
@@ -124,8 +126,8 @@ class Target:
             await self._send(kept)
             return
         else:
-            self.revision = max(self.revision, answer.header.revision)
-            if not answer.succeeded:
+            self.revision = max(self.revision, response.header.revision)
+            if not response.succeeded:
                 raise _changed_by_others()
             return
         if len(batch) == 1:
@@ -136,8 +138,10 @@ class Target:
         await self._send(batch[:middle])
         await self._send(batch[middle:])
 
-    async def _send_marked(self, batch: Sequence[Change], *, alone: bytes = b"") -> rpc.TxnResponse:
-        """Send changes, or announce a key that follows `alone`."""
+    async def _send_marked(
+        self, batch: Sequence[KeyWrite], *, alone: bytes = b""
+    ) -> rpc.TxnResponse:
+        """Send changes with the filler key, whose value announces a key that is put `alone`."""
         request = self._guarded([*batch, (FILLER_KEY, alone, 0)])
         return await self.store.send(lambda member: member.kv.Txn, request)
 
@@ -154,28 +158,28 @@ class Target:
                 limit_bytes=error.limit_bytes,
             ) from error
 
-    async def _write_record(self, batch: Sequence[Change], record: Record) -> None:
+    async def _write_record(self, batch: Sequence[KeyWrite], record: MigrationRecord) -> None:
         value = msgspec.json.encode(record)
         request = self._guarded([*batch, (RECORD_KEY, value, 0)])
         try:
-            answer = await self.store.send(lambda member: member.kv.Txn, request)
+            response = await self.store.send(lambda member: member.kv.Txn, request)
         except (TooLarge, Invalid, Denied):
             if not batch:
                 raise
             await self._send(batch)
             await self._write_record([], record)
             return
-        if answer.succeeded:
-            self.written_at = answer.header.revision
+        if response.succeeded:
+            self.written_at = response.header.revision
             self.revision = max(self.revision, self.written_at)
         elif await self.find_record() != record:
             # Otherwise the response to the first try was lost.
             raise _changed_by_others()
 
-    def _guarded(self, changes: Sequence[Change]) -> rpc.TxnRequest:
+    def _guarded(self, changes: Sequence[KeyWrite]) -> rpc.TxnRequest:
         """Return a transaction that does nothing if another process changed the record.
 
-        `changes` have the record or the filler key (`foreign_writes`).
+        `changes` must include the record or the filler key; see `preflight.check_unused`.
         """
         request = rpc.TxnRequest()
         guard = request.compare.add()

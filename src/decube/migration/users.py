@@ -1,4 +1,4 @@
-"""Users, roles and permissions, which follow before the switch.
+"""Copies etcd's users, roles and permissions before the cutover.
 
 etcd reveals no passwords, so the operator provides them, and a source with authentication confirms
 them. It is enabled at the target during the switch if it is enabled at the source.
@@ -74,10 +74,7 @@ async def _is_enabled(store: RemoteStore) -> bool:
 
 
 async def read_known_users(store: RemoteStore, passwords: Mapping[str, str] | None) -> Users:
-    """Read the users to move: none without `passwords`.
-
-    Raises `Invalid` if one is missing or wrong.
-    """
+    """Read the users to migrate, none without `passwords`. `Invalid`: a password is wrong."""
     if passwords is None:
         return Users()
     users = await read_users(store)
@@ -115,12 +112,12 @@ async def _check_password(store: RemoteStore, name: str, password: str) -> None:
     try:
         await store.send(lambda member: member.auth.Authenticate, request)
     except DecubeError as error:
-        # The store reports a refused user as an outage.
-        refusal = error.__cause__ if isinstance(error, Unavailable) else error
-        if not isinstance(refusal, (Invalid, Unauthenticated)):
+        # The store reports a rejected user as an outage.
+        cause = error.__cause__ if isinstance(error, Unavailable) else error
+        if not isinstance(cause, (Invalid, Unauthenticated)):
             raise
         raise Invalid(
-            f"the source does not accept the password of {name}: {refusal.message}",
+            f"the source does not accept the password of {name}: {cause.message}",
             field="passwords",
         ) from error
 
@@ -163,19 +160,19 @@ async def copy_users(users: Users, target: RemoteStore, passwords: Mapping[str, 
 
 
 async def _copy_permissions(
-    wanted: rpc.AuthRoleGetResponse,
-    present: rpc.AuthRoleGetResponse | None,
+    desired: rpc.AuthRoleGetResponse,
+    current: rpc.AuthRoleGetResponse | None,
     role: str,
     target: RemoteStore,
 ) -> None:
-    ranges = {(permission.key, permission.range_end) for permission in wanted.perm}
-    for permission in present.perm if present else ():
+    ranges = {(permission.key, permission.range_end) for permission in desired.perm}
+    for permission in current.perm if current else ():
         if (permission.key, permission.range_end) not in ranges:
             revoke = rpc.AuthRoleRevokePermissionRequest(
                 role=role, key=permission.key, range_end=permission.range_end
             )
             await target.send(lambda member: member.auth.RoleRevokePermission, revoke)
-    for permission in wanted.perm:
+    for permission in desired.perm:
         grant = rpc.AuthRoleGrantPermissionRequest(name=role, perm=permission)
         await target.send(lambda member: member.auth.RoleGrantPermission, grant)
 

@@ -1,5 +1,1 @@
-"""Types that several parts share: frozen values in Kubernetes' shape, and rules of their fields.
-
-Pure: no input or output, no clock, no store. A rule is a function that raises `Invalid` with the
-field.
-"""
+"""Frozen types and validation rules that several parts share. No IO, clock or store."""

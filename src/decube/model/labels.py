@@ -1,4 +1,4 @@
-"""The rules of labels and annotations, as in Kubernetes.
+"""Validates labels and annotations, as Kubernetes does.
 
 A key is `[prefix/]name`: the name at most 63 characters of letters, digits, `-`, `_` and `.`,
 starting and ending with a letter or digit; the prefix a DNS-1123 subdomain. A label's value is
@@ -13,7 +13,7 @@ import re
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import Invalid
-from decube.model.names import SUBDOMAIN_LENGTH_MAX, SUBDOMAIN_PATTERN, SUBDOMAIN_RULE, shown
+from decube.model.names import SUBDOMAIN_LENGTH_MAX, SUBDOMAIN_PATTERN, SUBDOMAIN_RULE, quoted
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -34,22 +34,22 @@ _QUALIFIED_NAME_RULE = (
 )
 
 
-def check_labels(labels: Mapping[str, str], field: str = "labels") -> None:
-    """Raise `Invalid` with the first key or value that breaks a rule."""
+def validate_labels(labels: Mapping[str, str], field: str = "labels") -> None:
+    """Validate label keys and values. Raises `Invalid` for the first error."""
     for key, value in labels.items():
-        if reason := key_fault(key):
-            raise Invalid(f"{field} key {shown(key)} {reason}", field=field)
-        if reason := value_fault(value):
-            raise Invalid(f"{field}[{key}] {shown(value)} {reason}", field=f"{field}.{key}")
+        if reason := label_key_error(key):
+            raise Invalid(f"{field} key {quoted(key)} {reason}", field=field)
+        if reason := label_value_error(value):
+            raise Invalid(f"{field}[{key}] {quoted(value)} {reason}", field=f"{field}.{key}")
 
 
-def check_annotations(annotations: Mapping[str, str], field: str = "annotations") -> None:
-    """Raise `Invalid` with the first key that breaks a rule, or the total size."""
+def validate_annotations(annotations: Mapping[str, str], field: str = "annotations") -> None:
+    """Validate annotation keys and their total size. Raises `Invalid`."""
     size = 0
     for key, value in annotations.items():
         # Kubernetes checks annotation keys in lower case, which allows capitals in the prefix.
-        if reason := key_fault(key.lower()):
-            raise Invalid(f"{field} key {shown(key)} {reason}", field=field)
+        if reason := label_key_error(key.lower()):
+            raise Invalid(f"{field} key {quoted(key)} {reason}", field=field)
         size += len(key.encode()) + len(value.encode())
     if size > ANNOTATIONS_BYTES_MAX:
         raise Invalid(
@@ -57,8 +57,8 @@ def check_annotations(annotations: Mapping[str, str], field: str = "annotations"
         )
 
 
-def key_fault(key: str) -> str | None:
-    """Return the error of a label or annotation key, or None."""
+def label_key_error(key: str) -> str | None:
+    """Return why a label or annotation key is invalid, or None."""
     prefix, slash, name = key.rpartition("/")
     if slash:
         if not prefix:
@@ -72,8 +72,8 @@ def key_fault(key: str) -> str | None:
     return None
 
 
-def value_fault(value: str) -> str | None:
-    """Return the error of a label's value, or None."""
+def label_value_error(value: str) -> str | None:
+    """Return why a label value is invalid, or None."""
     if not value:
         return None
     if len(value) > NAME_LENGTH_MAX or not _QUALIFIED_NAME.fullmatch(value):

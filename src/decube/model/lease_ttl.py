@@ -3,7 +3,6 @@
 from typing import Final
 
 TTL_S_MIN: Final = 2
-"""The store raises shorter TTLs to this value. It is also etcd's minimum at its usual election
-timeout of 1 s."""
+"""The store raises shorter TTLs to this, as etcd does with its default election timeout."""
 TTL_S_MAX: Final = 9_000_000_000
 """The store's maximum: 285 years."""

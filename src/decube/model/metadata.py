@@ -1,17 +1,18 @@
 """The common fields of all resources, in Kubernetes' shape.
 
-`resource_version`, `create_version` and `store_lease` are facts of the object's key in the store:
-its modification revision, the revision that created it, and the store lease that it ends with. They
-are not stored with the object, but set from the key when the object is read.
+`resource_version`, `create_version` and `store_lease` come from the object's key in the store: its
+mod revision, create revision and lease. They are not stored with the object, but set when it is
+read.
 """
 
 from __future__ import annotations
 
-from typing import NewType
+from typing import Final, NewType
 
 import msgspec
 
-from decube.model.names import Name, Namespace
+from decube.kit.errors import Invalid
+from decube.model.names import Name, Namespace, quoted
 
 Uid = NewType("Uid", str)
 ResourceVersion = NewType("ResourceVersion", int)
@@ -20,6 +21,7 @@ StoreLease = NewType("StoreLease", int)
 NOT_STORED = ResourceVersion(0)
 """The resource version of an object that has not been stored yet."""
 NO_STORE_LEASE = StoreLease(0)
+_RESOURCE_VERSION_MAX: Final = 2**63 - 1
 
 
 class OwnerReference(msgspec.Struct, frozen=True, rename="camel", kw_only=True):
@@ -55,7 +57,7 @@ class ObjectMeta(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True
     finalizers: tuple[str, ...] = ()
 
 
-class Nothing(msgspec.Struct, frozen=True):
+class EmptyStruct(msgspec.Struct, frozen=True):
     """The spec or status of a kind without one."""
 
 
@@ -66,5 +68,16 @@ class Resource(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """
 
     metadata: ObjectMeta
-    spec: msgspec.Struct = Nothing()
-    status: msgspec.Struct = Nothing()
+    spec: msgspec.Struct = EmptyStruct()
+    status: msgspec.Struct = EmptyStruct()
+
+
+def parse_resource_version(text: str, field: str = "resource_version") -> ResourceVersion:
+    """Parse a client's decimal resource version. Raises `Invalid`."""
+    digits = text.isascii() and text.isdigit() and len(text) <= len(str(_RESOURCE_VERSION_MAX))
+    if not digits or int(text) > _RESOURCE_VERSION_MAX:
+        raise Invalid(
+            f"{field} {quoted(text)} is not a resource version: copy the digits from an object",
+            field=field,
+        )
+    return ResourceVersion(int(text))

@@ -15,7 +15,7 @@ Namespace = NewType("Namespace", str)
 
 NAMESPACE_DEFAULT = Namespace("default")
 ALL_NAMESPACES = "*"
-"""What requests write for all namespaces."""
+"""The namespace that requests use to mean all namespaces."""
 
 LABEL_LENGTH_MAX = 63
 SUBDOMAIN_LENGTH_MAX = 253
@@ -37,13 +37,13 @@ PATH_NAME_RULE = (
 )
 
 
-def check_name(text: str, field: str = "name") -> Name:
+def validate_name(text: str, field: str = "name") -> Name:
     """Return `text` as an object's name (a DNS-1123 subdomain) or raise `Invalid` for `field`."""
-    check_subdomain(text, field)
+    validate_subdomain(text, field)
     return Name(text)
 
 
-def check_namespace(text: str, field: str = "namespace") -> Namespace:
+def validate_namespace(text: str, field: str = "namespace") -> Namespace:
     """Return `text` as a namespace (a DNS-1123 label) or raise `Invalid` for `field`."""
     if not text:
         raise Invalid(f"{field} is empty", field=field)
@@ -52,7 +52,7 @@ def check_namespace(text: str, field: str = "namespace") -> Namespace:
     return Namespace(text)
 
 
-def check_subdomain(text: str, field: str) -> None:
+def validate_subdomain(text: str, field: str) -> None:
     """Raise `Invalid` for `field` unless `text` is a DNS-1123 subdomain."""
     if not text:
         raise Invalid(f"{field} is empty", field=field)
@@ -60,11 +60,8 @@ def check_subdomain(text: str, field: str) -> None:
         raise _wrong_name(text, field, f"a DNS-1123 subdomain: {SUBDOMAIN_RULE}")
 
 
-def check_path_name(text: str, field: str = "name") -> Name:
-    """Return `text` as the name of a role or binding, like `system:node`, or raise `Invalid`.
-
-    Kubernetes allows there what can be one part of a URL's path.
-    """
+def validate_path_segment(text: str, field: str = "name") -> Name:
+    """Return `text` as an RBAC name like `system:node`, a URL path segment, or raise `Invalid`."""
     if not text:
         raise Invalid(f"{field} is empty", field=field)
     is_part = text not in (".", "..") and not {"/", "%"} & set(text) and text.isprintable()
@@ -75,11 +72,13 @@ def check_path_name(text: str, field: str = "name") -> Name:
 
 def _wrong_name(text: str, field: str, rule: str) -> Invalid:
     if text != text.strip():
-        return Invalid(f"{field} {shown(text)} starts or ends with a space: remove it", field=field)
-    return Invalid(f"{field} {shown(text)} is not {rule}", field=field)
+        return Invalid(
+            f"{field} {quoted(text)} starts or ends with a space: remove it", field=field
+        )
+    return Invalid(f"{field} {quoted(text)} is not {rule}", field=field)
 
 
-def shown(text: str, length_max: int = 80) -> str:
-    """Quote text of a client for a message: escaped, and shortened if it is long."""
-    quoted = ascii(text if len(text) <= length_max else text[:length_max])
-    return quoted if len(text) <= length_max else f"{quoted}... ({len(text)} characters)"
+def quoted(text: str, length_max: int = 80) -> str:
+    """Quote a client's string for an error message: escaped, and truncated if it is long."""
+    literal = ascii(text if len(text) <= length_max else text[:length_max])
+    return literal if len(text) <= length_max else f"{literal}... ({len(text)} characters)"

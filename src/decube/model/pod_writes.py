@@ -1,4 +1,4 @@
-"""What the flat API passes to the orchestrator when it writes a pod with containers."""
+"""The arguments with which DeCube's own pod API writes a pod of the orchestrator."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import NamedTuple
 
 
 class PodReference(NamedTuple):
-    """One pod. With a `resource_version`, a write succeeds only at that version."""
+    """Identifies a pod. `resource_version`, if set, is a precondition for writes."""
 
     namespace: str
     name: str

@@ -1,4 +1,4 @@
-"""Recovery: what is corrected in a store that went back in time, by a restore or a promotion.
+"""Types for repairing a store after a rollback, by a restore or a standby's promotion.
 
 Runs may have executed and credentials may have been revoked since the data was written. Each part
 plans its corrections with a pure function of a `Rollback`, so that a dry run and the restore itself
@@ -23,7 +23,7 @@ TIMELINE_KEY: Final = b"/decube/timeline"
 
 
 class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The row at `TIMELINE_KEY`: when and why the store last went back in time.
+    """The record at `TIMELINE_KEY`: when and why the store was last rolled back.
 
     `cluster_id` is that of the etcd that has the data. Another id means that etcd was restored.
     """
@@ -34,7 +34,7 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def read_timeline(value: bytes) -> Timeline:
-    """Decode the row. A damaged one counts as absent, and is replaced with the next write."""
+    """Decode the `Timeline` record. A corrupt one counts as absent."""
     try:
         return msgspec.json.decode(value, type=Timeline)
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -42,7 +42,7 @@ def read_timeline(value: bytes) -> Timeline:
 
 
 class Consequence(msgspec.Struct, frozen=True):
-    """What a restore means for one run, schedule, notification, credential or binding."""
+    """The effect of a restore on one run, schedule, notification, credential or binding."""
 
     kind: str
     name: str
@@ -52,7 +52,7 @@ class Consequence(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rollback:
-    """The rows that a store went back to, and what is known about the time after them.
+    """The rows that a store was rolled back to, and any newer data that is still known.
 
     `later` has the same ranges from newer data, or is None. With `is_complete` nothing happened
     after `later`: it is the store that a restore in place replaces.
@@ -67,7 +67,7 @@ class Rollback:
 
 @dataclass(slots=True)
 class RecoveryPlan:
-    """New values by key, None for a deletion, and what they mean for the operator.
+    """The writes that repair a rolled-back store (None deletes), and a report of their effects.
 
     Tokens that are issued before `not_before_s` would count as revoked.
     """
@@ -81,12 +81,12 @@ class RecoveryPlan:
         self.consequences.append(Consequence(kind, name, outcome, message))
 
 
-def below(prefix: bytes, rows: Mapping[bytes, bytes] | None) -> Rows:
-    """Return the rows with a prefix."""
+def rows_with_prefix(prefix: bytes, rows: Mapping[bytes, bytes] | None) -> Rows:
+    """Return the rows whose keys have a prefix."""
     return {key: value for key, value in (rows or {}).items() if key.startswith(prefix)}
 
 
-def name_in(key: bytes, prefix: bytes) -> str:
+def key_suffix(key: bytes, prefix: bytes) -> str:
     """Return the rest of a key after its prefix, for a message."""
     return key.removeprefix(prefix).decode(errors="backslashreplace")
 

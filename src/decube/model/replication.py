@@ -1,4 +1,4 @@
-"""The state of replication at one moment, as one server knows it."""
+"""A snapshot of the replication state, as one server sees it."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ Role = Literal["none", "primary", "standby"]
 
 
 class Peer(msgspec.Struct, frozen=True, kw_only=True):
-    """Another server. A fact that is not known yet is empty or 0.
+    """Another server of a replicated store. Fields that are not known yet are empty or 0.
 
     Addresses are `host:port`, with `https://` before it where the port uses TLS; `address` is the
     peer port. `last_heartbeat` is in seconds since the Unix epoch. `lag_seconds` is the age of the
@@ -41,7 +41,7 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
     `has_copy` is false for a standby that could not take over without losing data; `missing` says
     why. `copied_at` is the time of the data that a standby has, in seconds since the Unix epoch; 0
     for a primary, and if it is not known. `conflict` says why this server and another primary
-    refuse each other, "" if they do not.
+    reject each other, "" if they do not.
     """
 
     role: Role
@@ -58,4 +58,4 @@ class ReplicationState(msgspec.Struct, frozen=True, kw_only=True):
 
 
 NOT_REPLICATED = ReplicationState(role="none", term=0, revision=0)
-"""For a server without a role. The store has its revision."""
+"""The state of a server that does not replicate."""

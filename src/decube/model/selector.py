@@ -1,4 +1,4 @@
-"""Label selectors, and whether labels match them. `selector_text` parses them.
+"""Label selectors: matching, and parsing from strings and from `LabelSelector` objects.
 
 A selector is a conjunction of requirements. With the labels `{tier: web, rev: 7}`:
 
@@ -15,16 +15,28 @@ import re
 from collections import defaultdict
 from enum import Enum
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import msgspec
+
+from decube.kit.errors import Invalid
+from decube.model.labels import label_key_error, label_value_error
+from decube.model.names import quoted
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
 _INTEGER = re.compile(r"[+-]?[0-9]+")
 _SCANNED_MAX = 32
-"""The keys and values of a selector that needs no index."""
+"""Selectors with more keys and values than this are matched through an index."""
+_WITH_VALUES: Final = ("In", "NotIn")
+# Spaces are not part of a token, or matching would be quadratic in a long run of them.
+_TOKEN = re.compile(r"==|!=|[=!(),<>]|[^=!(),<> \t\r\n]+")
+_SYMBOLS = frozenset({"==", "!=", "=", "!", "(", ")", ",", "<", ">"})
+_REQUIREMENTS_MAX = 10_000
+_INT64_MAX = 2**63 - 1
+_UNSIGNED = re.compile(r"[0-9]{1,19}")
+_OPERATORS = "in, notin, =, ==, !=, > or <"
 
 
 class Operator(Enum):
@@ -79,7 +91,7 @@ class Requirement(msgspec.Struct, frozen=True):
 
 
 class _Constraint:
-    """All requirements on one key together."""
+    """All requirements of a selector on one label key, merged."""
 
     def __init__(self) -> None:
         self.allowed: set[str] | None = None
@@ -106,7 +118,7 @@ class _Constraint:
 
 
 class _Index:
-    """Matches in a time that depends on the labels, however long the selector is."""
+    """Matches a long selector in time proportional to the labels, not to the selector."""
 
     def __init__(self, requirements: tuple[Requirement, ...]) -> None:
         self._required: set[str] = set()
@@ -155,3 +167,177 @@ class Selector(msgspec.Struct, frozen=True, dict=True):
 
 
 EVERYTHING = Selector()
+
+
+_EXPRESSION_OPERATORS: Final = {
+    "In": Operator.IN,
+    "NotIn": Operator.NOT_IN,
+    "Exists": Operator.EXISTS,
+    "DoesNotExist": Operator.ABSENT,
+}
+
+
+class LabelExpression(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A condition on one label. `operator` is In, NotIn, Exists or DoesNotExist."""
+
+    key: str
+    operator: str
+    values: tuple[str, ...] = ()
+
+
+class LabelSelector(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
+    """Kubernetes' `metav1.LabelSelector`. An empty one selects everything."""
+
+    match_labels: dict[str, str] = {}
+    match_expressions: tuple[LabelExpression, ...] = ()
+
+    def selector(self, field: str = "labelSelector") -> Selector:
+        """Convert it to a `Selector`. Raises `Invalid`, with paths below `field`."""
+        requirements = list(Selector.equal_to(self.match_labels).requirements)
+        for index, expression in enumerate(self.match_expressions):
+            path = f"{field}.matchExpressions[{index}]"
+            operator = _EXPRESSION_OPERATORS.get(expression.operator)
+            if operator is None:
+                supported = ", ".join(_EXPRESSION_OPERATORS)
+                raise Invalid(
+                    f"{path}.operator {expression.operator!a} is not one of {supported}",
+                    field=f"{path}.operator",
+                )
+            if bool(expression.values) != (expression.operator in _WITH_VALUES):
+                rule = "needs" if operator in (Operator.IN, Operator.NOT_IN) else "has no"
+                raise Invalid(
+                    f"{path}: {expression.operator} {rule} values", field=f"{path}.values"
+                )
+            requirements.append(Requirement(expression.key, operator, expression.values))
+        return Selector(tuple(requirements))
+
+
+def read_selector(value: object, field: str = "labelSelector") -> Selector:
+    """Convert a `LabelSelector` in JSON form to a `Selector`. Raises `Invalid`."""
+    try:
+        return msgspec.convert(value, LabelSelector).selector(field)
+    except msgspec.ValidationError as error:
+        raise Invalid(f"{field} is invalid: {error}", field=field) from error
+
+
+def parse_selector(text: str, field: str = "label_selector") -> Selector:
+    """Parse a selector; "" selects everything. Raises `Invalid` with `position` and reason."""
+    return _Parser(text, field).selector()
+
+
+class _Token(msgspec.Struct, frozen=True):
+    """A symbol or a word with its position; `text` is "" at the end."""
+
+    text: str
+    position: int
+
+    @property
+    def is_word(self) -> bool:
+        return bool(self.text) and self.text not in _SYMBOLS
+
+
+class _Parser:
+    """A recursive descent parser that accepts the same selectors as Kubernetes' `labels.Parse`."""
+
+    def __init__(self, text: str, field: str) -> None:
+        self._text = text
+        self._field = field
+        self._tokens = [_Token(m[0], m.start()) for m in _TOKEN.finditer(text)]
+        self._tokens.append(_Token("", len(text)))
+        self._position = 0
+
+    def selector(self) -> Selector:
+        requirements: list[Requirement] = []
+        if not self._peek().text:
+            return Selector()
+        while True:
+            requirements.append(self._requirement())
+            token = self._next()
+            if not token.text:
+                return Selector(tuple(requirements))
+            if token.text != ",":
+                raise self._unexpected(token, "',' or the end")
+            if len(requirements) == _REQUIREMENTS_MAX:
+                raise self._error(token, f"at most {_REQUIREMENTS_MAX} requirements are allowed")
+
+    def _requirement(self) -> Requirement:
+        if self._peek().text == "!":
+            self._next()
+            return Requirement(self._key(), Operator.ABSENT)
+        key = self._key()
+        if self._peek().text in ("", ","):
+            return Requirement(key, Operator.EXISTS)
+        token = self._next()
+        match token.text:
+            case "=" | "==":
+                return Requirement(key, Operator.IN, (self._exact_value(),))
+            case "!=":
+                return Requirement(key, Operator.NOT_IN, (self._exact_value(),))
+            case ">" | "<":
+                return Requirement(key, Operator(token.text), (self._integer(),))
+            case "in" | "notin":
+                return Requirement(key, Operator(token.text), self._value_set())
+        raise self._unexpected(token, _OPERATORS)
+
+    def _key(self) -> str:
+        token = self._next()
+        if not token.is_word:
+            raise self._unexpected(token, "a label key")
+        if error := label_key_error(token.text):
+            raise self._error(token, f"label key {quoted(token.text)} {error}")
+        return token.text
+
+    def _exact_value(self) -> str:
+        if self._peek().text in ("", ","):
+            return ""
+        return self._value()
+
+    def _value(self) -> str:
+        token = self._next()
+        if not token.is_word:
+            raise self._unexpected(token, "a label value")
+        if error := label_value_error(token.text):
+            raise self._error(token, f"{quoted(token.text)} {error}")
+        return token.text
+
+    def _integer(self) -> str:
+        token = self._next()
+        if (
+            not _UNSIGNED.fullmatch(token.text)
+            or not -_INT64_MAX - 1 <= int(token.text) <= _INT64_MAX
+        ):
+            raise self._unexpected(token, "an integer of 64 bits")
+        return token.text
+
+    def _value_set(self) -> tuple[str, ...]:
+        opening = self._next()
+        if opening.text != "(":
+            raise self._unexpected(opening, "'('")
+        values: set[str] = set()
+        while True:
+            values.add(self._value() if self._peek().is_word else "")
+            token = self._next()
+            if token.text == ")":
+                return tuple(sorted(values))
+            if token.text != ",":
+                raise self._unexpected(token, "',' or ')'")
+
+    def _peek(self) -> _Token:
+        return self._tokens[self._position]
+
+    def _next(self) -> _Token:
+        token = self._tokens[self._position]
+        if token.text:
+            self._position += 1
+        return token
+
+    def _unexpected(self, actual: _Token, expected: str) -> Invalid:
+        description = quoted(actual.text) if actual.text else "the end"
+        return self._error(actual, f"found {description}, expected {expected}")
+
+    def _error(self, token: _Token, reason: str) -> Invalid:
+        return Invalid(
+            f"{self._field} {quoted(self._text)}: at character {token.position + 1}: {reason}",
+            field=self._field,
+            position=token.position,
+        )

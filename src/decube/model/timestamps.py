@@ -1,7 +1,4 @@
-"""Timestamps as text: RFC 3339 in UTC with whole seconds, as in Kubernetes.
-
-Times that must differ have microseconds, like Kubernetes' `MicroTime`.
-"""
+"""Formats timestamps as Kubernetes' `Time` and `MicroTime` do: RFC 3339 in UTC."""
 
 from __future__ import annotations
 
@@ -11,11 +8,11 @@ if TYPE_CHECKING:
     from datetime import datetime
 
 
-def rfc3339(moment: datetime) -> str:
+def rfc3339(time: datetime) -> str:
     """Format a UTC time: `2026-01-01T00:00:00Z`."""
-    return f"{moment.isoformat(timespec='seconds')[:19]}Z"
+    return f"{time.isoformat(timespec='seconds')[:19]}Z"
 
 
-def rfc3339_micro(moment: datetime) -> str:
+def rfc3339_micro(time: datetime) -> str:
     """Format a UTC time: `2026-01-01T00:00:00.000000Z`."""
-    return f"{moment.isoformat(timespec='microseconds')[:26]}Z"
+    return f"{time.isoformat(timespec='microseconds')[:26]}Z"

@@ -1,4 +1,4 @@
-"""One shared cache for each kind of object, fed by one watch.
+"""An in-memory cache of one kind of object, kept current by a single watch of the store.
 
 Controllers and API watches read the cache instead of watching the store themselves, so each change
 is received and decoded once. An entry holds the stored JSON and a small typed view that the cache's
@@ -25,8 +25,7 @@ from decube.kit.backoff import Backoff
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, Compacted, Corrupt, DecubeError, Unavailable, require
 from decube.kit.text import escaped
-from decube.objects.cache_entries import Entries, Entry, V
-from decube.objects.cache_history import CacheEvent, CacheHistory
+from decube.objects.cache_storage import CacheEvent, CacheHistory, Entries, Entry, V
 from decube.store.pages import FIRST_PAGE_KEYS, next_page_keys
 from decube.store.types import LATEST, KeyRange, RangeRequest, Revision, WatchRequest
 
@@ -46,7 +45,7 @@ _log = structlog.get_logger("decube.cache")
 
 
 class Cache(Generic[V]):
-    """The objects of a key range. Used on one event loop; `run` is its only writer.
+    """A watch cache of the objects in a key range. `run` is its only writer.
 
     `view` raises `Corrupt` for a row that is not such an object. Each index maps a view to the
     values by which `select` finds it.
@@ -67,11 +66,11 @@ class Cache(Generic[V]):
         self._store = store
         self.keys = keys
         self.changes = 0
-        """Rises whenever the entries change, so that callers can keep what they computed."""
+        """A counter that increases with every change of the entries, to invalidate derived data."""
         self.row_count = 0
-        """The number of stored rows, with those that have no view."""
+        """The number of stored rows, including unreadable ones."""
         self.unreadable: dict[bytes, str] = {}
-        """The keys of the rows that have no view, each with the reason."""
+        """The keys of rows that could not be decoded, each with the reason."""
         self._view = view
         self._indexes = dict(indexes or {})
         self._clock = clock
@@ -85,7 +84,7 @@ class Cache(Generic[V]):
 
     @property
     def revision(self) -> Revision:
-        """The store's revision whose state the cache has; 0 before it is loaded."""
+        """The store revision that the cache reflects; 0 before it is loaded."""
         return self._history.revision
 
     def get(self, key: bytes) -> Entry[V] | None:
@@ -97,12 +96,12 @@ class Cache(Generic[V]):
         return iter(self._entries)
 
     def select(self, index: str, value: str) -> Iterator[Entry[V]]:
-        """Return the entries that an index has under a value. Do not await while iterating."""
+        """Return the entries with a value in an index. Do not await while iterating."""
         require(index in self._indexes, f"there is no index {index}")
         return self._entries.select(index, value)
 
     def values(self, index: str) -> KeysView[str]:
-        """Return the values that an index has. Do not await while using them."""
+        """Return the distinct values of an index. Do not await while using them."""
         require(index in self._indexes, f"there is no index {index}")
         return self._entries.values(index)
 
@@ -140,7 +139,7 @@ class Cache(Generic[V]):
         return self._history.between(seen, until)
 
     async def run(self) -> None:
-        """Read the objects, then follow the watch, until cancelled or until the store is closed."""
+        """List, then watch, until cancelled or until the store is closed."""
         backoff = Backoff(clock=self._clock)
         while True:
             try:
@@ -204,20 +203,20 @@ class Cache(Generic[V]):
         changes = []
         for event in batch.events:
             self.row_count += -1 if event.deleted else event.kv.version == 1
-            before = self._entries.remove(event.kv.key)
+            old = self._entries.remove(event.kv.key)
             self.unreadable.pop(event.kv.key, None)
-            after = None if event.deleted else self._entry(event.kv, self.unreadable, before)
-            if after is None and not event.deleted and self.keeps_last_readable:
-                after = before
-            if after is not None:
-                self._entries.add(after)
-            if before is not after:
-                changes.append(CacheEvent(event.kv.mod_revision, before, after))
+            new = None if event.deleted else self._entry(event.kv, self.unreadable, old)
+            if new is None and not event.deleted and self.keeps_last_readable:
+                new = old
+            if new is not None:
+                self._entries.add(new)
+            if old is not new:
+                changes.append(CacheEvent(event.kv.mod_revision, old, new))
         self.changes += bool(changes)
         self._history.append(changes, batch.revision)
 
     def _entry(
-        self, row: KeyValue, unreadable: dict[bytes, str], before: Entry[V] | None = None
+        self, row: KeyValue, unreadable: dict[bytes, str], old: Entry[V] | None = None
     ) -> Entry[V] | None:
         """Return the entry for a row; None, after adding it to `unreadable`, if it has no view.
 
@@ -225,8 +224,8 @@ class Cache(Generic[V]):
         """
         try:
             view = self._view(row)
-            if before is not None and view == before.view:
-                return Entry(self.kept(row), before.view, before.indexed)
+            if old is not None and view == old.view:
+                return Entry(self.kept(row), old.view, old.indexed)
             indexed = [
                 (name, value) for name, values in self._indexes.items() for value in values(view)
             ]
@@ -241,5 +240,5 @@ class Cache(Generic[V]):
         return None
 
     def kept(self, row: KeyValue) -> KeyValue:
-        """Return what an entry keeps of its row. A cache that only needs views overrides this."""
+        """Return the part of a row to cache. A cache that only needs views overrides this."""
         return row

@@ -1,10 +1,13 @@
-"""Converts between rows of the store and objects."""
+"""Converts between rows of the store and objects, and reports unreadable rows."""
 
 from __future__ import annotations
 
+from collections import OrderedDict
 from typing import TYPE_CHECKING, Generic
 
 import msgspec
+import structlog
+from prometheus_client import CollectorRegistry, Counter
 
 from decube.kit.errors import Corrupt
 from decube.kit.text import escaped
@@ -14,10 +17,13 @@ from decube.objects.unknown_fields import keep_unknown
 
 if TYPE_CHECKING:
     from decube.objects.kind import Kind
-    from decube.objects.unreadable import UnreadableRows
     from decube.store.types import KeyValue
 
 _ENCODER = msgspec.json.Encoder()
+LOGGED_ROWS_REMEMBERED = 1024
+PART_LENGTH_MAX = 1024
+"""Longest name or namespace in a key that the API accepts for deletion."""
+_log = structlog.get_logger("decube.registry")
 
 
 class Codec(Generic[T]):
@@ -32,40 +38,40 @@ class Codec(Generic[T]):
             names = {"apiVersion": kind.api.api_version, "kind": kind.api.kind}
             self._head = _ENCODER.encode(names)[:-1] + b","
 
-    def encode(self, item: T) -> bytes:
-        """Return the row's value: the object without the facts that its key has."""
+    def encode(self, obj: T) -> bytes:
+        """Encode an object, without the metadata that comes from its key's revisions and lease."""
         metadata = msgspec.structs.replace(
-            item.metadata,
+            obj.metadata,
             resource_version=NOT_STORED,
             create_version=NOT_STORED,
             store_lease=NO_STORE_LEASE,
         )
         # `metadata` is always there, so the object's own JSON is never empty.
-        return self._head + _ENCODER.encode(msgspec.structs.replace(item, metadata=metadata))[1:]
+        return self._head + _ENCODER.encode(msgspec.structs.replace(obj, metadata=metadata))[1:]
 
     def encode_change(self, row: KeyValue, before: T, after: T) -> bytes:
-        """Return the new value of a row that was read as `before`, with its unknown fields."""
+        """Encode an update of a row from `before` to `after`, preserving unknown fields."""
         value, known = self.encode(after), self.encode(before)
         if row.value == known:
             return value
         stored, known_fields, fields = (
-            msgspec.json.decode(each) for each in (row.value, known, value)
+            msgspec.json.decode(encoded) for encoded in (row.value, known, value)
         )
         return _ENCODER.encode(keep_unknown(stored, known_fields, fields))
 
     def decode(self, row: KeyValue) -> T:
         """Read a row; raise `Corrupt`, and report the row, when it holds no such object."""
         try:
-            item = self._decoder.decode(row.value)
+            obj = self._decoder.decode(row.value)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
             raise self._corrupt(row, str(error)) from error
         namespace, name = self._kind.identity(row.key)
-        if item.metadata.name != name or item.metadata.namespace != namespace:
+        if obj.metadata.name != name or obj.metadata.namespace != namespace:
             raise self._corrupt(
-                row, f"it names itself {item.metadata.namespace}/{item.metadata.name}"
+                row, f"it names itself {obj.metadata.namespace}/{obj.metadata.name}"
             )
         return stamped(
-            item,
+            obj,
             ResourceVersion(row.mod_revision),
             create_version=ResourceVersion(row.create_revision),
             store_lease=StoreLease(row.lease),
@@ -89,17 +95,53 @@ class Codec(Generic[T]):
 
 
 def stamped(
-    item: T,
+    obj: T,
     resource_version: ResourceVersion,
     *,
     create_version: ResourceVersion | None = None,
     store_lease: StoreLease | None = None,
 ) -> T:
-    """Set the facts that the key has on an object that is not shared yet; None changes nothing."""
-    set_field, metadata = msgspec.structs.force_setattr, item.metadata
+    """Set the resource version, create version and lease of a new object, in place."""
+    set_field, metadata = msgspec.structs.force_setattr, obj.metadata
     set_field(metadata, "resource_version", resource_version)
     if create_version is not None:
         set_field(metadata, "create_version", create_version)
     if store_lease is not None:
         set_field(metadata, "store_lease", store_lease)
-    return item
+    return obj
+
+
+class UnreadableRows:
+    """Counts and logs rows that cannot be decoded, such as those written past the API."""
+
+    def __init__(self, metrics: CollectorRegistry | None = None) -> None:
+        self._counter = Counter(
+            "decube_registry_unreadable_rows",
+            "Reads of stored rows that hold no readable object",
+            ["resource"],
+            registry=metrics or CollectorRegistry(),
+        )
+        self._logged: OrderedDict[tuple[bytes, int], None] = OrderedDict()
+
+    def report(self, resource: str, row: KeyValue, reason: str) -> None:
+        """Count the row, and log it unless this version of it was logged before."""
+        self._counter.labels(resource).inc()
+        version = (row.key, row.mod_revision)
+        if version in self._logged:
+            return
+        self._logged[version] = None
+        if len(self._logged) > LOGGED_ROWS_REMEMBERED:
+            self._logged.popitem(last=False)
+        _log.error(
+            "stored row is unreadable and left out",
+            resource=resource,
+            key=escaped(row.key),
+            mod_revision=row.mod_revision,
+            reason=reason,
+        )
+
+
+def may_be_in_a_key(text: str) -> bool:
+    """Return whether a name or namespace could be part of a key that any client wrote."""
+    is_text = not any("\ud800" <= char <= "\udfff" for char in text)
+    return is_text and 0 < len(text) <= PART_LENGTH_MAX and "\0" not in text

@@ -31,34 +31,31 @@ class _Payload(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     l: str  # noqa: E741 - one letter each keeps the token short
 
 
-class Position(msgspec.Struct, frozen=True):
-    """The next page starts after `last_key` (without the list's prefix), at this revision.
-
-    0 is the latest one, for lists that may go on after their history is gone.
-    """
+class ListCursor(msgspec.Struct, frozen=True):
+    """A list's cursor: the last key (without the prefix) and the revision, 0 for the latest."""
 
     resource_version: ResourceVersion
     last_key: str
 
 
 def listing_digest(*parts: str) -> str:
-    """Return a digest of a query (resource, namespace, selector)."""
+    """Hash a list's resource, namespace and selector, to bind a continue token to them."""
     digest = blake2b(digest_size=_CHECKSUM_BYTES)
     for part in parts:
         digest.update(f"{len(part)}:{part}".encode())
     return digest.hexdigest()
 
 
-def write_token(position: Position, listing: str) -> str:
-    """Make the token for a position in a listing."""
+def write_token(position: ListCursor, listing: str) -> str:
+    """Encode a continue token for a position in a list."""
     payload = msgspec.json.encode(
         _Payload(1, position.resource_version, position.last_key, listing)
     )
     return base64.urlsafe_b64encode(_checksum(payload) + payload).decode().rstrip("=")
 
 
-def read_token(token: str, listing: str) -> Position:
-    """Read a token; raise `Invalid` when it is damaged or of another listing."""
+def read_token(token: str, listing: str) -> ListCursor:
+    """Decode a continue token. Raises `Invalid` if it is corrupt or from another list."""
     if len(token) > TOKEN_LENGTH_MAX:
         raise Invalid(f"{FIELD} is not a token of this API: too long", field=FIELD)
     try:
@@ -80,7 +77,7 @@ def read_token(token: str, listing: str) -> Position:
             f"{FIELD} belongs to another list: pass it with the parameters it came with",
             field=FIELD,
         )
-    return Position(ResourceVersion(read.r), read.k)
+    return ListCursor(ResourceVersion(read.r), read.k)
 
 
 def _checksum(payload: bytes) -> bytes:

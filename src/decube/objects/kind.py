@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from decube.kit.errors import Invalid
 from decube.kit.text import escaped
-from decube.model.names import Name, Namespace, check_name, check_namespace
+from decube.model.names import Name, Namespace, validate_name, validate_namespace
 from decube.store.types import KeyRange
 
 if TYPE_CHECKING:
@@ -47,7 +47,7 @@ class Kind(Generic[T]):
     `type` can be constructed from `metadata` alone. `check` raises `Invalid` when an object breaks
     a rule of the kind. `fields` are those by which a list may be filtered. With `api`, stored
     objects contain `apiVersion` and `kind`. `root` is the start of all keys, and follows from the
-    rest unless it is given. `check_name` returns a valid name or raises `Invalid`.
+    rest unless it is given. `validate_name` returns a valid name or raises `Invalid`.
     """
 
     resource: str
@@ -58,7 +58,7 @@ class Kind(Generic[T]):
     api: ApiKind | None = None
     is_namespaced: bool = True
     root: str = ""
-    check_name: Callable[[str], Name] = check_name
+    check_name: Callable[[str], Name] = validate_name
 
     def __post_init__(self) -> None:
         """Derive `root`."""
@@ -75,7 +75,7 @@ class Kind(Generic[T]):
     def checked_key(self, namespace: str, name: str) -> bytes:
         """Return the key of one object. Raises `Invalid` for names that no object can have."""
         if self.is_namespaced:
-            return self.key(check_namespace(namespace), self.check_name(name))
+            return self.key(validate_namespace(namespace), self.check_name(name))
         if namespace:
             raise Invalid(
                 f"{self.resource} have no namespace: leave out {namespace}", field="namespace"
@@ -83,20 +83,20 @@ class Kind(Generic[T]):
         return self.key(Namespace(""), self.check_name(name))
 
     def prefix(self, namespace: Namespace | None = None) -> bytes:
-        """Return the common start of the keys of a namespace, or of all keys."""
+        """Return the key prefix of a namespace, or of the whole kind."""
         scope = f"{namespace}/" if namespace else ""
         return f"{self.root}{scope}".encode()
 
     def scope(self, namespace: Namespace | None = None) -> KeyRange:
-        """Return the keys of a namespace's objects, or of all."""
+        """Return the key range of a namespace, or of the whole kind."""
         return KeyRange.prefix(self.prefix(namespace))
 
     def has(self, item: T, fields: Mapping[str, str]) -> bool:
-        """Tell whether an object's fields have these values."""
+        """Return whether an object matches a field selector."""
         return all(self.fields[name](item) == value for name, value in fields.items())
 
     def title(self, namespace: str, name: str) -> str:
-        """Name an object in a message."""
+        """Return an object's kind, namespace and name, for messages."""
         return f"{self.noun} {namespace}/{name}" if self.is_namespaced else f"{self.noun} {name}"
 
     def short_key(self, key: bytes) -> str:
@@ -104,7 +104,7 @@ class Kind(Generic[T]):
         return escaped(key[len(self.root) :])
 
     def identity(self, key: bytes) -> tuple[Namespace, Name]:
-        """Split a key; parts are empty when it is not a key of this kind."""
+        """Split a key into namespace and name; they are empty for a key of another kind."""
         path = key[len(self.root) :].decode(errors="replace")
         if not self.is_namespaced:
             return Namespace(""), Name(path)

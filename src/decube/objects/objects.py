@@ -16,18 +16,19 @@ from decube.kit.errors import AlreadyExists, Conflict, Corrupt, NotFound, requir
 from decube.model.metadata import NOT_STORED, ResourceVersion, StoreLease, Uid
 from decube.model.names import Name, Namespace
 from decube.model.timestamps import rfc3339
-from decube.objects.codec import Codec, stamped
-from decube.objects.companions import NO_COMPANIONS, Companions
+from decube.objects.codec import Codec, may_be_in_a_key, stamped
 from decube.objects.kind import T
-from decube.objects.listing import Lister
-from decube.objects.unreadable import may_be_in_a_key
-from decube.objects.watching import Watcher
+from decube.objects.pagination import Lister
+from decube.objects.watch import Watcher
 from decube.store.types import (
+    NO_LEASE,
     Compare,
     CompareOperator,
     CompareTarget,
     Delete,
     KeyRange,
+    LeaseId,
+    Operation,
     Put,
     RangeRequest,
     RangeResult,
@@ -40,22 +41,39 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
+    from decube.objects.codec import UnreadableRows
     from decube.objects.kind import Kind
-    from decube.objects.listing import ListQuery, Page
-    from decube.objects.unreadable import UnreadableRows
-    from decube.objects.watching import Changes, WatchQuery
+    from decube.objects.pagination import ListQuery, Page
+    from decube.objects.watch import ObjectEventBatch, WatchQuery
     from decube.store.protocol import Store
-    from decube.store.types import KeyValue, LeaseId, Operation, TxnResult
+    from decube.store.types import KeyValue, TxnResult
 
 ATTEMPTS_MAX = 16
-"""Tries of an unconditional update or delete while other writers change the object."""
+"""The attempts of an unconditional update or delete while other writers change the object."""
 
 _ABSENT = 0
 _CONTENTION = BackoffPolicy(initial_s=0.001, max_s=0.05)
 
 
+class Companions(msgspec.Struct, frozen=True, kw_only=True):
+    """Extra compares and writes in the transaction that writes an object, and its key's lease.
+
+    Without `lease` the key keeps its lease. If a condition in `compares` fails, nothing is written.
+    For example, an object that reserves a name for as long as its lease lives:
+
+        Companions(lease=lease, compares=(the name's key is absent,), writes=(Put(key, id, lease),))
+    """
+
+    lease: LeaseId = NO_LEASE
+    compares: tuple[Compare, ...] = ()
+    writes: tuple[Operation, ...] = ()
+
+
+NO_COMPANIONS = Companions()
+
+
 class Objects(Generic[T]):
-    """All objects of one kind."""
+    """CRUD and watch for the objects of one kind, with optimistic concurrency."""
 
     def __init__(
         self, store: Store, kind: Kind[T], unreadable: UnreadableRows, *, clock: Clock, ids: Ids
@@ -111,11 +129,13 @@ class Objects(Generic[T]):
         return self._codec.decode(row)
 
     async def list(self, query: ListQuery) -> Page[T]:
-        """Read a page of objects; see `listing`."""
+        """Read a page of objects; see `pagination`."""
         return await self._lister.page(query)
 
-    def watch(self, query: WatchQuery) -> AbstractAsyncContextManager[AsyncIterator[Changes[T]]]:
-        """Open a watch; see `watching`."""
+    def watch(
+        self, query: WatchQuery
+    ) -> AbstractAsyncContextManager[AsyncIterator[ObjectEventBatch[T]]]:
+        """Open a watch; see `watch`."""
         return self._watcher.open(query)
 
     async def update(
@@ -153,8 +173,8 @@ class Objects(Generic[T]):
             if result.succeeded:
                 version = ResourceVersion(result.revision)
                 return stamped(item, version, store_lease=StoreLease(lease))
-            before, row = row, _row_in(result)
-            if row is not None and row.mod_revision == before.mod_revision:
+            old_row, row = row, _row_in(result)
+            if row is not None and row.mod_revision == old_row.mod_revision:
                 raise _companion_changed(self._kind.title(namespace, name))
             if expected is None:
                 await backoff.pause()
@@ -164,7 +184,7 @@ class Objects(Generic[T]):
     async def prepare_update(
         self, namespace: str, name: str, change: Callable[[T], T], *, expected: ResourceVersion
     ) -> Companions:
-        """Return an update that the write of another object includes.
+        """Prepare an update to be committed in the same transaction as another object's write.
 
         That write raises `Conflict` unless the object is still at the version `expected`. Raises
         like `update`.
@@ -215,7 +235,7 @@ class Objects(Generic[T]):
         raise self._too_busy("delete", namespace, name, row)
 
     def _key_of_a_row(self, namespace: str, name: str) -> bytes:
-        """Return a key that another client of the store may have written. Raises `Invalid`."""
+        """Return the key of a row, even with an invalid name that bypassed the API."""
         for text in (namespace, name):
             if not may_be_in_a_key(text):
                 return self.key(namespace, name)
@@ -232,7 +252,7 @@ class Objects(Generic[T]):
         write: Operation,
         companions: Companions = NO_COMPANIONS,
     ) -> TxnResult:
-        """Write the object and its companions if the key is at that revision, else read it."""
+        """Compare and swap: write if the key is at `mod_revision`, else read it."""
         return await self._store.txn(
             Txn(
                 compares=(_unchanged(key, mod_revision), *companions.compares),
@@ -248,20 +268,20 @@ class Objects(Generic[T]):
         return Put(row.key, self._codec.encode_change(row, before, after), lease)
 
     def _successor(self, current: T, changed: T) -> T:
-        """Carry the bookkeeping over from the current version to the next."""
-        before, after = current.metadata, changed.metadata
+        """Carry over the server-managed metadata from the current version, and validate."""
+        old, new = current.metadata, changed.metadata
         require(
-            (after.namespace, after.name) == (before.namespace, before.name),
+            (new.namespace, new.name) == (old.namespace, old.name),
             "an update keeps the object's name",
         )
         metadata = msgspec.structs.replace(
-            after,
-            uid=before.uid,
-            generation=before.generation + (changed.spec != current.spec),
-            creation_timestamp=before.creation_timestamp,
+            new,
+            uid=old.uid,
+            generation=old.generation + (changed.spec != current.spec),
+            creation_timestamp=old.creation_timestamp,
             update_timestamp=self._now(),
-            deletion_timestamp=before.deletion_timestamp,
-            create_version=before.create_version,
+            deletion_timestamp=old.deletion_timestamp,
+            create_version=old.create_version,
         )
         item = msgspec.structs.replace(changed, metadata=metadata)
         self._kind.check(item)
@@ -323,5 +343,5 @@ def _unchanged(key: bytes, mod_revision: int) -> Compare:
 def _row_in(result: TxnResult) -> KeyValue | None:
     """Return the row that a failed swap read."""
     read = result.results[0]
-    require(isinstance(read, RangeResult), "a failed swap answers with a range")
+    require(isinstance(read, RangeResult), "a failed swap returns a range")
     return read.kvs[0] if isinstance(read, RangeResult) and read.kvs else None

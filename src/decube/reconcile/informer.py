@@ -6,8 +6,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias, TypeVar
 
 from decube.kit.errors import Compacted
-from decube.kit.tasks import in_portions
-from decube.objects.cache_entries import Entry
+from decube.kit.tasks import cooperative_batches
+from decube.objects.cache_storage import Entry
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
@@ -32,7 +32,7 @@ async def list_and_watch(
     while True:
         await cache.wait_until_loaded()
         revision = cache.revision
-        async for entries in in_portions(cache.entries(), LIST_BATCH_SIZE):
+        async for entries in cooperative_batches(cache.entries(), LIST_BATCH_SIZE):
             handle((None, entry) for entry in entries)
         with suppress(Compacted):
             async for events in cache.watch(revision):

@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Generic
 
 from decube.kit.clock import Clock, SystemClock
-from decube.objects.cache_entries import Entry, V
+from decube.objects.cache_storage import Entry, V
 from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.reconcile.loop import RETRIES, ReconcileLoop
 
@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 
     from decube.kit.backoff import BackoffPolicy
     from decube.objects.cache import Cache
+    from decube.objects.cache_storage import Entry
 
 LEADER_POLL_S: Final = 5.0
 """How often a follower checks whether it has become the leader."""

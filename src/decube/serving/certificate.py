@@ -14,18 +14,18 @@ from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.crypto.certificates import (
-    belong_together,
-    facts_of,
+    certificate_info,
+    key_matches,
     read_certificates,
     read_private_key,
 )
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.files import memory_file
+from decube.kit.files import FileSignature, file_signature, memory_file
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
-    from decube.config.listener_tls import ClientAuth, ListenerTls, NamedFile
-    from decube.kit.crypto.certificates import CertificateFacts
+    from decube.config.listeners import ClientAuth, ListenerTls, NamedFile
+    from decube.kit.crypto.certificates import CertificateInfo
 
 _VERIFY_MODES: Final = {
     "none": ssl.CERT_NONE,
@@ -35,7 +35,7 @@ _VERIFY_MODES: Final = {
 _ZERO: Final = timedelta(0)
 
 # Inode, size and modification time of each file, which show that it changed.
-Signature = tuple[tuple[int, int, int], ...]
+Signature = tuple[FileSignature, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +48,7 @@ class LoadedCertificate:
     certificate_pem: bytes
     private_key_pem: bytes
     ca_pem: bytes | None
-    leaf: CertificateFacts
+    leaf: CertificateInfo
     not_after: datetime
     context: ssl.SSLContext
 
@@ -90,7 +90,7 @@ class ServerCertificate:
         self.material = load_certificate(self.tls, now)
 
     def _signature(self) -> Signature:
-        return tuple(_file_signature(file) for file in _files(self.tls))
+        return tuple(file_signature(file.path) for file in _files(self.tls))
 
 
 def load_certificate(tls: ListenerTls, now: datetime) -> LoadedCertificate:
@@ -104,21 +104,21 @@ def load_certificate(tls: ListenerTls, now: datetime) -> LoadedCertificate:
         key = read_private_key(private_key_pem)
     except ValueError as error:
         raise _invalid(tls.private_key, str(error)) from error
-    if not belong_together(chain[0], key):
+    if not key_matches(chain[0], key):
         raise _invalid(
             tls.private_key, f"it is not the key of the certificate in {tls.certificate.path}"
         )
-    chain_info = [facts_of(certificate) for certificate in chain]
+    chain_info = [certificate_info(certificate) for certificate in chain]
     for info in chain_info:
         _validate_dates(tls.certificate, info, now)
-    if not chain_info[0].serves:
+    if not chain_info[0].allows_server_auth:
         raise _invalid(
             tls.certificate, "the certificate is not for servers: clients would reject it"
         )
     ca_pem = None
-    if tls.authorities is not None:
-        ca_pem = _read(tls.authorities)
-        _validate_cas(tls.authorities, ca_pem, now)
+    if tls.ca is not None:
+        ca_pem = _read(tls.ca)
+        _validate_cas(tls.ca, ca_pem, now)
     return LoadedCertificate(
         certificate_pem=certificate_pem,
         private_key_pem=private_key_pem,
@@ -159,8 +159,8 @@ def _load_pair(context: ssl.SSLContext, pair_pem: bytes) -> None:
         os.close(file)
 
 
-def _validate_dates(file: NamedFile, info: CertificateFacts, now: datetime) -> None:
-    if info.left(now) <= _ZERO:
+def _validate_dates(file: NamedFile, info: CertificateInfo, now: datetime) -> None:
+    if info.time_left(now) <= _ZERO:
         raise _invalid(
             file, f"the certificate of {info.subject} expired at {rfc3339(info.not_after)}"
         )
@@ -174,24 +174,16 @@ def _validate_dates(file: NamedFile, info: CertificateFacts, now: datetime) -> N
 
 def _validate_cas(file: NamedFile, pem: bytes, now: datetime) -> None:
     try:
-        authorities = [facts_of(certificate) for certificate in read_certificates(pem)]
+        authorities = [certificate_info(certificate) for certificate in read_certificates(pem)]
     except ValueError as error:
         raise _invalid(file, str(error)) from error
-    if all(info.left(now) <= _ZERO for info in authorities):
+    if all(info.time_left(now) <= _ZERO for info in authorities):
         raise _invalid(file, f"the CA {authorities[0].subject} has expired")
 
 
 def _files(tls: ListenerTls) -> tuple[NamedFile, ...]:
     pair = (tls.certificate, tls.private_key)
-    return pair if tls.authorities is None else (*pair, tls.authorities)
-
-
-def _file_signature(file: NamedFile) -> tuple[int, int, int]:
-    try:
-        status = file.path.stat()
-    except OSError:
-        return (0, 0, 0)
-    return (status.st_ino, status.st_size, status.st_mtime_ns)
+    return pair if tls.ca is None else (*pair, tls.ca)
 
 
 def _read(file: NamedFile) -> bytes:

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from prometheus_client import CollectorRegistry
     from prometheus_client.metrics_core import Metric
 
-    from decube.config.listener_tls import ListenerName
+    from decube.config.listeners import ListenerName
     from decube.serving.certificate import ServerCertificate
 
 # Clients of these listeners often use gRPC's C core, for example Python's grpcio.

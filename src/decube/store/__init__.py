@@ -1,1 +1,1 @@
-"""The one seam: everything above speaks the `Store` protocol, whose semantics are etcd v3's."""
+"""The `Store` protocol, with etcd v3's semantics, and its embedded and remote backends."""

@@ -10,8 +10,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, TypeVar
 
 from decube.kit.errors import Closed, Denied, NotLeader, Unavailable
-from decube.store.delegating import WRITES, DelegatingStore
 from decube.store.types import NOT_SENT
+from decube.store.wrappers import WRITES, DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -30,28 +30,27 @@ NO_PRIMARY_HINT = (
 LOCAL_READS_HINT = "; `decube pods list --consistency local` reads the copy of this server"
 
 _ABOUT_JOBS: Final = "jobs, runs and schedules"
-"""In the refusal of the primary's etcd port, which cannot know who sends a forwarded request."""
+"""Part of the error with which the primary's etcd port denies a forwarded write of jobs."""
 
 
 class ForwardingStore(DelegatingStore):
-    """A `Store` on the server's own, which forwards calls while the server is a standby.
+    """A `Store` on the server's local store, which forwards calls while it is a standby.
 
-    `connect` creates a store for a primary's etcd address, without waiting for it. `look` searches
-    for the primary and waits a moment for it; it runs before a call without a primary is refused.
-    Forwarded calls raise `NotLeader` when no primary is reachable. `check_copy` raises an error if
-    the own store never got any data: a dump of it would pass for a backup.
+    `connect` creates a client for a primary's etcd address, without waiting. `find_primary` waits
+    briefly for a primary to appear; without one, forwarded calls raise `NotLeader`. `check_copy`
+    raises if the local store never received data, so that its dump cannot pass for a backup.
     """
 
     def __init__(
         self,
         own: Store,
         connect: Callable[[str], Store],
-        look: Callable[[], Awaitable[None]],
+        find_primary: Callable[[], Awaitable[None]],
         check_copy: Callable[[], None] = lambda: None,
     ) -> None:
         super().__init__(own)
         self._connect = connect
-        self._look = look
+        self._find_primary = find_primary
         self._check_copy = check_copy
         self._standby = self._is_filled = False
         self._address = ""
@@ -60,19 +59,16 @@ class ForwardingStore(DelegatingStore):
 
     @property
     def is_standby(self) -> bool:
-        """Whether the primary has the current data."""
+        """Whether this server is a standby, which forwards calls to the primary."""
         return self._standby
 
     async def lead(self) -> None:
-        """Serve all calls from the own store, because the server is the primary."""
+        """Serve all calls from the local store, because the server is the primary."""
         self._standby = False
         await self._disconnect()
 
     async def follow(self, primary: str, leader: str = "") -> None:
-        """Forward to the etcd address of a primary; "" while none is reachable.
-
-        Refusals name `leader`, the REST address of the last known primary.
-        """
+        """Forward to `primary`, an etcd address ("" if none). Errors name `leader` (REST)."""
         self._standby = True
         self._leader = leader or None
         if primary == self._address:
@@ -83,37 +79,37 @@ class ForwardingStore(DelegatingStore):
             await replaced.close()
 
     async def range(self, request: RangeRequest) -> RangeResult:
-        """Read keys, from the own store if the request is serializable; see `Store.range`."""
+        """Read keys, from the local store if the request is serializable; see `Store.range`."""
         if request.serializable and (not self._standby or await self._has_data()):
             return await self._store.range(request)
         return await super().range(request)
 
     async def _hint(self) -> str:
-        """Return the next step without a primary."""
+        """Return the hint for errors while no primary is reachable."""
         return NO_PRIMARY_HINT + (LOCAL_READS_HINT if await self._has_data() else "")
 
     async def _has_data(self) -> bool:
-        """Return whether the own store got any data. Otherwise it would look like an empty one."""
+        """Return whether the local store has received any data from a primary."""
         if not self._is_filled:
             self._is_filled = (await self._store.status()).revision > EMPTY_STORE_REVISION
         return self._is_filled
 
     async def status(self) -> StoreStatus:
-        """Return the status of the own store; see `Store.status`."""
+        """Return the status of the local store; see `Store.status`."""
         return await self._store.status()
 
     def dump(self, *, history: bool = False) -> AbstractAsyncContextManager[StoreDump]:
-        """Open a dump of the own store; see `Store.dump`."""
+        """Open a dump of the local store; see `Store.dump`."""
         self._check_copy()
         return self._store.dump(history=history)
 
     async def close(self) -> None:
-        """Disconnect from the primary. The creator of the own store closes that."""
+        """Disconnect from the primary. The local store is closed by its owner."""
         await self._disconnect()
 
     async def _call(self, operation: str, call: Callable[[Store], Awaitable[Result]]) -> Result:
         if self._standby and self._primary is None:
-            await self._look()
+            await self._find_primary()
         if not self._standby:
             return await call(self._store)
         leader = self._leader
@@ -140,7 +136,7 @@ class ForwardingStore(DelegatingStore):
             # Callers repeat a write only if it was certainly not executed.
             if operation in WRITES and error.details.get("reason") != NOT_SENT:
                 raise Unavailable(
-                    "the primary of this standby did not answer, and may have executed the"
+                    "the primary of this standby did not respond, and may have executed the"
                     f" request: {error.message}"
                 ) from error
             # `Closed` means that another primary was found, or that none is reachable any more.

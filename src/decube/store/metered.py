@@ -14,7 +14,7 @@ from prometheus_client import Counter, Gauge, Histogram
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
-from decube.store.delegating import WRITES, DelegatingStore
+from decube.store.wrappers import WRITES, DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable
@@ -34,7 +34,7 @@ _SYSTEM_CLOCK = SystemClock()
 
 
 class MeteredStore(DelegatingStore):
-    """A `Store` on another one, which counts its calls in `metrics`."""
+    """A `Store` wrapper that exports the count, result and duration of calls as metrics."""
 
     def __init__(
         self, store: Store, metrics: CollectorRegistry, *, clock: Clock = _SYSTEM_CLOCK
@@ -79,16 +79,16 @@ class MeteredStore(DelegatingStore):
             raise
 
     async def close(self) -> None:
-        """Close the other store; see `Store.close`."""
+        """Close the wrapped store; see `Store.close`."""
         await self._store.close()
 
     async def _call(self, operation: str, call: Callable[[Store], Awaitable[Result]]) -> Result:
-        began_s = self._monotonic_s()
+        started_s = self._monotonic_s()
         try:
             result = await call(self._store)
         except DecubeError as error:
             self._operations.labels(operation, error.code).inc()
             raise
         self._done[operation].inc()
-        self._timers[operation].observe(self._monotonic_s() - began_s)
+        self._timers[operation].observe(self._monotonic_s() - started_s)
         return result

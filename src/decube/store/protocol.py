@@ -49,17 +49,17 @@ class StoreDump(Protocol):
 
 
 class Watch(Protocol):
-    """The batches of a watch."""
+    """An open watch: an async iterator of event batches."""
 
     def __aiter__(self) -> AsyncIterator[WatchBatch]: ...
 
     async def __anext__(self) -> WatchBatch: ...
 
     def request_progress(self) -> None:
-        """Ask for a batch without events, if the watch was opened with `progress`.
+        """Request a progress notification, if the watch was opened with `progress`.
 
-        Its revision is that of the server's copy now. There is none while earlier events are still
-        on their way, or if the server cannot send it in order.
+        It is a batch without events, at the server's current revision. None is sent while earlier
+        events are pending, or if the server cannot send it in order.
         """
         ...
 
@@ -103,7 +103,7 @@ class Store(Protocol):
         ...
 
     async def lease_revoke(self, lease_id: LeaseId) -> Revision:
-        """End a lease and delete its keys in one revision. Raises `NotFound`."""
+        """Revoke a lease and delete its keys in one revision. Raises `NotFound`."""
         ...
 
     async def lease_status(self, lease_id: LeaseId, *, with_keys: bool = False) -> LeaseStatus:
@@ -132,5 +132,5 @@ class Store(Protocol):
         ...
 
     async def close(self) -> None:
-        """Close the store; calls in progress end with `Closed`. It can be closed twice."""
+        """Close the store; calls in progress raise `Closed`. Idempotent."""
         ...

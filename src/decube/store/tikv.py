@@ -1,8 +1,7 @@
 """The etcd port of a store whose data is in a TiKV cluster.
 
-The port is Rust (`crates/front-end`). Programs use it like any etcd, this server with
-`decube.store.remote`. It shows the secret of the store's servers, without which the port refuses
-the keys of DeCube's objects.
+The port is Rust (`crates/front-end`). Programs use it like any etcd, and this server through
+`decube.store.remote`. Only clients with the server secret can access DeCube's own keys.
 """
 
 from __future__ import annotations
@@ -14,7 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from decube import _native
-from decube.model.server_secrets import SECRET_HEADER
+from decube.model.reserved_keys import SECRET_HEADER
 from decube.store.embedded import EtcdListener
 from decube.store.embedded.errors import translate
 
@@ -27,8 +26,8 @@ class TikvOptions(msgspec.Struct, frozen=True, kw_only=True):
     """How to reach the cluster. Without `endpoints` the data is in memory, for tests.
 
     `endpoints` are the placement drivers. The PEM files are for connections to all servers of the
-    cluster. `secret` is used if the store is new: all servers use that of the first one. A server
-    takes over when the one that writes has shown no sign of life for `takeover_s`.
+    cluster. `secret` is used if the store is new; later servers adopt the stored one. A server
+    takes over when the current writer has sent no heartbeat for `takeover_s`.
     """
 
     endpoints: tuple[str, ...] = ()
@@ -42,7 +41,7 @@ class TikvOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class TikvPort(EtcdListener):
-    """The open port. When it stops, another server can write at once."""
+    """The etcd listener in front of TiKV. When it stops, another server can take over at once."""
 
     def __init__(self, native: _native.FrontEnd) -> None:
         super().__init__(native)
@@ -63,5 +62,5 @@ class TikvPort(EtcdListener):
         return cls(native)
 
     async def identify(self) -> Metadata:
-        """Return what a server shows on this port; see `RemoteOptions.identify`."""
+        """Return the gRPC metadata with the server secret; see `RemoteOptions.identify`."""
         return ((SECRET_HEADER, self._secret),)

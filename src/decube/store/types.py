@@ -1,4 +1,4 @@
-"""Requests and results of a store: frozen, typed, the same for every backend.
+"""The request and result types of a store, and its limits: the same for every backend.
 
 Revisions and leases are the store's own numbers (etcd's int64). Keys and values are bytes.
 """
@@ -21,6 +21,15 @@ LATEST = Revision(0)
 
 NOT_SENT = "not_sent"
 """The `reason` of an `Unavailable` or `Closed` whose call was not sent: nothing was executed."""
+REQUEST_BYTES_MAX = 1536 * 1024
+LEASE_TTL_S_MAX = 9_000_000_000
+QUOTA = "quota"
+"""The reason of an error when the store has reached its quota: waiting does not help."""
+QUOTA_HINT = (
+    "delete keys with `decube kv del`, then run `decube kv compact --physical`; or restart with a "
+    "higher etcd.quota_backend_bytes (an etcd: --quota-backend-bytes). Then end the alarm with "
+    "`decube kv alarm disarm`. But if `decube migrate` has moved this store, use the new one"
+)
 
 
 class CancelledTooLate(asyncio.CancelledError):
@@ -32,7 +41,7 @@ class CancelledTooLate(asyncio.CancelledError):
 
 
 def lease_text(lease: LeaseId) -> str:
-    """Write a lease's identity as etcdctl does: 16 hexadecimal digits."""
+    """Format a lease ID as etcdctl does: 16 hexadecimal digits."""
     return f"{lease & (1 << 64) - 1:016x}"
 
 
@@ -76,7 +85,7 @@ class KeyValue(msgspec.Struct, frozen=True):
 class RangeRequest(msgspec.Struct, frozen=True, kw_only=True):
     """Reads keys at one revision (`LATEST`: the current one). `limit` 0 means no limit.
 
-    With `serializable`, a standby or etcd member answers from its own copy, which can be older than
+    With `serializable`, a standby or etcd member reads from its own copy, which can be older than
     a write that another one has acknowledged. With `keys_only`, values and leases are undefined.
 
     With `bytes_max`, the embedded store returns no more keys once their values have this size. Then
@@ -93,7 +102,7 @@ class RangeRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RangeResult(msgspec.Struct, frozen=True):
-    """`revision` is the store's at the read; `count` is that of the range without `limit`."""
+    """The result of a range read at `revision`. `count` ignores `limit`."""
 
     revision: Revision
     kvs: tuple[KeyValue, ...]
@@ -169,14 +178,14 @@ def has_put(operation: Operation) -> bool:
 
 
 class PutResult(msgspec.Struct, frozen=True):
-    """`previous` is set if it was requested and existed."""
+    """The result of a put. `previous` is set with `prev_kv` if the key existed."""
 
     revision: Revision
     previous: KeyValue | None = None
 
 
 class DeleteResult(msgspec.Struct, frozen=True):
-    """`previous` is in key order, and empty unless it was requested."""
+    """The result of a delete. `previous` has the deleted keys, in order, with `prev_kv`."""
 
     revision: Revision
     deleted: int
@@ -184,7 +193,7 @@ class DeleteResult(msgspec.Struct, frozen=True):
 
 
 class TxnResult(msgspec.Struct, frozen=True):
-    """`revision` is that of its writes, or the current one if it wrote nothing."""
+    """The result of a transaction, at the revision of its writes or else the current one."""
 
     revision: Revision
     succeeded: bool
@@ -208,7 +217,7 @@ class WatchRequest(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Event(msgspec.Struct, frozen=True):
-    """One change. A put has the new version, a delete only key and revision."""
+    """A watch event. A put has the new key-value, a delete only the key and revision."""
 
     kv: KeyValue
     deleted: bool = False

@@ -9,7 +9,7 @@ from tests.support.access.policies import access_over, action, user
 from decube.access.authorization.grants import Grants
 from decube.access.authorization.types import Subject
 from decube.access.users import ADMINISTRATORS
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 
 if TYPE_CHECKING:
     from tests.support.store.backends import Scene

@@ -17,8 +17,8 @@ from decube.model.lease_ttl import TTL_S_MAX, TTL_S_MIN
 from decube.parts.leases.names import name_key
 from decube.parts.leases.service import LeaseDraft, Leases
 from decube.parts.leases.types import TTL_S_DEFAULT, LeaseView
-from decube.store.delegating import DelegatingStore
 from decube.store.types import Delete, KeyRange, LeaseId, Put, RangeRequest, Txn
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from tests.support.store.backends import Scene

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.kit.errors import Invalid, TooLarge
-from decube.store.limits import REQUEST_BYTES_MAX
 from decube.store.types import (
+    REQUEST_BYTES_MAX,
     Delete,
     DeleteResult,
     KeyRange,

@@ -7,8 +7,7 @@ from tests.support.store.backends import Scene, take_events
 
 from decube.kit.errors import AlreadyExists, Invalid, NotFound
 from decube.kit.ids import RandomIds
-from decube.store.limits import LEASE_TTL_S_MAX
-from decube.store.types import LeaseId, Put, RangeRequest, lease_text
+from decube.store.types import LEASE_TTL_S_MAX, LeaseId, Put, RangeRequest, lease_text
 
 LONG_TTL_S = 600
 

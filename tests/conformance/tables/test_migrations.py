@@ -22,7 +22,7 @@ from decube.db import (
     open_store,
 )
 from decube.kit.errors import Unavailable
-from decube.store.delegating import DelegatingStore
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable

@@ -19,7 +19,7 @@ from decube.db import (
     not_,
     open_store,
 )
-from decube.store.delegating import DelegatingStore
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
@@ -137,7 +137,7 @@ async def test_wrong_conditions_are_refused(cities: Select[City]) -> None:
         (City.name == 3, "Expected `str`, got `int`"),  # type: ignore[comparison-overlap]
         (Other.name == "a", "is not a field of City"),
         (field(City.rivers) > ["a"], "has no order"),
-        (field(City.people).startswith("a"), "needs a text"),
+        (field(City.people).startswith("a"), "needs a string"),
     ]
     for condition, message in wrong:
         with pytest.raises(Invalid, match=message):

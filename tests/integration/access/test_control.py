@@ -20,7 +20,7 @@ from decube.access.state import AccessState, write_state
 from decube.access.users import ADMINISTRATORS
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.pb.decube import decube_pb2 as pb
 from decube.pb.decube.decube_pb2_grpc import DeCubeServiceStub
 from decube.store.remote import RemoteOptions, RemoteStore

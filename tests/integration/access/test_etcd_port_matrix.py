@@ -24,14 +24,15 @@ from tests.support.etcd.port_calls import (
 )
 from tests.support.store.backends import embedded
 
-from decube.model.server_secrets import (
+from decube.model.reserved_keys import (
     JOBS_SECRET_KEY,
     KUBERNETES_SECRET_KEY,
     OWNER_HEADER,
     SECRET_HEADER,
     SECRET_KEY,
+    OwnerToken,
 )
-from decube.store.embedded import EtcdListenerOptions, ListenerTls, OwnerToken
+from decube.store.embedded import EtcdListenerOptions, ListenerTls
 from decube.store.remote import RemoteOptions, RemoteStore, TlsOptions
 from decube.store.tikv import TikvOptions, TikvPort
 from decube.store.types import Delete, KeyRange, Put, Txn

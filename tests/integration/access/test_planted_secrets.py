@@ -16,7 +16,7 @@ from decube.client.routes import ACCESS
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
 from decube.kit.errors import Denied
-from decube.model.server_secrets import KUBERNETES_SECRET_KEY, SERVER_SECRETS
+from decube.model.reserved_keys import KUBERNETES_SECRET_KEY, SERVER_SECRETS
 from decube.store.remote import RemoteOptions, RemoteStore
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 

@@ -20,7 +20,7 @@ from decube.client.routes import TOKENS
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Denied
 from decube.kit.ids import RandomIds
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from tests.support.cli import InnerCli
 from tests.support.node import NodeProcess
 
-from decube.store.limits import QUOTA_HINT
+from decube.store.types import QUOTA_HINT
 
 if TYPE_CHECKING:
     from pathlib import Path

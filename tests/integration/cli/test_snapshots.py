@@ -267,7 +267,7 @@ def test_restore_reports_invalid_arguments_and_missing_snapshots(
     ("location", "message"),
     [
         ("/proc/no-such", "cannot create the directory /proc/no-such: no such file or directory"),
-        ("s3://backups", "no answer from 127.0.0.1:9: connection refused"),
+        ("s3://backups", "no response from 127.0.0.1:9: connection refused"),
     ],
 )
 def test_a_failed_snapshot_reports_the_cause(tmp_path: Path, location: str, message: str) -> None:

@@ -97,6 +97,8 @@ async def test_an_unreachable_bucket_is_unavailable(
 ) -> None:
     assert s3
     monkeypatch.setenv("AWS_ENDPOINT_URL", "http://127.0.0.1:9")
-    monkeypatch.setattr("decube.archives.location.s3_bucket.RETRIES_MAX", 0)
-    monkeypatch.setattr("decube.archives.location.bucket.REQUEST_LIMITS", bucket.Limits(5, 5, 5, 0))
-    await expect(Unavailable, "no answer from", tmp_path, location=f"s3://{BUCKET}")
+    monkeypatch.setattr("decube.archives.location.s3.RETRIES_MAX", 0)
+    monkeypatch.setattr(
+        "decube.archives.location.bucket.REQUEST_LIMITS", bucket.RequestLimits(5, 5, 5, 0)
+    )
+    await expect(Unavailable, "no response from", tmp_path, location=f"s3://{BUCKET}")

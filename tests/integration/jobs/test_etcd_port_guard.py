@@ -27,7 +27,7 @@ from decube.cli.kv.owner import as_owner
 from decube.config.settings import Settings
 from decube.daemon.backends.stores import open_embedded
 from decube.kit.errors import Denied, Unavailable
-from decube.model.server_secrets import JOBS_SECRET_KEY
+from decube.model.reserved_keys import JOBS_SECRET_KEY
 from decube.pb.etcd import election_pb2
 from decube.pb.etcd.election_pb2_grpc import ElectionStub
 from decube.store.remote import RemoteOptions, RemoteStore

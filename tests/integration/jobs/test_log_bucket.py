@@ -11,7 +11,7 @@ from tests.support.clouds.s3 import BUCKET, S3Server, s3_server
 from tests.support.jobs.logs import LOG, logs_in, running, text_of
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.archives.location.opening import open_location
+from decube.archives.location.factory import open_location
 from decube.kit.errors import Conflict, Unavailable
 
 if TYPE_CHECKING:

@@ -10,11 +10,10 @@ from tests.support.etcd.migration import LEASE, Stages, Writer, contents, fill, 
 from tests.support.store.backends import embedded, remote, serving
 
 from decube.kit.errors import Conflict, Exhausted, Unavailable
-from decube.migration import comparing
-from decube.migration.fence import make_writable, read_only
-from decube.migration.options import Options
-from decube.migration.source import Naming
-from decube.migration.switch_mark import begin_switch
+from decube.migration import comparison
+from decube.migration.fence import begin_switch, make_writable, read_only
+from decube.migration.options import MigrationOptions
+from decube.migration.source import PrefixMapping
 from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:
@@ -156,7 +155,7 @@ async def test_leases_live_at_the_target_while_their_owners_use_the_source(
         done = await moved.txn(Txn(success=(Put(b"registered", b"v", LEASE),)))
         # The comparison looks for its lost history, longer than the lease lives.
         await moved.compact(done.revision)
-        monkeypatch.setattr(comparing, "COMPACTED_S_MAX", 1.5 * ttl_s)
+        monkeypatch.setattr(comparison, "COMPACTED_S_MAX", 1.5 * ttl_s)
         await migrate(source, target)
     assert b"registered" in await contents(target)
 
@@ -182,7 +181,10 @@ async def test_writes_at_the_target_survive_the_end_of_an_interrupted_migration(
     fresh_etcd: Callable[[], str], target: str
 ) -> None:
     """Without a read-only source, the next start switched again, and undid what clients wrote."""
-    source, options = fresh_etcd(), Options(naming=Naming(), makes_read_only=False)
+    source, options = (
+        fresh_etcd(),
+        MigrationOptions(prefixes=PrefixMapping(), makes_read_only=False),
+    )
     await fill(source, 300)
     with pytest.raises(CrashError):
         await migrate(source, target, options, CrashingAfterSwitch())
@@ -213,7 +215,7 @@ async def test_a_switch_that_the_operator_undid_is_not_trusted(
         await migrate(source, target, observer=observer)
     assert not observer.stages
     # The operator can also insist on the switch.
-    stopped = Options(naming=Naming(), makes_read_only=False)
+    stopped = MigrationOptions(prefixes=PrefixMapping(), makes_read_only=False)
     with pytest.raises(Conflict, match="1 writes reached the source after the switch"):
         await migrate(source, target, stopped)
 
@@ -224,7 +226,7 @@ async def test_writes_at_the_target_survive_a_start_after_a_copy(
     """The next start deleted and overwrote what clients had written to the target."""
     source = fresh_etcd()
     await fill(source, 300)
-    copy = Options(naming=Naming(), switches=False)
+    copy = MigrationOptions(prefixes=PrefixMapping(), switches=False)
     await migrate(source, target, copy)
     async with remote(source) as store, remote(target) as moved:
         await store.txn(Txn(success=(Put(b"later", b"v"),)))
@@ -259,7 +261,7 @@ async def test_writes_at_the_target_survive_a_start_after_an_interruption(
 async def test_deletes_at_both_sides_after_a_copy_are_noticed(
     fresh_etcd: Callable[[], str], target: str
 ) -> None:
-    source, copy = fresh_etcd(), Options(naming=Naming(), switches=False)
+    source, copy = fresh_etcd(), MigrationOptions(prefixes=PrefixMapping(), switches=False)
     await fill(source, 300)
     await migrate(source, target, copy)
     async with remote(source) as store, remote(target) as moved:
@@ -277,7 +279,7 @@ async def test_a_source_with_active_writers_is_not_switched(
     source = fresh_etcd()
     await fill(source, 300)
     writing = asyncio.create_task(Writer({}).write_until_refused(source))
-    options = Options(naming=Naming(), makes_read_only=False, switch_s_max=0.5)
+    options = MigrationOptions(prefixes=PrefixMapping(), makes_read_only=False, switch_s_max=0.5)
     with pytest.raises(Unavailable, match="was undone"):
         await migrate(source, target, options)
     writing.cancel()
@@ -288,7 +290,9 @@ async def test_only_a_prefix_moves(fresh_etcd: Callable[[], str], target: str) -
     await fill(source, 300)
     async with remote(target) as store:
         await store.txn(Txn(success=(Put(b"present", b"v"),)))
-    options = Options(naming=Naming(b"key-0001", b"moved/"), makes_read_only=False)
+    options = MigrationOptions(
+        prefixes=PrefixMapping(b"key-0001", b"moved/"), makes_read_only=False
+    )
     await migrate(source, target, options)
     found = await contents(target)
     wanted = {

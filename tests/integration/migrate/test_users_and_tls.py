@@ -13,9 +13,9 @@ from tests.support.store.backends import embedded
 
 from decube.kit.errors import Invalid
 from decube.migration.migration import Migration
-from decube.migration.options import Options
+from decube.migration.options import MigrationOptions
 from decube.migration.rapid_puts import RapidPuts
-from decube.migration.source import Naming
+from decube.migration.source import PrefixMapping
 from decube.migration.target import Target
 from decube.store.embedded import EtcdListenerOptions
 from decube.store.embedded.options import ListenerTls
@@ -54,15 +54,17 @@ async def test_users_and_roles_move(fresh_etcd: Callable[[], str]) -> None:
         for address in (source, target)
     ]
     try:
-        incomplete = Options(naming=Naming(), passwords={"root": ""})
+        incomplete = MigrationOptions(prefixes=PrefixMapping(), passwords={"root": ""})
         with pytest.raises(Invalid, match="does not reveal the passwords of its users: ada, cn"):
             await Migration(*stores, incomplete, Stages()).run()
-        wrong = Options(naming=Naming(), passwords=PASSWORDS | {"ada": "an old one"})
+        wrong = MigrationOptions(
+            prefixes=PrefixMapping(), passwords=PASSWORDS | {"ada": "an old one"}
+        )
         with pytest.raises(Invalid, match="does not accept the password of ada"):
             await Migration(*stores, wrong, Stages()).run()
         # The target has the user with an old password.
         etcdctl(target, "user", "add", "ada:an old one")
-        options = Options(naming=Naming(), passwords=PASSWORDS)
+        options = MigrationOptions(prefixes=PrefixMapping(), passwords=PASSWORDS)
         await Migration(*stores, options, Stages()).run()
     finally:
         for store in stores:
@@ -105,10 +107,12 @@ async def test_the_target_gets_the_users_as_they_are_at_the_switch(
             etcdctl(source, "user", "delete", "bob")
             etcdctl(source, "user", "add", "cn", "--no-password")
 
-    incomplete = Options(naming=Naming(), passwords={"ada": PASSWORDS["ada"], "bob": ""})
+    incomplete = MigrationOptions(
+        prefixes=PrefixMapping(), passwords={"ada": PASSWORDS["ada"], "bob": ""}
+    )
     with pytest.raises(Invalid, match="does not reveal the passwords of its users: cn"):
         await migrate(source, target, incomplete, Changing())
-    await migrate(source, target, Options(naming=Naming(), passwords=PASSWORDS))
+    await migrate(source, target, MigrationOptions(prefixes=PrefixMapping(), passwords=PASSWORDS))
     for command in (
         ("user", "list"),
         ("role", "list"),

@@ -22,7 +22,7 @@ from tests.support.waiting import wait_until
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import load_client_config, read_client_certificate
 from decube.kit.clock import SystemClock
-from decube.kit.crypto.certificates import facts_of, read_certificates
+from decube.kit.crypto.certificates import certificate_info, read_certificates
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, Unavailable
 from decube.parts.orchestrator.agent.bootstrap import join_cluster, set_server_address
 from decube.parts.orchestrator.agent.certificate_rotation import ClientCertificateManager
@@ -176,7 +176,7 @@ def test_a_node_with_an_expired_certificate_rejoins(server: Orchestrator, tmp_pa
     assert joined(server, token, file) == first
     second = joined(server, token, file, days_later=100)
     assert second != first
-    assert facts_of(read_certificates(second)[0]).subject.count("system:node:one") == 1
+    assert certificate_info(read_certificates(second)[0]).subject.count("system:node:one") == 1
     assert is_accepted(file)
 
     # The certificate alone, which is not secret, does not prove to be that node.

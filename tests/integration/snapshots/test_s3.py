@@ -118,7 +118,7 @@ async def test_an_unreachable_server_is_reported(
     monkeypatch: pytest.MonkeyPatch, call: Call
 ) -> None:
     location = location_at("http://127.0.0.1:1", monkeypatch, max_retries=1)
-    expected = r"s3://backups.*: no answer from 127\.0\.0\.1:1: connection refused$"
+    expected = r"s3://backups.*: no response from 127\.0\.0\.1:1: connection refused$"
     with pytest.raises(Unavailable, match=expected):
         await call(location)
 
@@ -137,7 +137,7 @@ async def test_an_error_names_the_server_without_its_credentials(
 ) -> None:
     url = "http://admin:hush@storage.invalid:1"
     location = location_at(url, monkeypatch, max_retries=0)
-    with pytest.raises(Unavailable, match=r"no answer from storage\.invalid:1: ") as caught:
+    with pytest.raises(Unavailable, match=r"no response from storage\.invalid:1: ") as caught:
         await call(location)
     assert "hush" not in caught.value.message
     assert "error sending request" not in caught.value.message

@@ -18,7 +18,7 @@ from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.store.snapshots import noise, stored, stream
 from tests.support.waiting import WAIT_S_MAX, wait_until
 
-from decube.archives.chunks import ChunkForm
+from decube.archives.chunks import ChunkFormat
 from decube.archives.location import bucket
 from decube.kit.errors import (
     DecubeError,
@@ -183,7 +183,7 @@ async def test_an_upload_can_take_longer_than_other_requests(
     s3: S3Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Uploads failed on slow connections, because a whole part had to arrive in time."""
-    short = bucket.Limits(request_s_max=0.5, retry_s_max=0.5, idle_s_max=0.5, retries_max=0)
+    short = bucket.RequestLimits(request_s_max=0.5, retry_s_max=0.5, idle_s_max=0.5, retries_max=0)
     monkeypatch.setattr(bucket, "REQUEST_LIMITS", short)
     monkeypatch.setattr(bucket, "PROBE_INTERVAL_S", 0.5)
     async with TcpProxy(s3.url.removeprefix("http://")) as line:
@@ -200,7 +200,7 @@ async def test_an_upload_can_take_longer_than_other_requests(
 async def test_an_upload_ends_if_the_server_is_gone(
     s3: S3Server, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    short = bucket.Limits(request_s_max=0.5, retry_s_max=0.5, idle_s_max=0.5, retries_max=0)
+    short = bucket.RequestLimits(request_s_max=0.5, retry_s_max=0.5, idle_s_max=0.5, retries_max=0)
     monkeypatch.setattr(bucket, "REQUEST_LIMITS", short)
     monkeypatch.setattr(bucket, "PROBE_INTERVAL_S", 0.1)
     monkeypatch.setattr(bucket, "ABORT_S_MAX", 0.1)
@@ -213,7 +213,9 @@ async def test_an_upload_ends_if_the_server_is_gone(
             yield noise(9 * MIB)
 
         async with asyncio.timeout(WAIT_S_MAX):
-            with pytest.raises(Unavailable, match=r"cannot write .*: no answer from 127\.0\.0\.1"):
+            with pytest.raises(
+                Unavailable, match=r"cannot write .*: no response from 127\.0\.0\.1"
+            ):
                 await open_location(f"s3://{BUCKET}", os.environ).write(KEY, pieces())
 
 
@@ -325,7 +327,7 @@ async def test_a_snapshot_in_an_archive_tier_does_not_hide_the_others(
     index = SnapshotIndex(location)
     archived, recent = (f"snap-20260{month}31T120000000Z-1f2e3d4c" for month in (1, 3))
     for snapshot_id in (archived, recent):
-        await stored(index, b"content", ChunkForm(), snapshot_id)
+        await stored(index, b"content", ChunkFormat(), snapshot_id)
     server.rule = lambda request: (
         error("403 Forbidden", "InvalidObjectState")
         if f"{archived}/manifest.json" in request.target and request.method == "GET"

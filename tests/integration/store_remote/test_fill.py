@@ -9,7 +9,7 @@ import pytest
 from tests.support.store.backends import embedded, remote
 
 from decube.kit.errors import Conflict, Corrupt, TooLarge, Unavailable
-from decube.store.remote.fill import PROGRESS_KEY, Filling, check_sizes
+from decube.store.remote.restore import PROGRESS_KEY, RemoteRestore, check_sizes
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
@@ -56,7 +56,7 @@ async def all_keys(store: Store) -> dict[bytes, KeyValue]:
 async def test_an_empty_store_gets_all_keys_and_leases(fresh_etcd: Callable[[], str]) -> None:
     pieces, lease = await dump_of_store()
     async with etcd(fresh_etcd) as store:
-        assert await Filling(store, HASH).run(stream(pieces)) == KEYS + 2
+        assert await RemoteRestore(store, HASH).run(stream(pieces)) == KEYS + 2
         found = await all_keys(store)
         assert len(found) == KEYS + 2
         assert found[b"key-0999"].value == b"v" * 3000
@@ -68,13 +68,13 @@ async def test_an_interrupted_fill_continues(fresh_etcd: Callable[[], str]) -> N
     pieces, lease = await dump_of_store()
     async with etcd(fresh_etcd) as store:
         with pytest.raises(Unavailable, match="does not answer"):
-            await Filling(store, HASH).run(stream(pieces, until=1_500_000))
+            await RemoteRestore(store, HASH).run(stream(pieces, until=1_500_000))
         partly = await all_keys(store)
         assert PROGRESS_KEY in partly
         assert 100 < len(partly) < KEYS
         with pytest.raises(Conflict, match="a part of another snapshot"):
-            await Filling(store, "another").run(stream(pieces))
-        assert await Filling(store, HASH).run(stream(pieces)) == KEYS + 2
+            await RemoteRestore(store, "another").run(stream(pieces))
+        assert await RemoteRestore(store, HASH).run(stream(pieces)) == KEYS + 2
         found = await all_keys(store)
         assert found.keys() == {b"key-%04d" % n for n in range(KEYS)} | {b"leased", b"\0odd\xff"}
         # The second run did not write existing keys again.
@@ -87,7 +87,7 @@ async def test_a_store_with_keys_is_refused(fresh_etcd: Callable[[], str]) -> No
     async with etcd(fresh_etcd) as store:
         await store.txn(Txn(success=(Put(b"precious", b"v"),)))
         with pytest.raises(Conflict, match="not empty: it has 1 keys"):
-            await Filling(store, HASH).run(stream(pieces))
+            await RemoteRestore(store, HASH).run(stream(pieces))
         assert (await all_keys(store)).keys() == {b"precious"}
 
 
@@ -99,7 +99,7 @@ async def test_after_a_damaged_dump_the_store_is_marked_as_incomplete(
     damaged[-5000] ^= 1
     async with etcd(fresh_etcd) as store:
         with pytest.raises(Corrupt, match="the dump is damaged"):
-            await Filling(store, HASH).run(stream([bytes(damaged)]))
+            await RemoteRestore(store, HASH).run(stream([bytes(damaged)]))
         assert PROGRESS_KEY in await all_keys(store)
 
 
@@ -134,7 +134,7 @@ async def test_the_largest_value_that_a_put_accepts_is_restored(
         pieces = await dump_of(Put(b"a", b"1"), Put(b"large", b"x" * size), Put(b"z", b""))
         await check_sizes(store, stream(pieces))
         assert await all_keys(store) == {}
-        assert await Filling(store, HASH).run(stream(pieces)) == 3
+        assert await RemoteRestore(store, HASH).run(stream(pieces)) == 3
         assert (await all_keys(store)).keys() == {b"a", b"large", b"z"}
 
 
@@ -143,7 +143,7 @@ async def test_lower_limits_of_etcd_are_respected(fresh_etcd: Callable[..., str]
     pieces, lease = await dump_of_store()
     async with etcd(fresh_etcd, "--max-txn-ops=5", "--max-request-bytes=20000") as store:
         await check_sizes(store, stream(pieces))
-        assert await Filling(store, HASH).run(stream(pieces)) == KEYS + 2
+        assert await RemoteRestore(store, HASH).run(stream(pieces)) == KEYS + 2
         found = await all_keys(store)
         assert len(found) == KEYS + 2
         assert found[b"leased"].lease == lease

@@ -246,7 +246,7 @@ class LazyWatch:
 
 async def test_connecting_without_a_server_fails() -> None:
     options = RemoteOptions(endpoints=(f"127.0.0.1:{free_port()}",), request_timeout_s=0.5)
-    with pytest.raises(Unavailable, match="no endpoint answers"):
+    with pytest.raises(Unavailable, match="no endpoint responds"):
         await RemoteStore.connect(options)
 
 

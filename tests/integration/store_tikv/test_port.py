@@ -6,7 +6,7 @@ import pytest
 from tests.support.store.backends import on_tikv, remote
 
 from decube.kit.errors import Denied, NotFound
-from decube.model.server_secrets import KUBERNETES_SECRET_KEY, SECRET_KEY
+from decube.model.reserved_keys import KUBERNETES_SECRET_KEY, SECRET_KEY
 from decube.store.remote import RemoteOptions, RemoteStore
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn, WatchRequest
 

@@ -107,7 +107,7 @@ async def test_a_trusted_port_serves_and_its_member_has_an_https_address(
         assert f"https://{served.listener.address}" in members.stdout
         status = served.listener.tls_status()
         assert status is not None
-        assert status.refused is None
+        assert status.reload_error is None
 
 
 async def test_clients_refuse_untrusted_expired_and_wrong_certificates(

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from decube.config.listener_tls import ClientAuth
+    from decube.config.listeners import ClientAuth
 
 # The tests create certificates later, so that this time must be in the future.
 NOW = datetime.now(UTC) + timedelta(hours=1)  # noqa: TID251 - gRPC uses the real clock

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator
     from pathlib import Path
 
-    from decube.config.listener_tls import ClientAuth
+    from decube.config.listeners import ClientAuth
     from decube.serving.rest.server import RestServer
     from decube.serving.rest.transport.tls import Handshakes
 

@@ -29,10 +29,9 @@ from decube.access.authorization.types import (
 )
 from decube.access.permissions import Attributes, Permission
 from decube.kit.errors import Denied, NotFound
-from decube.model.label_selector import LabelSelector
 from decube.model.metadata import ResourceVersion
-from decube.objects.codec import Codec
-from decube.objects.unreadable import UnreadableRows
+from decube.model.selector import LabelSelector
+from decube.objects.codec import Codec, UnreadableRows
 from decube.store.types import Delete, KeyRange, Put, Txn
 
 if TYPE_CHECKING:

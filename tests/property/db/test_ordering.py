@@ -9,7 +9,7 @@ from typing import Any
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube.db.ordering import KINDS
+from decube.db.ordering import KEY_ENCODINGS
 
 TEXT = st.text(st.characters(exclude_categories=["Cs"]) | st.sampled_from("\0\1\xff"))
 VALUES = {
@@ -36,7 +36,7 @@ PAIRS = st.sampled_from(sorted(VALUES)).flatmap(
 @given(PAIRS)
 def test_the_order_is_that_of_the_values(case: tuple[str, Any, Any]) -> None:
     name, one, two = case
-    kind = KINDS[name]
+    kind = KEY_ENCODINGS[name]
     for encode in (kind.encode, kind.entry):
         assert (encode(one) < encode(two)) is (one < two)
         assert (encode(one) == encode(two)) is (one == two)
@@ -46,10 +46,10 @@ def test_the_order_is_that_of_the_values(case: tuple[str, Any, Any]) -> None:
 
 
 def test_times_without_a_zone_come_first() -> None:
-    encode = KINDS["datetime"].encode
+    encode = KEY_ENCODINGS["datetime"].encode
     assert encode(datetime(9999, 1, 1)) < encode(datetime(1, 1, 1, tzinfo=timezone.utc))  # noqa: DTZ001, UP017
 
 
 def test_not_a_number_comes_first() -> None:
-    encode = KINDS["Decimal"].encode
+    encode = KEY_ENCODINGS["Decimal"].encode
     assert encode(Decimal("NaN")) < encode(Decimal("-Infinity")) < encode(Decimal(-1))

@@ -8,8 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from decube.kit.errors import Invalid
-from decube.model.selector import Operator, Requirement, Selector
-from decube.model.selector_text import parse_selector
+from decube.model.selector import Operator, Requirement, Selector, parse_selector
 
 KEYS = st.sampled_from(["a", "b", "in", "notin", "example.com/c"])
 VALUES = st.sampled_from(["", "x", "y", "7", "10", "in"])

@@ -8,10 +8,10 @@ from hypothesis import strategies as st
 
 from decube.kit.errors import Invalid
 from decube.model.metadata import ResourceVersion
-from decube.objects.continue_token import Position, listing_digest, read_token, write_token
+from decube.objects.continue_token import ListCursor, listing_digest, read_token, write_token
 
 POSITIONS = st.builds(
-    Position,
+    ListCursor,
     st.integers(1, 2**63 - 1).map(ResourceVersion),
     st.text(max_size=300).map(lambda text: text.encode(errors="replace").decode()),
 )
@@ -19,13 +19,13 @@ LISTING = listing_digest("pods", "default", "")
 
 
 @given(POSITIONS)
-def test_a_token_reads_back(position: Position) -> None:
+def test_a_token_reads_back(position: ListCursor) -> None:
     assume(len(write_token(position, LISTING)) <= 1024)
     assert read_token(write_token(position, LISTING), LISTING) == position
 
 
 @given(POSITIONS, st.data())
-def test_a_damaged_token_is_refused(position: Position, data: st.DataObject) -> None:
+def test_a_damaged_token_is_refused(position: ListCursor, data: st.DataObject) -> None:
     token = write_token(position, LISTING)
     at = data.draw(st.integers(0, len(token) - 1))
     other = data.draw(st.sampled_from("ABCxyz019-_=%é"))

@@ -17,11 +17,11 @@ from decube.kit.errors import AlreadyExists, NotFound
 from decube.kit.ids import SequentialIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
-from decube.model.selector_text import parse_selector
-from decube.objects.listing import ListQuery
+from decube.model.selector import parse_selector
+from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
-from decube.objects.unreadable import UnreadableRows
-from decube.objects.watching import ChangeType, WatchQuery
+from decube.objects.pagination import ListQuery
+from decube.objects.watch import ObjectEventType, WatchQuery
 from decube.parts.pods.service import PODS
 from decube.parts.pods.types import Pod
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.model.metadata import ResourceVersion
     from decube.model.selector import Selector
-    from decube.objects.watching import Changes
+    from decube.objects.watch import ObjectEventBatch
 
 DEFAULT = Namespace("default")
 EXAMPLES = 60
@@ -97,14 +97,14 @@ async def act(pods: Objects[Pod], verb: str, name: str, labels: dict[str, str]) 
 
 
 async def apply(
-    changes: AsyncIterator[Changes[Pod]], known: dict[Name, Pod], until: ResourceVersion
+    changes: AsyncIterator[ObjectEventBatch[Pod]], known: dict[Name, Pod], until: ResourceVersion
 ) -> None:
     """Apply changes up to a version; each must fit the known state."""
     async for batch in changes:
         for change in batch.changes:
             name = change.item.metadata.name
-            assert (name in known) == (change.type is not ChangeType.ADDED)
-            if change.type is ChangeType.DELETED:
+            assert (name in known) == (change.type is not ObjectEventType.ADDED)
+            if change.type is ObjectEventType.DELETED:
                 del known[name]
             else:
                 known[name] = change.item

@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from decube.store import backwards
+from decube.store import pages as paging
 from decube.store.types import KeyRange, KeyValue, RangeResult, Revision
 
 KEYS = st.sets(st.binary(min_size=1, max_size=20) | st.integers(0, 400).map(lambda n: b"%05d" % n))
@@ -30,8 +30,8 @@ async def test_pages_from_the_end_are_the_whole_range(
     pages: list[bytes] = []
     while rest.key < rest.end:
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr(backwards, "_KEYS_READ", 3)  # so that it has to search
-            page, rest = await backwards.last_page(read, rest, size)
+            patch.setattr(paging, "_KEYS_READ", 3)  # so that it has to search
+            page, rest = await paging.last_page(read, rest, size)
         assert len(page) >= size or rest.key == rest.end
         pages = [*(kv.key for kv in page), *pages]
     assert pages == expected

@@ -15,7 +15,7 @@ from decube.access.freshness import INTERVAL_S
 from decube.access.guard import RequestCredentials
 from decube.access.users import User
 from decube.kit.clock import ManualClock
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.store.types import RangeRequest
 
 if TYPE_CHECKING:

@@ -11,14 +11,14 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.x509.oid import NameOID
 
-from decube.config.listener_tls import ListenerTls, NamedFile
+from decube.config.listeners import ListenerTls, NamedFile
 from decube.kit.crypto import ca
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from decube.config.listener_tls import ClientAuth
+    from decube.config.listeners import ClientAuth
 
 HOSTS = ("localhost", "127.0.0.1")
 _MONTH = timedelta(days=30)
@@ -39,7 +39,7 @@ class TestAuthority:
 
     def __init__(self, directory: Path, name: str = "authority") -> None:
         self.directory = directory
-        issued = ca.make_authority(name, ca.Validity(_now(), _MONTH))
+        issued = ca.create_root_ca(name, ca.Validity(_now(), _MONTH))
         self.ca_file = directory / f"{name}.pem"
         self.ca_file.write_bytes(issued.certificate)
         self._authority = issued.signer()

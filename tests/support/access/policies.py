@@ -35,8 +35,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import SequentialIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
+from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
-from decube.objects.unreadable import UnreadableRows
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

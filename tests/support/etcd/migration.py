@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 from tests.support.store.backends import remote
 
 from decube.kit.errors import Exhausted
-from decube.migration.concurrent import for_each
 from decube.migration.migration import Migration
-from decube.migration.options import Options
+from decube.migration.options import MigrationOptions
 from decube.migration.record import OWN_KEYS
-from decube.migration.source import Naming
+from decube.migration.source import PrefixMapping
+from decube.migration.tasks import for_each
 from decube.store.types import NO_LEASE, Delete, KeyRange, LeaseId, Put, RangeRequest, Txn
 
 if TYPE_CHECKING:
@@ -63,11 +63,11 @@ class Stages:
         """Switch at once."""
 
 
-EVERYTHING = Options(naming=Naming())
+EVERYTHING = MigrationOptions(prefixes=PrefixMapping())
 
 
 async def migrate(
-    source: str, target: str, options: Options = EVERYTHING, observer: Stages | None = None
+    source: str, target: str, options: MigrationOptions = EVERYTHING, observer: Stages | None = None
 ) -> Stages:
     """Migrate in this process."""
     observer = observer or Stages()

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.protocol import Registration, Report, Reports, WorkRequest
 from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
 from decube.parts.jobs.runs.dispatch.sessions import ExecutorSessions

@@ -14,8 +14,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import NotFound
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name, Namespace
-from decube.objects.codec import Codec
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import Codec, UnreadableRows
 from decube.parts.jobs.logs.blocks import LogId
 from decube.parts.jobs.logs.run_lookup import RunState
 from decube.parts.jobs.logs.service import LogService, RunLogOptions

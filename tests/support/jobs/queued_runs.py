@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from decube.kit.clock import SystemClock
 from decube.model.metadata import ObjectMeta
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.runs.ids import RunIdGenerator
 from decube.parts.jobs.runs.storage import BATCH_MAX, RUNS, RunStorage
 from decube.parts.jobs.runs.types import Run, RunSpec

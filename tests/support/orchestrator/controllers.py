@@ -12,7 +12,7 @@ from tests.support.waiting import WAIT_S_MAX
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.timestamps import rfc3339
-from decube.objects.cache_entries import Entries, Entry
+from decube.objects.cache_storage import Entries, Entry
 from decube.parts.orchestrator.controllers.manager import (
     ControllerConfig,
     controller_tasks,

@@ -16,7 +16,7 @@ from tools.servers import NodeProcess
 
 from decube.client.local_token import local_token
 from decube.client.rest import RestClient
-from decube.model.server_secrets import OWNER_HEADER, OWNER_TOKEN_FILE
+from decube.model.reserved_keys import OWNER_HEADER, OWNER_TOKEN_FILE
 from decube.pb.etcd import rpc_pb2 as pb
 from decube.pb.etcd.rpc_pb2_grpc import KVStub, MaintenanceStub
 

@@ -19,7 +19,7 @@ from tests.support.waiting import wait_until
 from tools.ports import free_port
 from tools.servers import NodeProcess
 
-from decube.config.clusters import GOSSIP_PORT_DISTANCE
+from decube.config.clusters import GOSSIP_PORT_OFFSET
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -125,5 +125,5 @@ def free_peer_port() -> int:
     while True:
         port = free_port()
         with contextlib.suppress(OSError), socket.socket() as probe:
-            probe.bind(("127.0.0.1", port + GOSSIP_PORT_DISTANCE))
+            probe.bind(("127.0.0.1", port + GOSSIP_PORT_OFFSET))
             return port

@@ -5,8 +5,8 @@ from __future__ import annotations
 import hashlib
 from typing import TYPE_CHECKING
 
-from decube.archives.chunks import ChunkForm
-from decube.archives.writing import write_chunks
+from decube.archives.chunks import ChunkFormat
+from decube.archives.writer import write_chunks
 from decube.parts.snapshots.dependencies import SnapshotDependencies, SnapshotOptions
 from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.manifest import Manifest
@@ -43,12 +43,12 @@ def service_with_small_chunks(store: EmbeddedStore, location: Location) -> Snaps
     """Make the service of a store with chunks of `CHUNK_BYTES`."""
     return Snapshots(
         SnapshotDependencies(source=store, index=SnapshotIndex(location), restore=store.restore),
-        SnapshotOptions(form=ChunkForm(chunk_bytes=CHUNK_BYTES), tool_version="test"),
+        SnapshotOptions(form=ChunkFormat(chunk_bytes=CHUNK_BYTES), tool_version="test"),
     )
 
 
 async def stored(
-    index: SnapshotIndex, content: bytes, form: ChunkForm, snapshot_id: str = SNAPSHOT_ID
+    index: SnapshotIndex, content: bytes, form: ChunkFormat, snapshot_id: str = SNAPSHOT_ID
 ) -> Manifest:
     """Store bytes as a snapshot."""
     folder = index.folder(snapshot_id)

@@ -15,8 +15,8 @@ from decube.config.load import load
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.objects.cache import Cache
-from decube.store.delegating import DelegatingStore
 from decube.store.types import Delete, KeyRange, Put, Txn
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable

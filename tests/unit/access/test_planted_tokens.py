@@ -10,8 +10,8 @@ from decube.access.authentication.bearer_tokens.types import TOKENS, TokenSpec
 from decube.access.planted_tokens import mark_planted_tokens
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.model.guarded_keys import NAMESPACES_PREFIX
-from decube.objects.unreadable import UnreadableRows
+from decube.model.reserved_keys import NAMESPACES_PREFIX
+from decube.objects.codec import UnreadableRows
 from decube.store.types import Put, Txn
 
 

@@ -15,8 +15,8 @@ from decube.access.state import KEPT_FILE as FILE
 from decube.access.state import KEY, AccessState, new_secrets, read_state, write_state
 from decube.config.sections.access import AccessSettings
 from decube.kit.errors import Corrupt, Damaged, Unavailable
-from decube.model.server_secrets import KUBERNETES_SECRET_KEY, SECRET_KEY
-from decube.objects.unreadable import UnreadableRows
+from decube.model.reserved_keys import KUBERNETES_SECRET_KEY, SECRET_KEY
+from decube.objects.codec import UnreadableRows
 from decube.store.types import KeyRange, Put, RangeRequest, Revision, Txn
 
 if TYPE_CHECKING:
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.access.audit.log import AuditLog
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
     from decube.store.protocol import Store
 
 TOKEN = b"/decube/access/tokens/a"

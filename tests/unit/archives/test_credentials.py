@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.archives.location.credentials import allows_metadata, aws_keys, missing_credentials
-from decube.archives.location.opening import open_location
+from decube.archives.location.factory import open_location
 from decube.kit.errors import Unauthenticated
 
 if TYPE_CHECKING:

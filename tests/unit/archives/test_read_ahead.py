@@ -9,7 +9,7 @@ import pytest
 from tests.support.store.snapshots import gathered, stream
 from tests.support.waiting import WAIT_S_MAX
 
-from decube.archives.read_ahead import PIECES_AHEAD, read_ahead
+from decube.archives.writer import PIECES_AHEAD, read_ahead
 from decube.kit.errors import Corrupt
 
 if TYPE_CHECKING:

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.clouds.s3_faults import S3Faults, answer
 
-from decube.archives.location import s3_requests
-from decube.archives.location.opening import open_location
+from decube.archives.location import s3
+from decube.archives.location.factory import open_location
 from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -75,7 +75,7 @@ async def test_a_list_with_a_malformed_entry_is_reported(
 ) -> None:
     """It was an internal error."""
     server.rule = lambda _: answer("200 OK", LIST.format(time="yesterday"))
-    with pytest.raises(Unavailable, match="does not answer as S3 does"):
+    with pytest.raises(Unavailable, match="does not respond as S3 does"):
         await location.list_objects("snapshots")
 
 
@@ -83,7 +83,7 @@ def test_the_exit_does_not_wait_for_a_server_that_does_not_answer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A server stopped half a minute late, and the service manager killed it before."""
-    monkeypatch.setattr(s3_requests, "IDLE_S_MAX", 5.0)
+    monkeypatch.setattr(s3, "IDLE_S_MAX", 5.0)
     silent = socket.create_server(("127.0.0.1", 0))
     environment = {
         "AWS_ACCESS_KEY_ID": "a",

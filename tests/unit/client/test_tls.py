@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.client.tls import ClientTls
-from decube.kit.crypto.ca import Validity, make_authority
+from decube.kit.crypto.ca import Validity, create_root_ca
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def pair(tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, Path]:
     """Return a certificate and its key."""
     directory = tmp_path_factory.mktemp("certificates")
-    issued = make_authority("ca", Validity(datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=9999)))
+    issued = create_root_ca("ca", Validity(datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=9999)))
     certificate, key = directory / "ca.pem", directory / "ca.key"
     certificate.write_bytes(issued.certificate)
     key.write_bytes(issued.private_key)

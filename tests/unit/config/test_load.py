@@ -12,7 +12,7 @@ import pytest
 
 from decube.config import describe
 from decube.config.keys import Key, keys, value_of
-from decube.config.listener_tls import LISTENERS
+from decube.config.listeners import LISTENERS
 from decube.config.load import DEFAULT, ConfigError, load
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import Invalid
@@ -337,9 +337,14 @@ def test_secrets_are_masked_in_all_outputs(monkeypatch: pytest.MonkeyPatch) -> N
     table["store.key_file"] = dataclasses.replace(table["store.key_file"], secret=True)
     monkeypatch.setattr(describe, "keys", lambda: table)
     loaded = load(environment={"DECUBE_STORE_KEY_FILE": "hunter2", "DECUBE_STORE_CERT_FILE": "c"})
-    assert describe.shown(loaded)["store.key_file"] == (describe.MASK, "DECUBE_STORE_KEY_FILE")
-    assert "hunter2" not in json.dumps(describe.nested(loaded))
-    assert describe.shown(load())["store.key_file"] == ("", DEFAULT), "an empty value is masked"
+    assert describe.values_with_origins(loaded)["store.key_file"] == (
+        describe.MASK,
+        "DECUBE_STORE_KEY_FILE",
+    )
+    assert "hunter2" not in json.dumps(describe.nested_values(loaded))
+    assert describe.values_with_origins(load())["store.key_file"] == ("", DEFAULT), (
+        "an empty value is masked"
+    )
 
 
 def test_a_password_in_an_endpoint_is_refused_and_not_repeated() -> None:

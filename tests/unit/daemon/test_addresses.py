@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from decube.config.listening import ConfiguredAddress
+from decube.config.listeners import ConfiguredAddress
 from decube.daemon.listeners import resolve_free_address, translate_listen_errors
 from decube.daemon.node_state import advertised_address
 from decube.kit.exit_codes import ExitCode, StartFailure

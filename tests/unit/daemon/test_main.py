@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import httpx2
 import pytest
 
-from decube.config.load import Loaded, load
+from decube.config.load import LoadedSettings, load
 from decube.daemon import application
 from decube.daemon.data_directory import DataDirectory
 from decube.daemon.main import run
@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 
 @pytest.fixture
-def loaded(tmp_path: Path) -> Loaded:
+def loaded(tmp_path: Path) -> LoadedSettings:
     flags = {
         "node.data_dir": str(tmp_path),
         "node.listen_address": "127.0.0.1:0",
@@ -55,7 +55,7 @@ def logging_restored() -> Iterator[None]:
 
 
 def test_a_background_task_can_shut_down_the_server(
-    loaded: Loaded, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+    loaded: LoadedSettings, monkeypatch: pytest.MonkeyPatch, tmp_path: Path
 ) -> None:
     addresses = []
 
@@ -75,7 +75,7 @@ def test_a_background_task_can_shut_down_the_server(
 
 @pytest.mark.parametrize("failure", [Corrupt("a row is damaged"), ValueError("a defect")])
 def test_a_server_continues_after_the_failure_of_a_background_task(
-    loaded: Loaded, monkeypatch: pytest.MonkeyPatch, failure: Exception, tmp_path: Path
+    loaded: LoadedSettings, monkeypatch: pytest.MonkeyPatch, failure: Exception, tmp_path: Path
 ) -> None:
     """Any error that a background task did not expect ended the server."""
     runs = 0
@@ -114,7 +114,7 @@ async def wait_until_ready(directory: Path) -> None:
 
 
 def test_after_a_signal_the_server_returns_0_and_can_run_again(
-    loaded: Loaded, tmp_path: Path
+    loaded: LoadedSettings, tmp_path: Path
 ) -> None:
     def stop_when_ready() -> None:
         ready.wait()

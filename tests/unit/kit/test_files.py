@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from decube.kit.files import memory_file, replace_file
+from decube.kit.files import file_signature, memory_file, replace_file
 
 
 def test_several_writers_leave_one_complete_file(tmp_path: Path) -> None:
@@ -46,3 +46,15 @@ def test_a_file_in_memory_can_be_read_by_its_path() -> None:
         assert not os.get_inheritable(file)
     finally:
         os.close(file)
+
+
+def test_the_signature_changes_when_a_file_is_replaced_with_the_same_mtime(tmp_path: Path) -> None:
+    file = tmp_path / "certificate"
+    assert file_signature(file) is None
+    replace_file(file, b"old")
+    os.utime(file, ns=(1, 1))
+    old = file_signature(file)
+    assert file_signature(file) == old
+    replace_file(file, b"new")
+    os.utime(file, ns=(1, 1))
+    assert file_signature(file) != old

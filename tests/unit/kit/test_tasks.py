@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 
-from decube.kit.tasks import in_portions
+from decube.kit.tasks import cooperative_batches
 
 
 async def test_other_tasks_run_between_the_portions() -> None:
@@ -15,7 +15,7 @@ async def test_other_tasks_run_between_the_portions() -> None:
             await asyncio.sleep(0)
 
     running = asyncio.create_task(other())
-    async for portion in in_portions(iter(range(5)), 2):
+    async for portion in cooperative_batches(iter(range(5)), 2):
         order += [portion]
     await running
     assert order == [[0, 1], "other", [2, 3], "other", [4]]

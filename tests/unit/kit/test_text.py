@@ -42,8 +42,8 @@ def test_an_invalid_escape_is_refused_with_its_position(text: bytes) -> None:
 
 PROGRAM = """
 import sys
-from decube.kit.text import accept_all_characters
-accept_all_characters()
+from decube.kit.text import escape_unencodable_output
+escape_unencodable_output()
 for stream in (sys.stdout, sys.stderr):
     stream.write("node-\\xe4\\u4e00 \\udcff")
 """

@@ -6,8 +6,7 @@ import msgspec
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.model.label_selector import LabelSelector
-from decube.model.selector_text import parse_selector
+from decube.model.selector import LabelSelector, parse_selector
 
 EXPRESSIONS = (
     b'{"key": "rev", "operator": "In", "values": ["7", "8"]},'

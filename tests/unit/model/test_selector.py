@@ -3,8 +3,7 @@ from __future__ import annotations
 import pytest
 
 from decube.kit.errors import Invalid
-from decube.model.selector import EVERYTHING, Selector
-from decube.model.selector_text import parse_selector
+from decube.model.selector import EVERYTHING, Selector, parse_selector
 
 WEB = {"tier": "web", "rev": "7", "empty": ""}
 

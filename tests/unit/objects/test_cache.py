@@ -13,9 +13,7 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.errors import Compacted, Corrupt, Exhausted, Internal
 from decube.objects.cache import Cache
-from decube.objects.cache_entries import Entry
-from decube.objects.cache_history import CacheEvent, CacheHistory
-from decube.store.delegating import DelegatingStore
+from decube.objects.cache_storage import CacheEvent, CacheHistory, Entry
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 from decube.store.forwarding import ForwardingStore
 from decube.store.remote import RemoteOptions, RemoteStore
@@ -29,6 +27,7 @@ from decube.store.types import (
     Revision,
     Txn,
 )
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

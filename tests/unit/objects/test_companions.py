@@ -8,7 +8,7 @@ import pytest
 from tests.unit.objects.conftest import pod
 
 from decube.kit.errors import AlreadyExists, Conflict
-from decube.objects.companions import Companions
+from decube.objects.objects import Companions
 from decube.parts.pods.types import Pod, PodStatus
 from decube.store.types import (
     Compare,

@@ -14,11 +14,11 @@ from decube.kit.errors import Invalid
 from decube.kit.ids import SequentialIds
 from decube.model.metadata import ObjectMeta, Resource
 from decube.model.names import Name, Namespace
+from decube.objects.codec import UnreadableRows
 from decube.objects.kind import ApiKind, Kind
-from decube.objects.listing import ListQuery
 from decube.objects.objects import Objects
-from decube.objects.unreadable import UnreadableRows
-from decube.objects.watching import WatchQuery
+from decube.objects.pagination import ListQuery
+from decube.objects.watch import WatchQuery
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:

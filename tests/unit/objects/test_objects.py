@@ -13,8 +13,8 @@ from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFoun
 from decube.kit.ids import SequentialIds
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.names import Name, Namespace
+from decube.objects.codec import UnreadableRows
 from decube.objects.objects import ATTEMPTS_MAX, Objects
-from decube.objects.unreadable import UnreadableRows
 from decube.parts.pods.service import PODS
 from decube.parts.pods.types import Pod, PodSpec, PodStatus
 from decube.store.types import KeyRange, RangeRequest

@@ -9,10 +9,10 @@ import pytest
 from tests.support.store.backends import Scene, embedded, take_events
 
 from decube.kit.errors import Closed, NotLeader, Unavailable
-from decube.store.delegating import DelegatingStore
 from decube.store.forwarding import ForwardingStore
 from decube.store.remote import RemoteOptions, RemoteStore
 from decube.store.types import KeyRange, Put, RangeRequest, RangeResult, Txn, TxnResult
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -20,8 +20,8 @@ from decube.kit.errors import (
     Unavailable,
     Unimplemented,
 )
-from decube.store.limits import QUOTA_HINT
 from decube.store.remote.errors import cancelled_watch, translate
+from decube.store.types import QUOTA_HINT
 
 CODE = grpc.StatusCode
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.store.remote.versions import progress_is_in_order
+from decube.store.remote.member import progress_is_in_order
 
 
 @pytest.mark.parametrize(

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from decube.access.guard import RequestCredentials
     from decube.access.users import User
     from decube.kit.clock import Clock
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 _IDS: Final = RandomIds()

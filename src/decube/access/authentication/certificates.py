@@ -13,7 +13,7 @@ from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from decube.access.users import User, groups_of_user, name_error
-from decube.kit.crypto.certificates import facts_of, subject_of
+from decube.kit.crypto.certificates import certificate_info, subject_of
 from decube.kit.errors import Unauthenticated
 
 if TYPE_CHECKING:
@@ -49,13 +49,13 @@ class CertificateUsers:
 def _parse_user(der: bytes) -> User:
     try:
         certificate = x509.load_der_x509_certificate(der)
-        info = facts_of(certificate)
+        info = certificate_info(certificate)
         subject = subject_of(certificate)
         names = _attribute_values(subject, NameOID.COMMON_NAME)
         groups = _attribute_values(subject, NameOID.ORGANIZATION_NAME)
     except _UNREADABLE as error:
         raise Unauthenticated("the client certificate cannot be read") from error
-    if not info.calls:
+    if not info.allows_client_auth:
         raise Unauthenticated(
             "the client certificate is not for clients: issue one with clientAuth"
         )

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from decube.access.permissions import Attributes
     from decube.access.users import User
     from decube.kit.clock import Clock
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 _READY_S_MAX: Final = 10.0

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from decube.access.authorization.policies import PolicyCaches
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=60.0)

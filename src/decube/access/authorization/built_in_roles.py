@@ -27,9 +27,9 @@ from decube.access.authorization.types import (
 )
 from decube.access.permissions import GROUP as DECUBE
 from decube.access.users import ADMINISTRATORS, AUTHENTICATED, UNAUTHENTICATED
-from decube.model.label_selector import LabelSelector
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
+from decube.model.selector import LabelSelector
 
 AUTO_UPDATE: Final = "rbac.authorization.kubernetes.io/autoupdate"
 """With the value false in this annotation, changes of a built-in role stay."""

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from decube.access.authorization.authorizer import Authorizer
     from decube.access.authorization.types import AnyBinding
     from decube.access.users import User
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 PREFIX: Final = "granted:"

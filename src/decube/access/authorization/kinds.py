@@ -16,8 +16,8 @@ from decube.access.authorization.types import (
     Subject,
 )
 from decube.kit.errors import Invalid
-from decube.model.labels import check_annotations, check_labels
-from decube.model.names import check_name, check_namespace, check_path_name
+from decube.model.labels import validate_annotations, validate_labels
+from decube.model.names import validate_name, validate_namespace, validate_path_segment
 from decube.objects.kind import ApiKind, Kind
 
 if TYPE_CHECKING:
@@ -60,7 +60,7 @@ def validate_binding(binding: AnyBinding) -> None:
         raise _invalid("roleRef.apiGroup", f"is {role.api_group!a}, not {GROUP}")
     if role.kind not in kinds:
         raise _invalid("roleRef.kind", f"is {role.kind!a}, not {' or '.join(kinds)}")
-    check_path_name(role.name, "roleRef.name")
+    validate_path_segment(role.name, "roleRef.name")
     for index, subject in enumerate(binding.subjects or ()):
         _validate_subject(subject, f"subjects[{index}]", is_cluster_wide=is_cluster_wide)
 
@@ -100,9 +100,9 @@ def _validate_subject(subject: Subject, field: str, *, is_cluster_wide: bool) ->
     if not subject.name:
         raise _invalid(f"{field}.name", "is empty")
     if subject.kind == "ServiceAccount":
-        check_name(subject.name, f"{field}.name")
+        validate_name(subject.name, f"{field}.name")
         if subject.namespace or is_cluster_wide:
-            check_namespace(subject.namespace, f"{field}.namespace")
+            validate_namespace(subject.namespace, f"{field}.namespace")
         groups: tuple[str, ...] = ("",)
     elif subject.kind in ("User", "Group"):
         groups = ("", GROUP)
@@ -115,11 +115,11 @@ def _validate_subject(subject: Subject, field: str, *, is_cluster_wide: bool) ->
 
 def _validate_metadata(obj: Role | ClusterRole | AnyBinding) -> None:
     metadata = obj.metadata
-    check_path_name(metadata.name, "metadata.name")
-    check_labels(metadata.labels, "metadata.labels")
-    check_annotations(metadata.annotations, "metadata.annotations")
+    validate_path_segment(metadata.name, "metadata.name")
+    validate_labels(metadata.labels, "metadata.labels")
+    validate_annotations(metadata.annotations, "metadata.annotations")
     if isinstance(obj, Role | RoleBinding):
-        check_namespace(metadata.namespace, "metadata.namespace")
+        validate_namespace(metadata.namespace, "metadata.namespace")
     elif metadata.namespace:
         raise _invalid("metadata.namespace", "is only for kinds with namespaces")
 
@@ -133,7 +133,7 @@ def _api(kind: str) -> ApiKind:
 
 
 ROLES: Final = Kind(
-    "roles", "role", Role, validate_role, api=_api("Role"), check_name=check_path_name
+    "roles", "role", Role, validate_role, api=_api("Role"), check_name=validate_path_segment
 )
 CLUSTER_ROLES: Final = Kind(
     "clusterroles",
@@ -142,7 +142,7 @@ CLUSTER_ROLES: Final = Kind(
     validate_cluster_role,
     api=_api("ClusterRole"),
     is_namespaced=False,
-    check_name=check_path_name,
+    check_name=validate_path_segment,
 )
 ROLE_BINDINGS: Final = Kind(
     "rolebindings",
@@ -150,7 +150,7 @@ ROLE_BINDINGS: Final = Kind(
     RoleBinding,
     validate_binding,
     api=_api("RoleBinding"),
-    check_name=check_path_name,
+    check_name=validate_path_segment,
 )
 CLUSTER_ROLE_BINDINGS: Final = Kind(
     "clusterrolebindings",
@@ -159,5 +159,5 @@ CLUSTER_ROLE_BINDINGS: Final = Kind(
     validate_binding,
     api=_api("ClusterRoleBinding"),
     is_namespaced=False,
-    check_name=check_path_name,
+    check_name=validate_path_segment,
 )

@@ -40,8 +40,8 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.model.metadata import Resource
+    from decube.objects.codec import UnreadableRows
     from decube.objects.kind import Kind, T
-    from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 

@@ -12,8 +12,8 @@ from typing import Final
 import msgspec
 
 from decube.access.authorization.rules import Rule  # noqa: TC001 - msgspec reads the annotations
-from decube.model.label_selector import LabelSelector
 from decube.model.metadata import Resource
+from decube.model.selector import LabelSelector
 
 GROUP: Final = "rbac.authorization.k8s.io"
 SERVICE_ACCOUNT_PREFIX: Final = "system:serviceaccount:"

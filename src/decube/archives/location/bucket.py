@@ -1,12 +1,14 @@
 """A bucket as the location: S3, Google Cloud Storage or Azure, through obstore.
 
 Large objects are uploaded in parts, a few at a time, so that memory is bounded; an object exists
-only when its last part was confirmed. Reads are requests for ranges, so a slow consumer holds no
-connection open. obstore repeats requests after server errors and broken connections, with backoff.
+Large objects are uploaded in parts, a few at a time, so that memory is bounded; an object exists
+only when its last part was confirmed. Reads are range requests, so a slow consumer holds no
+connection open. obstore retries after server errors and broken connections, with backoff.
 
-A request ends when no bytes move, not when it takes long. `IDLE_S_MAX` bounds the silence within an
-answer. The answer to an upload begins after its last byte, so an upload without visible progress is
-checked by another request: it continues on a slow connection, and ends if the server is gone.
+A request times out when no bytes move, not when it takes long. `IDLE_S_MAX` bounds the silence
+within a response. The response to an upload begins after its last byte, so an upload without
+visible progress is probed by another request: it continues on a slow connection, and ends if the
+server is gone.
 """
 
 from __future__ import annotations
@@ -16,13 +18,17 @@ import functools
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, TypeVar
 
-from decube.archives.location.bucket_errors import NO_ANSWER, failure, is_beyond_the_end
+from decube.archives.location.bucket_errors import (
+    NO_RESPONSE,
+    is_range_not_satisfiable,
+    translate_bucket_error,
+)
 from decube.archives.location.protocol import StoredObject
-from decube.archives.location.upload_source import UploadSource
-from decube.kit.errors import DecubeError, Denied, Unauthenticated, Unavailable
+from decube.kit.errors import Closed, DecubeError, Denied, Unauthenticated, Unavailable
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+    from typing import Self
 
     from obstore import Bytes
     from obstore.store import AzureStore, GCSStore, S3Store
@@ -56,8 +62,8 @@ _BACKOFF: Final = {
 }
 
 
-class Limits(NamedTuple):
-    """How obstore waits for a server, and how often it repeats a request."""
+class RequestLimits(NamedTuple):
+    """The timeouts and retries of obstore's requests."""
 
     request_s_max: float
     retry_s_max: float
@@ -65,7 +71,7 @@ class Limits(NamedTuple):
     retries_max: int = RETRIES_MAX
 
     def options(self, *, plain_text: bool) -> dict[str, Any]:
-        """Return them as options of an obstore bucket."""
+        """Return the limits as keyword arguments of an obstore bucket."""
         client: dict[str, Any] = {
             "connect_timeout": timedelta(seconds=CONNECT_S_MAX),
             "timeout": timedelta(seconds=self.request_s_max),
@@ -82,12 +88,12 @@ class Limits(NamedTuple):
         return {"client_options": client, "retry_config": retries}
 
 
-REQUEST_LIMITS: Final = Limits(REQUEST_S_MAX, RETRY_S_MAX, IDLE_S_MAX)
-UPLOAD_LIMITS: Final = Limits(UPLOAD_REQUEST_S_MAX, UPLOAD_RETRY_S_MAX)
+REQUEST_LIMITS: Final = RequestLimits(REQUEST_S_MAX, RETRY_S_MAX, IDLE_S_MAX)
+UPLOAD_LIMITS: Final = RequestLimits(UPLOAD_REQUEST_S_MAX, UPLOAD_RETRY_S_MAX)
 
 
-class Buckets(NamedTuple):
-    """Open one bucket with the limits of requests, or with those of uploads."""
+class BucketOpeners(NamedTuple):
+    """Functions that open a bucket with the limits for ordinary requests, or for uploads."""
 
     open_requests: Callable[[], Bucket]
     open_uploads: Callable[[], Bucket]
@@ -96,16 +102,18 @@ class Buckets(NamedTuple):
 class BucketLocation:
     """A `Location` in a bucket, below the prefix that `buckets` were opened with.
 
-    `refusal` is raised by every operation, before any request.
+    If `auth_error` is set, every operation raises it before any request.
     """
 
-    def __init__(self, url: str, buckets: Buckets, refusal: Unauthenticated | None = None) -> None:
+    def __init__(
+        self, url: str, buckets: BucketOpeners, auth_error: Unauthenticated | None = None
+    ) -> None:
         self._url = url
         # Opening takes some 30 ms, and many servers start without an upload.
         self._open_requests = functools.cache(buckets.open_requests)
         self._open_uploads = functools.cache(buckets.open_uploads)
         self._open_requests()
-        self.refusal = refusal
+        self.auth_error = auth_error
 
     @property
     def _bucket(self) -> Bucket:
@@ -118,7 +126,7 @@ class BucketLocation:
 
     @property
     def range_bytes(self) -> int:
-        """Large enough that the time of a request hardly counts."""
+        """A read size at which the latency of a request is negligible."""
         return RANGE_BYTES
 
     @property
@@ -129,24 +137,24 @@ class BucketLocation:
         """Read a range; see `Location.read`."""
         import obstore  # noqa: PLC0415 - only where buckets are used
 
-        self._check()
+        self._require_credentials()
         reading = obstore.get_range_async(self._bucket, key, start=offset, length=length)
-        return bytes(await self._do("read", key, _or_nothing(reading)))
+        return bytes(await self._call_obstore("read", key, _read_or_empty(reading)))
 
     async def find(self, key: str) -> StoredObject:
         """Ask for an object's metadata; see `Location.find`."""
         import obstore  # noqa: PLC0415
 
-        # The answer to HEAD has no body, and so no code that distinguishes a missing bucket.
+        # The response to HEAD has no body, and so no code that distinguishes a missing bucket.
         await self.read(key, 0, 1)
-        found = await self._do("read", key, obstore.head_async(self._bucket, key))
-        return StoredObject(key, found["size"], found["last_modified"])
+        result = await self._call_obstore("read", key, obstore.head_async(self._bucket, key))
+        return StoredObject(key, result["size"], result["last_modified"])
 
     async def write(self, key: str, pieces: AsyncIterator[bytes]) -> None:
         """Upload an object, in parts if it is large; see `Location.write`."""
         import obstore  # noqa: PLC0415
 
-        self._check()
+        self._require_credentials()
         bucket = await asyncio.to_thread(self._open_uploads)
         first = await _first_part(pieces)
         if sum(map(len, first)) < PART_BYTES:
@@ -161,18 +169,15 @@ class BucketLocation:
         await self._upload(key, uploading, source)
 
     async def _upload(self, key: str, call: Awaitable[object], source: UploadSource | None) -> None:
-        """Wait for an upload, while it makes progress or the server answers other requests.
-
-        An error of the pieces passes unchanged.
-        """
+        """Await an upload for as long as it progresses or the server responds to probes."""
         uploading = asyncio.ensure_future(call)
         taken = 0
         try:
             while not (await asyncio.wait([uploading], timeout=PROBE_INTERVAL_S))[0]:
-                before, taken = taken, source.taken if source else 0
-                if taken == before:
+                previous, taken = taken, source.taken if source else 0
+                if taken == previous:
                     await self._probe(key)
-            await self._do("write", key, uploading, None)
+            await self._call_obstore("write", key, uploading, None)
         finally:
             if not uploading.done():
                 if source is not None:
@@ -182,40 +187,40 @@ class BucketLocation:
                 await asyncio.gather(uploading, return_exceptions=True)
 
     async def _probe(self, key: str) -> None:
-        """Raise `Unavailable` if the server does not answer a small request."""
+        """Raise `Unavailable` if the server does not respond to a small request."""
         import obstore  # noqa: PLC0415
 
         reading = obstore.get_range_async(self._bucket, key, start=0, length=1)
         try:
-            await self._do("write", key, _or_nothing(reading))
+            await self._call_obstore("write", key, _read_or_empty(reading))
         except DecubeError as error:
-            if error.details.get("reason") == NO_ANSWER:
+            if error.details.get("reason") == NO_RESPONSE:
                 raise
 
     async def list_folders(self, prefix: str) -> Sequence[str]:
-        """Name the common prefixes; see `Location.list_folders`."""
+        """List the common prefixes; see `Location.list_folders`."""
         import obstore  # noqa: PLC0415
 
-        self._check()
+        self._require_credentials()
         listing = obstore.list_with_delimiter_async(self._bucket, prefix)
-        found = await self._do("list", prefix, listing)
-        return [path.rstrip("/").rpartition("/")[2] for path in found["common_prefixes"]]
+        result = await self._call_obstore("list", prefix, listing)
+        return [path.rstrip("/").rpartition("/")[2] for path in result["common_prefixes"]]
 
     async def list_objects(self, prefix: str) -> Sequence[StoredObject]:
         """List below a prefix; see `Location.list_objects`."""
         import obstore  # noqa: PLC0415
 
-        self._check()
+        self._require_credentials()
         listing = obstore.list(self._bucket, prefix).collect_async()
         return [
-            StoredObject(found["path"], found["size"], found["last_modified"])
-            for found in await self._do("list", prefix, listing)
+            StoredObject(result["path"], result["size"], result["last_modified"])
+            for result in await self._call_obstore("list", prefix, listing)
         ]
 
     async def delete(self, keys: Sequence[str]) -> None:
         """Delete objects; see `Location.delete`."""
-        self._check()
-        await self._do("delete", keys[0] if keys else "", self._delete(keys))
+        self._require_credentials()
+        await self._call_obstore("delete", keys[0] if keys else "", self._delete(keys))
 
     async def _delete(self, keys: Sequence[str]) -> None:
         import obstore  # noqa: PLC0415
@@ -236,13 +241,13 @@ class BucketLocation:
             if "NoSuchBucket" in str(error):
                 raise
 
-    def _check(self) -> None:
-        """Raise the refusal, if there is one."""
-        if self.refusal is not None:
-            raise Unauthenticated(self.refusal.message, **self.refusal.details)
+    def _require_credentials(self) -> None:
+        """Raise `auth_error`, if it is set."""
+        if self.auth_error is not None:
+            raise Unauthenticated(self.auth_error.message, **self.auth_error.details)
 
-    async def _do(
-        self, what: str, key: str, doing: Awaitable[Result], seconds_max: float | None = CALL_S_MAX
+    async def _call_obstore(
+        self, verb: str, key: str, doing: Awaitable[Result], seconds_max: float | None = CALL_S_MAX
     ) -> Result:
         """Await a call of obstore, and translate its errors."""
         from obstore.exceptions import BaseError  # noqa: PLC0415
@@ -252,11 +257,11 @@ class BucketLocation:
                 return await doing
         except TimeoutError as error:
             raise Unavailable(
-                f"cannot {what} {self._url}/{key}: it did not end within {seconds_max} s",
-                reason=NO_ANSWER,
+                f"cannot {verb} {self._url}/{key}: it did not end within {seconds_max} s",
+                reason=NO_RESPONSE,
             ) from error
         except (BaseError, FileNotFoundError, PermissionError, ValueError) as error:
-            failed = failure(what, self._url, key, error)
+            failed = translate_bucket_error(verb, self._url, key, error)
             if isinstance(failed, Unauthenticated | Denied):
                 # obstore reads a file with a key only when it opens a bucket.
                 self._open_requests.cache_clear()
@@ -277,13 +282,51 @@ async def _first_part(pieces: AsyncIterator[bytes]) -> list[bytes]:
     return first
 
 
-async def _or_nothing(reading: Awaitable[Buffer]) -> Buffer:
-    """Read nothing if a range begins after the end of the object."""
+async def _read_or_empty(reading: Awaitable[Buffer]) -> Buffer:
+    """Await a range read; return no bytes if it starts after the end of the object."""
     from obstore.exceptions import BaseError  # noqa: PLC0415 - only where buckets are used
 
     try:
         return await reading
     except BaseError as error:
-        if is_beyond_the_end(error):
+        if is_range_not_satisfiable(error):
             return b""
         raise
+
+
+class UploadSource:
+    """Feeds an upload to obstore, counts its pieces in `taken`, and fails it after `stop`.
+
+    obstore aborts an upload, and so removes its parts, only if its source fails. If the call is
+    cancelled, the parts stay.
+    """
+
+    def __init__(self, first: list[bytes], pieces: AsyncIterator[bytes]) -> None:
+        self._first = iter(first)
+        self._pieces = pieces
+        self._next: asyncio.Future[bytes] | None = None
+        self._stopped = False
+        self.taken = 0
+
+    def stop(self) -> None:
+        """Abort the upload."""
+        self._stopped = True
+        if self._next is not None:
+            self._next.cancel()
+
+    def __aiter__(self) -> Self:
+        return self
+
+    async def __anext__(self) -> bytes:
+        if self._stopped:
+            raise Closed("the upload was cancelled")
+        self.taken += 1
+        if (piece := next(self._first, None)) is not None:
+            return piece
+        self._next = asyncio.ensure_future(anext(self._pieces))
+        try:
+            return await self._next
+        except asyncio.CancelledError:
+            if self._stopped:
+                raise Closed("the upload was cancelled") from None
+            raise

@@ -1,4 +1,4 @@
-"""Which credentials for a bucket the environment selects.
+"""Selects the credentials for a bucket from environment variables.
 
 Without any, obstore asks the cloud's metadata service at its fixed address. Outside that cloud the
 request hangs, or reaches another machine. So the server asks it only if a setting or a variable of
@@ -24,7 +24,7 @@ _FALSE: Final = ("0", "false", "off", "no", "n")
 
 
 class _Provider(NamedTuple):
-    """The variables of a provider that are credentials, and those that select its metadata.
+    """A cloud provider's variables for credentials, and for its metadata service.
 
     Each entry of `credentials` names variables that must all be set.
     """
@@ -122,17 +122,17 @@ def missing_credentials(
 
 
 def credentials_example(scheme: str) -> str:
-    """Return the variables that most users of a provider set."""
+    """Return the provider's usual credential variables, for error messages."""
     return _PROVIDERS[scheme].example
 
 
 def allows_metadata(environment: Mapping[str, str]) -> bool:
-    """Return the setting for commands that load no settings."""
+    """Read `snapshot.metadata_credentials` from the environment, for offline commands."""
     return environment.get(METADATA_VARIABLE, "").strip().lower() in _TRUE
 
 
 def aws_keys(environment: Mapping[str, str]) -> Callable[[], AwsKeys] | None:
-    """Return what reads the access keys, None for roles and for anonymous access.
+    """Return a function that reads the AWS access keys; None for roles and anonymous access.
 
     Keys of a profile are read each time, because other tools renew them in the file.
     """
@@ -145,10 +145,10 @@ def aws_keys(environment: Mapping[str, str]) -> Callable[[], AwsKeys] | None:
         return None
 
     def read() -> AwsKeys:
-        found = _profile_keys(environment)
-        if found is None:
+        profile_keys = _profile_keys(environment)
+        if profile_keys is None:
             raise Unauthenticated(f"{_profile_path(environment)} has no keys any more")
-        return found
+        return profile_keys
 
     return read
 

@@ -36,7 +36,7 @@ RANGE_BYTES: Final = 2 << 20
 
 _PRIVATE_DIRECTORY: Final = 0o700
 _PRIVATE_FILE: Final = 0o600
-_NO_ROOM: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
+_NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG)
 _NOT_ALLOWED: Final = (errno.EACCES, errno.EPERM, errno.EROFS)
 _NO_DIRECTORY_SYNC: Final = (errno.EINVAL, errno.EBADF)
 _RANDOM_IDS: Final = RandomIds()
@@ -61,7 +61,7 @@ class DirectoryLocation:
 
     @property
     def range_bytes(self) -> int:
-        """Small enough to stay in the processor's cache until it is hashed and decoded."""
+        """A read size that stays in the CPU cache until it is hashed and decoded."""
         return RANGE_BYTES
 
     @property
@@ -75,11 +75,11 @@ class DirectoryLocation:
 
     async def read(self, key: str, offset: int, length: int) -> bytes:
         """Read a part of a file; see `Location.read`."""
-        return await self._do("read", key, lambda path: _read(path, offset, length))
+        return await self._in_thread("read", key, lambda path: _read(path, offset, length))
 
     async def find(self, key: str) -> StoredObject:
         """Return the status of a file; see `Location.find`."""
-        return await self._do("read", key, lambda path: _stored(self._root, path))
+        return await self._in_thread("read", key, lambda path: _stored(self._root, path))
 
     async def write(self, key: str, pieces: AsyncIterator[bytes]) -> None:
         """Write a file; see `Location.write`."""
@@ -92,34 +92,34 @@ class DirectoryLocation:
             try:
                 await fill(partial)
             except OSError as error:
-                raise failure("write", partial, error) from error
+                raise translate_os_error("write", partial, error) from error
 
     async def list_folders(self, prefix: str) -> Sequence[str]:
-        """Name the directories below a prefix; see `Location.list_folders`."""
-        return await self._do("list", prefix, _folders)
+        """List the directories below a prefix; see `Location.list_folders`."""
+        return await self._in_thread("list", prefix, _folders)
 
     async def list_objects(self, prefix: str) -> Sequence[StoredObject]:
         """List the files below a prefix; see `Location.list_objects`."""
-        return await self._do("list", prefix, lambda path: _objects(self._root, path))
+        return await self._in_thread("list", prefix, lambda path: _objects(self._root, path))
 
     async def delete(self, keys: Sequence[str]) -> None:
         """Delete files, and their directory when it is empty; see `Location.delete`."""
         for key in keys:
-            await self._do("delete", key, _delete)
+            await self._in_thread("delete", key, _delete)
 
     @asynccontextmanager
     async def _writing(self, key: str) -> AsyncIterator[tuple[Path, BinaryIO]]:
-        """Create a file that gets its name after the block, and is removed if the block fails."""
+        """Yield a temporary file that is synced and renamed after the block, or else removed."""
         path = self._root / key
         partial = path.with_name(f"{path.name}{PARTIAL}{self._ids.request_id()}")
         try:
             with ExitStack() as opened:
-                file = await self._do(
+                file = await self._in_thread(
                     "write", key, lambda path: self._create(path, partial, opened)
                 )
                 yield partial, file
-                await self._do("write", key, lambda _: _sync(file))
-            await self._do("write", key, lambda path: _rename(partial, path))
+                await self._in_thread("write", key, lambda _: _sync(file))
+            await self._in_thread("write", key, lambda path: _rename(partial, path))
         except BaseException:
             with contextlib.suppress(OSError):
                 partial.unlink(missing_ok=True)
@@ -134,7 +134,7 @@ class DirectoryLocation:
             try:
                 folder.mkdir(mode=_PRIVATE_DIRECTORY, exist_ok=True)
             except OSError as error:
-                raise failure("create the directory", folder, error) from error
+                raise translate_os_error("create the directory", folder, error) from error
             _sync_directory(folder.parent)
         descriptor = os.open(
             partial, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, _PRIVATE_FILE
@@ -147,13 +147,13 @@ class DirectoryLocation:
         syncing: asyncio.Future[None] | None = None
         try:
             async for piece in pieces:
-                await self._do("write", key, functools.partial(_write, file, piece))
+                await self._in_thread("write", key, functools.partial(_write, file, piece))
                 unsynced += len(piece)
                 if unsynced >= SYNC_BYTES:
                     if syncing is not None:
                         await syncing
                     syncing = asyncio.ensure_future(
-                        self._do("write", key, lambda _: os.fdatasync(file.fileno()))
+                        self._in_thread("write", key, lambda _: os.fdatasync(file.fileno()))
                     )
                     unsynced = 0
             if syncing is not None:
@@ -162,21 +162,17 @@ class DirectoryLocation:
             if syncing is not None:
                 await asyncio.gather(syncing, return_exceptions=True)
 
-    async def _do(self, what: str, key: str, act: Callable[[Path], Result]) -> Result:
-        """Call `act` with a path in a thread, and translate the system's errors.
-
-        A thread cannot be stopped, so a cancelled call waits for it: nothing changes the file
-        later.
-        """
+    async def _in_thread(self, verb: str, key: str, act: Callable[[Path], Result]) -> Result:
+        """Run `act` on a path in a thread, which a cancellation waits for. Translates errors."""
         path = self._root / key
-        doing = asyncio.ensure_future(asyncio.to_thread(act, path))
+        task = asyncio.ensure_future(asyncio.to_thread(act, path))
         try:
-            return await asyncio.shield(doing)
+            return await asyncio.shield(task)
         except asyncio.CancelledError:
-            await asyncio.gather(doing, return_exceptions=True)
+            await asyncio.gather(task, return_exceptions=True)
             raise
         except OSError as error:
-            raise failure(what, path, error) from error
+            raise translate_os_error(verb, path, error) from error
 
 
 def _read(path: Path, offset: int, length: int) -> bytes:
@@ -220,14 +216,14 @@ def _folders(path: Path) -> list[str]:
 
 
 def _objects(root: Path, path: Path) -> list[StoredObject]:
-    found = []
+    objects = []
     for folder, _, names in os.walk(path):
         for name in names:
             file = Path(folder) / name
             # A file can disappear during the listing.
             with contextlib.suppress(FileNotFoundError):
-                found.append(_stored(root, file))
-    return found
+                objects.append(_stored(root, file))
+    return objects
 
 
 def _stored(root: Path, file: Path) -> StoredObject:
@@ -243,16 +239,16 @@ def _delete(path: Path) -> None:
         path.parent.rmdir()
 
 
-def failure(what: str, path: Path, error: OSError) -> DecubeError:
-    """Translate an error of the system; only a read reports a missing file."""
+def translate_os_error(verb: str, path: Path, error: OSError) -> DecubeError:
+    """Translate an `OSError` to a `DecubeError`. Only reads report `NotFound`."""
     reason = system_reason(error)
-    text = f"cannot {what} {path}: {reason}"
-    if what == "read" and error.errno in (errno.ENOENT, errno.ENOTDIR):
+    text = f"cannot {verb} {path}: {reason}"
+    if verb == "read" and error.errno in (errno.ENOENT, errno.ENOTDIR):
         return NotFound(f"{path} does not exist")
-    if error.errno in _NO_ROOM:
+    if error.errno in _NO_SPACE:
         return Exhausted(text, reason="no_room", hint="free some space, or set another location")
     if error.errno in _NOT_ALLOWED:
-        if what in ("read", "list"):
+        if verb in ("read", "list"):
             return Denied(text, hint="allow this user to read it")
         return Denied(text, hint="allow this user to write there, or set another location")
     return Unavailable(text)

@@ -1,4 +1,4 @@
-"""The operations of a location: a few, on objects by key.
+"""The `Location` protocol: a minimal object store interface.
 
 Keys are plain names joined by `/`. Operations raise `Unavailable` (try again), `Denied`,
 `Unauthenticated`, `Exhausted` (no room), `Invalid` (a wrong setting) or `NotFound`, with a text
@@ -41,21 +41,21 @@ class LocalFiles(Protocol):
 
 
 class Location(Protocol):
-    """A directory, or a part of a bucket. For one event loop; calls can run at the same time."""
+    """An object store for archives: a directory, or a prefix in a bucket."""
 
     @property
     def url(self) -> str:
-        """The location as users write it, without secrets."""
+        """The path or URL of the location, without secrets."""
         ...
 
     @property
     def range_bytes(self) -> int:
-        """The best length of a read for an object that is read in order."""
+        """The best size of a range read, for an object that is read sequentially."""
         ...
 
     @property
     def files(self) -> LocalFiles | None:
-        """The operations on files, if objects are files of this machine."""
+        """Direct file access, if the objects are local files."""
         ...
 
     async def read(self, key: str, offset: int, length: int) -> bytes:
@@ -67,10 +67,7 @@ class Location(Protocol):
         ...
 
     async def write(self, key: str, pieces: AsyncIterator[bytes]) -> None:
-        """Write a whole object durably, or nothing: a part of it is never visible.
-
-        An error of `pieces` passes unchanged.
-        """
+        """Write an object atomically and durably. Errors of `pieces` propagate unchanged."""
         ...
 
     async def list_folders(self, prefix: str) -> Sequence[str]:

@@ -12,11 +12,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.archives.location import bucket as limits
-from decube.archives.location.bucket import BucketLocation, Buckets
+from decube.archives.location.bucket import BucketLocation, BucketOpeners
 from decube.archives.location.credentials import aws_keys, missing_credentials
-from decube.archives.location.s3_bucket import S3Location
+from decube.archives.location.s3 import S3Location, S3Requests
 from decube.archives.location.s3_endpoint import ENDPOINT_VARIABLES, s3_endpoint
-from decube.archives.location.s3_requests import S3Requests
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Invalid
 
@@ -25,7 +24,7 @@ if TYPE_CHECKING:
 
     from obstore.store import S3Credential
 
-    from decube.archives.location.bucket import Bucket, Limits
+    from decube.archives.location.bucket import Bucket, RequestLimits
     from decube.archives.location.credentials import AwsKeys
 
 _ENDPOINTS: Final = (
@@ -60,30 +59,32 @@ def open_bucket(
             hint=f"install it by: pip install 'decube[{scheme}]'",
         ) from error
     url = f"{scheme}://{bucket}" + (f"/{prefix}" if prefix else "")
-    refusal = missing_credentials(scheme, url, environment, metadata_allowed=metadata_allowed)
+    auth_error = missing_credentials(scheme, url, environment, metadata_allowed=metadata_allowed)
     kind: Any = {"s3": S3Store, "gs": GCSStore, "az": AzureStore}[scheme]
     options: dict[str, Any] = {"prefix": prefix or None}
-    if refusal is not None:
+    if auth_error is not None:
         options["skip_signature"] = True
     keys = aws_keys(environment) if scheme == "s3" else None
     if scheme == "s3":
         options |= _s3_options(bucket, environment, keys)
     plain_text = any(environment.get(name, "").startswith("http://") for name in _ENDPOINTS)
 
-    def open_with(wanted: Limits) -> Bucket:
+    def open_with(request_limits: RequestLimits) -> Bucket:
         try:
-            opened: Bucket = kind(bucket, **options, **wanted.options(plain_text=plain_text))
+            opened: Bucket = kind(
+                bucket, **options, **request_limits.options(plain_text=plain_text)
+            )
         except (BaseError, ValueError) as error:
             reason = str(error).partition("\n")[0]
             raise Invalid(f"cannot use the location {url}: {reason}", field="location") from error
         return opened
 
-    buckets = Buckets(
+    buckets = BucketOpeners(
         partial(open_with, limits.REQUEST_LIMITS), partial(open_with, limits.UPLOAD_LIMITS)
     )
     endpoint = s3_endpoint(bucket, environment)
     if keys is None or "@" in endpoint.url or any(map(environment.get, _ONLY_OBSTORE)):
-        return BucketLocation(url, buckets, refusal)
+        return BucketLocation(url, buckets, auth_error)
     requests = S3Requests(endpoint.bucket_url(bucket), endpoint.region, keys)
     return S3Location(url, buckets, requests, prefix)
 
@@ -91,7 +92,7 @@ def open_bucket(
 def _s3_options(
     bucket: str, environment: Mapping[str, str], keys: Callable[[], AwsKeys] | None
 ) -> dict[str, Any]:
-    """Return the options that obstore does not read from the environment as we mean them."""
+    """Return the S3 options that obstore would not derive correctly from the environment."""
     # Google's S3 interface and others cannot delete several objects by one request.
     options: dict[str, Any] = {"disable_bulk_delete": True}
     endpoint = s3_endpoint(bucket, environment)

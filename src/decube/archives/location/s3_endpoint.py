@@ -1,4 +1,4 @@
-"""Where the objects of an S3 bucket are."""
+"""Resolves the endpoint URL, addressing style and region of an S3 bucket."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class S3Endpoint(NamedTuple):
     region: str
 
     def bucket_url(self, bucket: str) -> str:
-        """Return the URL below which the objects are."""
+        """Return the base URL of a bucket's objects."""
         return self.url if self.virtual_hosted else f"{self.url}/{bucket}"
 
 
@@ -29,7 +29,7 @@ def s3_endpoint(bucket: str, environment: Mapping[str, str]) -> S3Endpoint:
     """Read the endpoint of a bucket from the environment; Amazon's if none is set."""
     region = environment.get("AWS_REGION") or environment.get("AWS_DEFAULT_REGION") or "us-east-1"
     virtual = environment.get("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "").lower() in _TRUE
-    url = next((found for name in ENDPOINT_VARIABLES if (found := environment.get(name))), "")
+    url = next((value for name in ENDPOINT_VARIABLES if (value := environment.get(name))), "")
     url = (url or f"https://s3.{region}.amazonaws.com").rstrip("/")
     parts = urlsplit(url)
     host = parts.hostname or ""
@@ -37,8 +37,8 @@ def s3_endpoint(bucket: str, environment: Mapping[str, str]) -> S3Endpoint:
         # An IP address has no subdomains.
         return S3Endpoint(url, virtual_hosted=False, region=region)
     if not host.startswith(f"{bucket}."):
-        user, at, place = parts.netloc.rpartition("@")
-        url = parts._replace(netloc=f"{user}{at}{bucket}.{place}").geturl()
+        user, at, host_port = parts.netloc.rpartition("@")
+        url = parts._replace(netloc=f"{user}{at}{bucket}.{host_port}").geturl()
     return S3Endpoint(url, virtual_hosted=True, region=region)
 
 

@@ -151,12 +151,12 @@ def reset(
 
         decube agent reset
     """
-    from decube.kit.process.directory_lock import reserved
+    from decube.kit.process.directory_lock import lock_directory
     from decube.parts.orchestrator.agent.reset import AgentPaths
     from decube.parts.orchestrator.agent.reset import reset as remove_all
 
     confirm("remove all pods from this machine, and its access to the cluster", yes=yes)
-    with reserved(data_dir, "an agent"):
+    with lock_directory(data_dir, "an agent"):
         asyncio.run(remove_all(AgentPaths(containerd, data_dir, log_dir, cni_dir)))
     if output in ("json", "yaml"):
         print_object({"reset": True}, output)

@@ -16,7 +16,7 @@ from decube.client.local_token import local_token_file, read_token
 from decube.client.rest import RestClient
 from decube.client.tls import ClientTls
 from decube.kit.errors import DecubeError
-from decube.model.server_secrets import OWNER_HEADER
+from decube.model.reserved_keys import OWNER_HEADER
 from decube.store.remote.options import Endpoint
 
 if TYPE_CHECKING:

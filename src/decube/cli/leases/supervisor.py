@@ -39,7 +39,7 @@ from decube.kit.errors import (
     system_reason,
 )
 from decube.kit.ids import RandomIds
-from decube.kit.process.subprocesses import signal_at_parent_end
+from decube.kit.process.subprocesses import parent_death_signal
 
 _FORWARDED: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP, signal.SIGQUIT)
 _GRACE_SHARE: Final = 1 / 6
@@ -194,7 +194,7 @@ class _Child:
                 arguments,
                 env={**os.environ, **environment},
                 process_group=0,
-                preexec_fn=signal_at_parent_end(signal.SIGKILL),  # noqa: PLW1509 - there is one thread
+                preexec_fn=parent_death_signal(signal.SIGKILL),  # noqa: PLW1509 - there is one thread
             )
         except FileNotFoundError as error:
             raise CommandNotRunnable(

@@ -25,7 +25,7 @@ from decube.cli.terminal.inputs import Yes
 from decube.kit.errors import Invalid, Unavailable
 
 if TYPE_CHECKING:
-    from decube.migration.options import Options
+    from decube.migration.options import MigrationOptions
     from decube.store.remote import RemoteOptions
 
 app = App(name="migrate", version_flags=[])
@@ -89,7 +89,7 @@ def migrate(
 
 async def _until_signal(
     stores: tuple[RemoteOptions, RemoteOptions],
-    options: Options,
+    options: MigrationOptions,
     printer: MigrationPrinter,
     *,
     dry_run: bool,
@@ -109,7 +109,7 @@ async def _until_signal(
 
 async def _migrate(
     stores: tuple[RemoteOptions, RemoteOptions],
-    options: Options,
+    options: MigrationOptions,
     printer: MigrationPrinter,
     *,
     dry_run: bool,

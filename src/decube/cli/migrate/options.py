@@ -17,7 +17,7 @@ from decube.kit.text import read_text
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.migration.options import Options
+    from decube.migration.options import MigrationOptions
     from decube.store.remote import RemoteOptions
 
 # An outage of this length only delays a migration.
@@ -55,14 +55,14 @@ class MigrationScope:
         ),
     ] = False
 
-    def options(self, passwords: Mapping[str, str]) -> Options:
+    def options(self, passwords: Mapping[str, str]) -> MigrationOptions:
         """Return the options of the migration."""
-        from decube.migration.options import Options
-        from decube.migration.source import Naming
+        from decube.migration.options import MigrationOptions
+        from decube.migration.source import PrefixMapping
 
         to_prefix = self.prefix if self.to_prefix is None else self.to_prefix
-        return Options(
-            naming=Naming(self.prefix, to_prefix),
+        return MigrationOptions(
+            prefixes=PrefixMapping(self.prefix, to_prefix),
             passwords=None if self.prefix or self.without_users else passwords,
             makes_read_only=not (self.prefix or self.writers_stopped),
             switches=not self.copy_only,

@@ -30,8 +30,9 @@ if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes
 
-    from decube.kit.crypto.ca import Authority, Issued
-    from decube.kit.crypto.certificates import CertificateFacts
+    from decube.kit.crypto.ca import CertificateAuthority, PemKeyPair
+    from decube.kit.crypto.certificates import CertificateInfo
+
 
 app = App(name="certs", help="Create and inspect certificates for TLS.", version_flags=[])
 CA_NAME = "ca"
@@ -91,11 +92,11 @@ def init(
         decube certs init --dir /etc/decube/certs --valid-for 730d
     """
     from decube.kit.clock import SystemClock
-    from decube.kit.crypto.ca import Validity, make_authority
+    from decube.kit.crypto.ca import Validity, create_root_ca
 
     _validate_name(name)
     validity = Validity(SystemClock().now(), timedelta(seconds=valid_for.seconds))
-    written = _write_key_pair(directory, CA_NAME, make_authority(name, validity), force=force)
+    written = _write_key_pair(directory, CA_NAME, create_root_ca(name, validity), force=force)
     print_written(written, output)
 
 
@@ -159,11 +160,11 @@ def inspect(place: str, /, *, output: ObjectOutput = "table") -> None:
         decube certs inspect certs/node-1.pem
         decube certs inspect 127.0.0.1:8080 -o json
     """
-    from decube.kit.crypto.certificates import facts_of
+    from decube.kit.crypto.certificates import certificate_info
 
     path = Path(place)
     certificates = _read_certificates(path) if path.exists() else _fetch_certificates(place)
-    _print_certificates([facts_of(certificate) for certificate in certificates], output)
+    _print_certificates([certificate_info(certificate) for certificate in certificates], output)
 
 
 def _validate_name(name: str, *, is_file: bool = False) -> None:
@@ -183,7 +184,7 @@ def parse_hosts(arguments: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(hosts))
 
 
-def _write_key_pair(directory: Path, name: str, issued: "Issued", *, force: bool) -> list[Path]:
+def _write_key_pair(directory: Path, name: str, issued: "PemKeyPair", *, force: bool) -> list[Path]:
     """Write NAME.pem and NAME.key. Raises `AlreadyExists` unless `force`, and `Denied`."""
     certificate, key = directory / f"{name}.pem", directory / f"{name}.key"
     for path in (certificate, key):
@@ -198,10 +199,10 @@ def _write_key_pair(directory: Path, name: str, issued: "Issued", *, force: bool
     return [certificate, key]
 
 
-def _read_ca(certificate: Path, key: Path) -> "Authority":
+def _read_ca(certificate: Path, key: Path) -> "CertificateAuthority":
     """Read the certificate and private key of the CA. Raises `Invalid`."""
-    from decube.kit.crypto.ca import Authority
-    from decube.kit.crypto.certificates import belong_together, facts_of, read_private_key
+    from decube.kit.crypto.ca import CertificateAuthority
+    from decube.kit.crypto.certificates import certificate_info, key_matches, read_private_key
 
     if not certificate.exists():
         raise Invalid(
@@ -214,11 +215,11 @@ def _read_ca(certificate: Path, key: Path) -> "Authority":
         signing = read_private_key(_read_pem(key))
     except ValueError as error:
         raise Invalid(f"{key}: {error}", field="dir") from error
-    if not facts_of(first).is_authority:
+    if not certificate_info(first).is_ca:
         raise Invalid(f"{certificate} is not the certificate of a CA", field="dir")
-    if not belong_together(first, signing):
+    if not key_matches(first, signing):
         raise Invalid(f"{key} is not the key of {certificate}", field="dir")
-    return Authority(first, cast("CertificateIssuerPrivateKeyTypes", signing))
+    return CertificateAuthority(first, cast("CertificateIssuerPrivateKeyTypes", signing))
 
 
 def _read_certificates(path: Path) -> "list[x509.Certificate]":
@@ -255,7 +256,7 @@ def print_written(paths: Sequence[Path], output: ObjectOutput) -> None:
         print_line(f"{path} written")
 
 
-def _print_certificates(certificates: "Sequence[CertificateFacts]", output: ObjectOutput) -> None:
+def _print_certificates(certificates: "Sequence[CertificateInfo]", output: ObjectOutput) -> None:
     from decube.kit.clock import SystemClock
 
     now = SystemClock().now()
@@ -271,7 +272,7 @@ def _print_certificates(certificates: "Sequence[CertificateFacts]", output: Obje
         )
 
 
-def _describe(info: "CertificateFacts", now: "datetime") -> dict[str, Any]:
+def _describe(info: "CertificateInfo", now: "datetime") -> dict[str, Any]:
     from decube.model.timestamps import rfc3339
 
     return {
@@ -280,8 +281,8 @@ def _describe(info: "CertificateFacts", now: "datetime") -> dict[str, Any]:
         "issuer": info.issuer,
         "not_before": rfc3339(info.not_before),
         "not_after": rfc3339(info.not_after),
-        "days_left": info.left(now).days,
-        "is_ca": info.is_authority,
+        "days_left": info.time_left(now).days,
+        "is_ca": info.is_ca,
         "key_usage": list(info.usages),
         "purposes": list(info.purposes),
         "key": info.key,

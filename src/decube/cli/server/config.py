@@ -41,11 +41,13 @@ def show(
     """
     loaded = StartupOptions(config, assignments=assignments).load()
     if output != "table":
-        print_object(describe.nested(loaded, changed_only=changed), output)
+        print_object(describe.nested_values(loaded, changed_only=changed), output)
         return
     rows = [
         (path, json.dumps(value, ensure_ascii=False), origin)
-        for path, (value, origin) in describe.shown(loaded, changed_only=changed).items()
+        for path, (value, origin) in describe.values_with_origins(
+            loaded, changed_only=changed
+        ).items()
     ]
     print_table(("KEY", "VALUE", "FROM"), rows)
 

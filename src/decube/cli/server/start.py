@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-from decube.config.load import Loaded, load
+from decube.config.load import LoadedSettings, load
 from decube.config.settings import Settings
 from decube.kit.errors import Invalid
 
@@ -39,7 +39,7 @@ class StartupOptions:
     options: tuple[tuple[str, str], ...] = ()
     assignments: tuple[str, ...] = ()
 
-    def load(self) -> Loaded:
+    def load(self) -> LoadedSettings:
         """Load the settings. Raises `Invalid`."""
         flags = [(*_split(assignment), "--set") for assignment in self.assignments]
         for option, value in self.options:

@@ -54,7 +54,7 @@ async def fill_endpoint(
 ) -> dict[str, Any]:
     """Fill an empty etcd from a snapshot."""
     from decube.access.state import KEY
-    from decube.store.remote.fill import Filling, check_sizes
+    from decube.store.remote.restore import RemoteRestore, check_sizes
     from decube.store.types import Put
 
     index, (manifest, *_) = await _find_snapshots(options.source)
@@ -79,7 +79,7 @@ async def fill_endpoint(
         state = plan.writes.pop(KEY, None)
         async with opened() as snapshot:
             # With this key, a server turns access control on, and refuses the keys after it.
-            filling = Filling(store, manifest.checksum, omitted={KEY}, replaced=plan.writes)
+            filling = RemoteRestore(store, manifest.checksum, omitted={KEY}, replaced=plan.writes)
             keys = await filling.run(snapshot.dump)
         if filling.left_out:
             write_message(
@@ -241,7 +241,7 @@ def _explain_replay_error(error: Invalid, replay: ReplayLog | None) -> Invalid:
 
 def _last_revision(log_dir: Path) -> int:
     """Return the last revision in a log, also after a restore in place."""
-    from decube.store.embedded.log import LogEntry, read_log
+    from decube.store.embedded.wal import LogEntry, read_log
 
     last = 0
 

@@ -22,8 +22,8 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Corrupt
 from decube.kit.ids import RandomIds
 from decube.model.recovery import TIMELINE_KEY, Rollback
-from decube.objects.unreadable import UnreadableRows
-from decube.store.embedded.log import Write, read_log
+from decube.objects.codec import UnreadableRows
+from decube.store.embedded.wal import Write, read_log
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, Iterable
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from decube.model.recovery import RecoveryPlan, Rows
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.manifest import Manifest
-    from decube.store.embedded.log import LogEntry
+    from decube.store.embedded.wal import LogEntry
     from decube.store.protocol import Store
 
 
@@ -61,7 +61,7 @@ class OfflineRecovery:
         """Correct a new data directory restored at a revision; return fields for the result."""
         from decube.config.settings import Settings
         from decube.daemon.backends.stores import open_embedded
-        from decube.store.embedded.dump_contents import scan_dump
+        from decube.store.embedded.dump import scan_dump
         from decube.store.types import KeyRange, RangeRequest
 
         store = await open_embedded(Settings(), directory)

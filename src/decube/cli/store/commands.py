@@ -54,7 +54,7 @@ def dump_log(
     """
     from decube.cli.store.output import print_json, print_simple
     from decube.daemon.backends.stores import find_log_directory
-    from decube.store.embedded.log import read_log
+    from decube.store.embedded.wal import read_log
 
     print_entry = print_json if output == "json" else print_simple
     match data_dir, file:

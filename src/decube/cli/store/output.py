@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Any
 
 from decube.cli.kv.output import as_object
 from decube.cli.terminal.output import as_json
-from decube.store.embedded import log
+from decube.store.embedded import wal
 from decube.store.types import lease_text
 
 if TYPE_CHECKING:
-    from decube.store.embedded.log import Change, LogEntry
+    from decube.store.embedded.wal import KeyChange, LogEntry
 
 
 def print_json(entry: LogEntry) -> None:
@@ -45,25 +45,25 @@ def _print(line: str) -> None:
 
 def _fields(entry: LogEntry) -> tuple[str, dict[str, Any]]:  # noqa: PLR0911 - one for each kind
     match entry.logged:
-        case log.Write(changes):
+        case wal.Write(changes):
             return "write", {"changes": [_change(change) for change in changes]}
-        case log.LeaseGrant(lease, ttl_s, expires_at_s):
+        case wal.LeaseGrant(lease, ttl_s, expires_at_s):
             expiry = {"ttl_s": ttl_s, "expires_at": _timestamp(expires_at_s)}
             return "lease_grant", {"lease": lease_text(lease), **expiry}
-        case log.LeaseKeepAlive(lease, expires_at_s):
+        case wal.LeaseKeepAlive(lease, expires_at_s):
             renewed = {"lease": lease_text(lease), "expires_at": _timestamp(expires_at_s)}
             return "lease_keep_alive", renewed
-        case log.LeaseEnd(lease):
+        case wal.LeaseEnd(lease):
             return "lease_end", {"lease": lease_text(lease)}
-        case log.Compaction(revision):
+        case wal.Compaction(revision):
             return "compact", {"compact_revision": revision}
-        case log.AuthChanges(changes):
+        case wal.AuthChanges(changes):
             return "auth", {"users_and_roles": list(changes)}
-        case log.AlarmChange(member, alarm, raised):
+        case wal.AlarmChange(member, alarm, raised):
             return "alarm", {"member": f"{member:x}", "alarm": alarm, "raised": raised}
 
 
-def _change(change: Change) -> dict[str, Any]:
+def _change(change: KeyChange) -> dict[str, Any]:
     kv = as_object(change.kv)
     if change.deleted:
         return {"type": "delete"} | {name: kv[name] for name in kv if name.startswith("key")}

@@ -22,7 +22,7 @@ from decube.kit.errors import Conflict, Unavailable, system_reason
 from decube.kit.files import replace_file, sync_directory
 from decube.kit.text import escaped
 from decube.model.recovery import TIMELINE_KEY, Timeline
-from decube.model.server_secrets import SERVER_SECRETS
+from decube.model.reserved_keys import SERVER_SECRETS
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS

@@ -10,10 +10,10 @@ import msgspec
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.kit.crypto.ca import Issued
+    from decube.kit.crypto.ca import PemKeyPair
 
 
-def kubeconfig(address: str, ca: bytes, client: Issued, *, user: str) -> bytes:
+def kubeconfig(address: str, ca: bytes, client: PemKeyPair, *, user: str) -> bytes:
     """Return a kubeconfig that uses a client certificate. `address` is `host:port`."""
     cluster = {"server": f"https://{address}", "certificate-authority-data": encode_pem_data(ca)}
     credentials = {

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.sections.base import Section, count, file, text
 from decube.kit.durations import Duration, parse_duration
 
@@ -19,7 +19,7 @@ class AuditSettings(Section, frozen=True, kw_only=True):
         text(
             "`stdout`, the path of a file, or `none`. `auto`: `audit.log` in `node.data_dir` while "
             "access control is on, else `none`.",
-            texts.read_audit_output,
+            parsers.read_audit_output,
             min_length=1,
         ),
     ] = "auto"
@@ -59,7 +59,7 @@ class AccessSettings(Section, frozen=True, kw_only=True):
         Duration,
         Meta(
             description="Time for which a server that lost the store still accepts users, with the "
-            "last known tokens and roles. Then it refuses all but administrators with a "
+            "last known tokens and roles. Then it denies all but administrators with a "
             "certificate."
         ),
     ] = parse_duration("5m")

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.sections.base import Section, count, text
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.net.addresses import Address
@@ -26,7 +26,7 @@ class RestSettings(Section, frozen=True, kw_only=True):
         text(
             "`host:port` by which others reach the REST API, if its port is mapped. Empty: "
             "`node.advertise_host` and the port of the listener.",
-            texts.read_destination,
+            parsers.read_destination,
         ),
     ] = ""
     cors_origins: Annotated[
@@ -34,15 +34,15 @@ class RestSettings(Section, frozen=True, kw_only=True):
         text(
             "Origins whose web pages may call the API, like https://console.example. With `*`, "
             "every page that a user opens can change an API without authentication.",
-            texts.read_origin,
+            parsers.read_origin,
         ),
     ] = ()
     cors_headers: Annotated[
         tuple[str, ...],
         text(
-            "Request headers that these web pages may send, besides those that browsers always "
-            "allow.",
-            texts.read_header,
+            "Request headers that these web pages may send, in addition to those that browsers "
+            "always allow.",
+            parsers.read_header,
         ),
     ] = ("Authorization", "Content-Type", "If-Match", "If-None-Match", "X-Request-ID")
     allowed_hosts: Annotated[
@@ -50,7 +50,7 @@ class RestSettings(Section, frozen=True, kw_only=True):
         text(
             "Host names that a listener on loopback accepts in addition to those of loopback, for "
             "example the public name of a proxy on this machine. Other listeners accept all names.",
-            texts.read_host,
+            parsers.read_host,
         ),
     ] = ()
     cluster_managers: Annotated[
@@ -58,7 +58,7 @@ class RestSettings(Section, frozen=True, kw_only=True):
         text(
             "Managers of etcd clusters (`decube cluster run`) that the web page shows: the "
             "`apiAddr` of one machine of each cluster, or of several.",
-            texts.read_destination,
+            parsers.read_destination,
         ),
     ] = ()
     max_body_bytes: Annotated[int, count("Maximum size of a request body.")] = _MIB
@@ -81,7 +81,7 @@ class GrpcSettings(Section, frozen=True, kw_only=True):
         text(
             "`host:port` by which others reach the gRPC API, if its port is mapped. Empty: "
             "`node.advertise_host` and the port of the listener.",
-            texts.read_destination,
+            parsers.read_destination,
         ),
     ] = ""
     max_message_bytes: Annotated[int, count("Maximum size of a client's message.")] = _MIB

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.sections.base import Section, file, secret, text
 from decube.kit.durations import Duration, parse_duration
 
@@ -19,7 +19,7 @@ class ClusterSettings(Section, frozen=True, kw_only=True):
         text(
             "This server's entry in `node.peer_addresses`. Empty: the one whose host is this "
             "machine. Several servers on one machine need it.",
-            texts.read_destination,
+            parsers.read_destination,
         ),
     ] = ""
     secret: Annotated[
@@ -38,14 +38,14 @@ class ClusterSettings(Section, frozen=True, kw_only=True):
         ),
     ] = ""
     previous_secret: Annotated[
-        str, secret("The secret before, accepted while `cluster.secret` changes on all machines.")
+        str, secret("The previous secret, accepted while `cluster.secret` changes on all machines.")
     ] = ""
     lost_secret: Annotated[
         tuple[str, ...],
         text(
-            "Ids of secrets and keys that are lost for good, as a failed start names them. The "
+            "Ids of secrets and keys that are permanently lost, as a failed start names them. The "
             "server deletes the values that they encrypt, and logs each one.",
-            texts.read_secret_id,
+            parsers.read_secret_id,
         ),
     ] = ()
     restore: Annotated[

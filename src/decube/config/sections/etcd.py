@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.auth_token import SIMPLE, read_auth_token
 from decube.config.sections.base import Section, count, file, text
 from decube.kit.durations import Duration, parse_duration
@@ -16,7 +16,7 @@ class EtcdSettings(Section, frozen=True, kw_only=True):
     """The embedded store, or the etcd of the backend `cluster`."""
 
     name: Annotated[
-        str, text("Member name that etcd clients see.", texts.read_name, min_length=1)
+        str, text("Member name that etcd clients see.", parsers.read_name, min_length=1)
     ] = "node-1"
     data_dir: Annotated[
         str, file("Directory of the checkpoints. Empty: `etcd` in `node.data_dir`.")
@@ -57,7 +57,7 @@ class EtcdSettings(Section, frozen=True, kw_only=True):
         ),
     ] = parse_duration("1h")
     quota_backend_bytes: Annotated[
-        int, count("Size at which the store refuses writes. 0: no limit.", least=0)
+        int, count("Size at which the store rejects writes. 0: no limit.", least=0)
     ] = 4 << 30
     max_request_bytes: Annotated[int, count("Maximum size of an etcd client's request.")] = (
         1_572_864
@@ -81,7 +81,7 @@ class EtcdSettings(Section, frozen=True, kw_only=True):
         ),
     ] = SIMPLE
     auth_token_ttl: Annotated[
-        Duration, Meta(description="Time without use after which a simple token ends.")
+        Duration, Meta(description="Time without use after which a simple token expires.")
     ] = parse_duration("5m")
     bcrypt_cost: Annotated[
         int,

@@ -6,10 +6,42 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from decube.config import texts
-from decube.config.sections.base import Section, count, file, text
-from decube.config.sections.notifications import NotificationSettings
+from decube.config import parsers
+from decube.config.sections.base import Section, count, file, secret, text
 from decube.kit.durations import Duration, parse_duration
+
+
+class NotificationSettings(Section, frozen=True, kw_only=True):
+    """Notifications about finished runs. Jobs name the recipients."""
+
+    allowed_networks: Annotated[
+        tuple[str, ...],
+        text(
+            "Networks to which webhooks may be sent although they are loopback, link-local or "
+            "otherwise special, like `127.0.0.0/8`.",
+            parsers.read_network,
+        ),
+    ] = ()
+    signing_secret: Annotated[
+        str,
+        secret(
+            "Secret that signs webhooks by standardwebhooks.com: `whsec_` and base64, or another "
+            "text. Empty: no signature."
+        ),
+    ] = ""
+    mail_server: Annotated[
+        str,
+        text(
+            "Server for mail: `smtps://HOST` with TLS, or `smtp://HOST` with STARTTLS. Empty: no "
+            "mail is sent.",
+            parsers.read_mail_server,
+        ),
+    ] = ""
+    mail_username: Annotated[str, text("User on the mail server.", parsers.read_name)] = ""
+    mail_password: Annotated[str, secret("Password of `jobs.notifications.mail_username`.")] = ""
+    mail_sender: Annotated[
+        str, text("Mail address of the sender.", parsers.read_name, min_length=1)
+    ] = "decube@localhost"
 
 
 class JobsSettings(Section, frozen=True, kw_only=True):
@@ -57,7 +89,7 @@ class JobsSettings(Section, frozen=True, kw_only=True):
             "Directory or bucket of the logs of runs, written like `snapshot.location`. Servers of "
             "one store need a common one, so that each can show all logs. Empty: `job-logs` in "
             "`node.data_dir`.",
-            texts.read_location,
+            parsers.read_location,
         ),
     ] = ""
     log_max_bytes: Annotated[

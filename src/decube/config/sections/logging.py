@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.sections.base import Section, count, text
 
 
@@ -26,7 +26,7 @@ class LoggingSettings(Section, frozen=True, kw_only=True):
     ] = "auto"
     output: Annotated[
         str,
-        text("`stdout`, `stderr` or the path of a file.", texts.read_log_output, min_length=1),
+        text("`stdout`, `stderr` or the path of a file.", parsers.read_log_output, min_length=1),
     ] = "stdout"
     max_size: Annotated[int, count("Size in MiB at which a log file is rotated.")] = 100
     max_backups: Annotated[int, count("Number of rotated files to keep. 0: no limit.", least=0)] = 3

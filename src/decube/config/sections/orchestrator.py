@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.sections.base import Section, file, text
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.net.addresses import Address
@@ -33,14 +33,14 @@ class OrchestratorSettings(Section, frozen=True, kw_only=True):
         text(
             "More names and addresses in the certificate of the API, such as that of a load "
             "balancer. Those of this machine and `node.advertise_host` are always there.",
-            texts.read_certificate_name,
+            parsers.read_certificate_name,
         ),
     ] = ()
     node_timeout: Annotated[
         Duration,
         Meta(
-            description="Time without a report after which a node is not ready, at least 15s: "
-            "nodes report every 10 seconds. Pods leave it after the time that they tolerate this."
+            description="Time without a heartbeat after which a node is not ready, at least 15s: "
+            "nodes report every 10 seconds. Its pods are evicted after their `tolerationSeconds`."
         ),
     ] = parse_duration("40s")
     secret_key_file: Annotated[

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.sections.base import Section, count, secret, text
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.net.addresses import Address
@@ -33,7 +33,7 @@ class ReplicationSettings(Section, frozen=True, kw_only=True):
         text(
             "`host:port` by which peers reach this server, if its port is mapped. Empty: "
             "`node.advertise_host` and the port of the listener.",
-            texts.read_destination,
+            parsers.read_destination,
         ),
     ] = ""
     token: Annotated[

@@ -26,7 +26,7 @@ class ListenerSecurity(Section, frozen=True, kw_only=True):
 
 
 class SecurityListeners(Section, frozen=True, kw_only=True):
-    """Listeners that differ from the others."""
+    """Per-listener overrides of the TLS settings."""
 
     rest: ListenerSecurity = ListenerSecurity()
     grpc: ListenerSecurity = ListenerSecurity()

@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.sections.base import Section, count, file, text
 from decube.kit.durations import Duration, parse_duration
 
@@ -19,7 +19,7 @@ class SnapshotEncryptionSettings(Section, frozen=True, kw_only=True):
         text(
             "Public keys, `age1...` or SSH, whose owners can read the snapshots. Empty: no "
             "encryption.",
-            texts.read_name,
+            parsers.read_name,
         ),
     ] = ()
     identity_file: Annotated[
@@ -52,7 +52,7 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
             "Directory or bucket of the snapshots: a path, `s3://bucket/prefix`, "
             "`gs://bucket/prefix` or `az://container/prefix`. Empty: `snapshots` in "
             "`node.data_dir`.",
-            texts.read_location,
+            parsers.read_location,
         ),
     ] = ""
     metadata_credentials: Annotated[
@@ -66,5 +66,5 @@ class SnapshotSettings(Section, frozen=True, kw_only=True):
 
     @property
     def has_location_or_keys(self) -> bool:
-        """Whether there are values that only the snapshots' own code can check."""
+        """Whether a location or encryption is set, which the snapshot code must validate."""
         return bool(self.location) or self.encryption != SnapshotEncryptionSettings()

@@ -6,7 +6,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta
 
-from decube.config import texts
+from decube.config import parsers
 from decube.config.sections.base import Section, count, file, secret, text
 from decube.kit.durations import Duration, parse_duration
 
@@ -41,7 +41,7 @@ class StoreSettings(Section, frozen=True, kw_only=True):
         text(
             "Endpoints of the backend `etcd`, or placement drivers of `tikv`: host:port, or "
             "http(s)://host:port.",
-            texts.read_endpoint,
+            parsers.read_endpoint,
         ),
     ] = ()
     ca_file: Annotated[str, file("CA certificates (PEM) that verify https endpoints.")] = ""
@@ -52,7 +52,7 @@ class StoreSettings(Section, frozen=True, kw_only=True):
     ] = ""
     password: Annotated[str, secret("Password of `store.username`.")] = ""
     connect_timeout: Annotated[
-        Duration, Meta(description="Time that the start waits for an endpoint to answer.")
+        Duration, Meta(description="Time that the start waits for an endpoint to respond.")
     ] = parse_duration("10s")
     request_timeout: Annotated[
         Duration, Meta(description="Time limit of a request to an endpoint.")

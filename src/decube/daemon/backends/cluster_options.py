@@ -5,8 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from decube.config.clusters import GOSSIP_PORT_DISTANCE, secures_members
-from decube.config.listener_tls import ListenerName, tls_of
+from decube.config.clusters import GOSSIP_PORT_OFFSET, secures_members
+from decube.config.listeners import ListenerName, tls_of
 from decube.keyring.sources import configured_secrets
 from decube.kit.durations import Duration
 from decube.kit.net.addresses import ALL_INTERFACES, Address
@@ -24,6 +24,7 @@ from decube.parts.etcd_clusters.pki.certificates import MemberTls, derive_author
 from decube.parts.etcd_clusters.process.options import MemberOptions, TlsFiles, Tuning
 
 if TYPE_CHECKING:
+    from decube.config.listeners import ListenerName
     from decube.config.settings import Settings
     from decube.daemon.backends.local_member import LocalMember
 
@@ -157,7 +158,7 @@ def client_tls(settings: Settings, derived: ClusterTls | None) -> ClientTls | No
     if tls is None:
         return None
     store = settings.store
-    ca = store.ca_file or (str(tls.authorities.path) if tls.authorities else "")
+    ca = store.ca_file or (str(tls.ca.path) if tls.ca else "")
     return ClientTls(
         Path(ca) if ca else None,
         Path(store.cert_file) if store.cert_file else tls.certificate.path,
@@ -172,7 +173,7 @@ def _tls(settings: Settings, name: ListenerName) -> TlsFiles | None:
     return TlsFiles(
         cert_file=tls.certificate.path,
         key_file=tls.private_key.path,
-        ca_file=tls.authorities.path if tls.authorities else None,
+        ca_file=tls.ca.path if tls.ca else None,
         client_auth=tls.client_auth == "require",
     )
 
@@ -195,7 +196,7 @@ def _tuning(settings: Settings) -> Tuning:
 
 
 def _gossip_address(peer: Address) -> Address:
-    return Address(peer.host, peer.port + GOSSIP_PORT_DISTANCE)
+    return Address(peer.host, peer.port + GOSSIP_PORT_OFFSET)
 
 
 def _listen_address(address: Address) -> Address:

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import msgspec
 
-from decube.config.load import Loaded
+from decube.config.load import LoadedSettings
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.net.local_addresses import is_own_host
 
@@ -54,7 +54,7 @@ def member_name(peer: Address, peers: tuple[Address, ...]) -> str:
     return peer.host if is_unique else f"{peer.host}:{peer.port}"
 
 
-def with_member_identity(loaded: Loaded, member: LocalMember) -> Loaded:
+def with_member_identity(loaded: LoadedSettings, member: LocalMember) -> LoadedSettings:
     """Return the settings with this member as `node.id` and `cluster.own_address`.
 
     The shared file can have another id. With the address, no name has to be resolved again.
@@ -62,4 +62,6 @@ def with_member_identity(loaded: Loaded, member: LocalMember) -> Loaded:
     settings = loaded.settings
     node = msgspec.structs.replace(settings.node, id=member.name)
     cluster = msgspec.structs.replace(settings.cluster, own_address=str(member.peer))
-    return Loaded(msgspec.structs.replace(settings, node=node, cluster=cluster), loaded.origins)
+    return LoadedSettings(
+        msgspec.structs.replace(settings, node=node, cluster=cluster), loaded.origins
+    )

@@ -16,7 +16,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import DecubeError, Invalid
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.serving.node_info import ALARMS, NodeInfoSource
 
 if TYPE_CHECKING:
@@ -30,7 +30,7 @@ def unhealthy_reason(server: NodeInfoSource, excluded: str) -> str:
     """
     if excluded not in ("", *ALARMS):
         raise Invalid(
-            f"exclude {shown(excluded)} is not an alarm: known is {', '.join(ALARMS)}",
+            f"exclude {quoted(excluded)} is not an alarm: known is {', '.join(ALARMS)}",
             field="exclude",
         )
     if stopped := server.stopped():

@@ -7,14 +7,15 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
-from decube.store.delegating import DelegatingStore, Pending, Result
 from decube.store.types import RangeRequest, RangeResult, Txn, TxnResult, has_put
+from decube.store.wrappers import DelegatingStore, Pending, Result
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from decube.daemon.recovery.etcd_timeline import EtcdTimeline
     from decube.store.protocol import Store
+    from decube.store.wrappers import Pending, Result
 
 _WAIT_S_MAX: Final = 30.0
 

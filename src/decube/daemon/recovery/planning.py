@@ -10,12 +10,12 @@ import structlog
 from decube.access import recovery as access
 from decube.kit.errors import Conflict
 from decube.model.recovery import TIMELINE_KEY, RecoveryPlan, Rollback, Rows, Timeline
-from decube.model.server_secrets import SIGNING_KEYS_PREFIX
+from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.parts.jobs import recovery as jobs
 from decube.parts.orchestrator.identity import recovery as kubernetes
-from decube.store.embedded.dump_contents import scan_dump
+from decube.store.embedded.dump import scan_dump
 from decube.store.pages import read_all
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, RangeResult, Txn
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from decube.daemon.backends.backend import Backend
     from decube.kit.crypto.encryption import Encryption
     from decube.parts.snapshots.dependencies import Restore
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
     from decube.store.protocol import Store
 
 PENDING_FILE: Final = "recovery.pending"
@@ -122,12 +122,12 @@ class ServerRecovery:
         none.
         """
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
-        from decube.store.embedded import dump_contents  # noqa: PLC0415
+        from decube.store.embedded.dump import scan_dump, without_users  # noqa: PLC0415
 
         runs: list[bytes] = []
         # The results of the snapshot's unfinished runs are gone once the data is replaced.
         has_results = bool((await self._store.range(_RESULTS)).kvs)
-        users = await dump_contents.scan_dump(
+        users = await scan_dump(
             dump,
             lambda key, _: runs.append(key) if key.startswith(planning.RUNS) else None,
             KeyRange.prefix(planning.RUNS).end if has_results else b"",
@@ -138,7 +138,7 @@ class ServerRecovery:
             around=lambda restore: (
                 lambda pieces: self._restore(restore, pieces, runs, consequences)
             ),
-            rewrite=dump_contents.without_users if keeps_users else None,
+            rewrite=without_users if keeps_users else None,
             consequences=consequences,
         )
 

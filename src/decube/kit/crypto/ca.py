@@ -1,7 +1,6 @@
-"""A small certificate authority, for trials and for machines without another one.
+"""A small certificate authority (CA) that signs only leaf certificates.
 
-Keys are EC P-256, which every TLS client accepts. Some refuse Ed25519. An authority signs only leaf
-certificates, and not other authorities.
+Keys are EC P-256, which every TLS client accepts. Some reject Ed25519.
 """
 
 from __future__ import annotations
@@ -28,28 +27,28 @@ if TYPE_CHECKING:
         CertificatePublicKeyTypes,
     )
 
-# The clocks of machines differ, and a late one must also accept a new certificate.
+# Allows for clock skew between machines.
 _BACKDATED: Final = timedelta(minutes=5)
 WRONG_TIME_ZONE: Final = timedelta(hours=15)
 """A hardware clock in local time is ahead by less than this until the system corrects it."""
-_DERIVED: Final = b"decube certificate authority v1"
+_CA_KEY_SALT: Final = b"decube certificate authority v1"
 _P256_ORDER: Final = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
 
-class Issued(NamedTuple):
+class PemKeyPair(NamedTuple):
     """A certificate and its private key, both PEM."""
 
     certificate: bytes
     private_key: bytes
 
-    def signer(self) -> Authority:
-        """Return what signs others, if this belongs to an authority."""
+    def signer(self) -> CertificateAuthority:
+        """Return this CA certificate and key, parsed for signing."""
         key = cast("CertificateIssuerPrivateKeyTypes", read_private_key(self.private_key))
-        return Authority(read_certificates(self.certificate)[0], key)
+        return CertificateAuthority(read_certificates(self.certificate)[0], key)
 
 
-class Authority(NamedTuple):
-    """The certificate and key that sign others."""
+class CertificateAuthority(NamedTuple):
+    """The parsed certificate and private key of a CA."""
 
     certificate: x509.Certificate
     private_key: CertificateIssuerPrivateKeyTypes
@@ -57,7 +56,7 @@ class Authority(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Validity:
-    """The time from `now` for which a certificate is valid. It begins `backdated` earlier."""
+    """A certificate's validity period: from `now - backdated` to `now + duration`."""
 
     now: datetime
     duration: timedelta
@@ -65,13 +64,13 @@ class Validity:
 
     @property
     def end(self) -> datetime:
-        """The moment at which it expires."""
+        """The expiry time (`notAfter`)."""
         return self.now + self.duration
 
 
 @dataclass(frozen=True, slots=True)
 class LeafRequest:
-    """The subject of a certificate. `hosts` are names and IP addresses, `groups` are a user's."""
+    """The subject, SANs (`hosts`) and extended key usages of a certificate to issue."""
 
     name: str
     hosts: Sequence[str]
@@ -80,24 +79,21 @@ class LeafRequest:
     groups: Sequence[str] = ()
 
 
-def make_authority(name: str, validity: Validity) -> Issued:
-    """Create an authority with a certificate that it signed itself."""
+def create_root_ca(name: str, validity: Validity) -> PemKeyPair:
+    """Create a self-signed CA with a random key."""
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _subject(name)
     builder = (
-        _begun(subject, subject, key.public_key(), validity)
+        _builder(subject, subject, key.public_key(), validity)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage("key_cert_sign", "crl_sign", "digital_signature"), critical=True)
+        .add_extension(_key_usage("key_cert_sign", "crl_sign", "digital_signature"), critical=True)
     )
-    return Issued(_pem(builder.sign(key, hashes.SHA256())), key_pem(key))
+    return PemKeyPair(_pem(builder.sign(key, hashes.SHA256())), key_pem(key))
 
 
-def derive_authority(name: str, secret: str) -> Issued:
-    """Create the authority that belongs to a secret: the same bytes each time, for a century.
-
-    Its name has a hash of its key, so that authorities of different secrets are different.
-    """
-    key = derive_key(_DERIVED, secret)
+def derive_root_ca(name: str, secret: str) -> PemKeyPair:
+    """Derive a CA from a secret, deterministically. Its name includes a hash of its key."""
+    key = derive_key(_CA_KEY_SALT, secret)
     public = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
     subject = _subject(f"{name} {public.digest[:4].hex()}")
     builder = (
@@ -107,36 +103,36 @@ def derive_authority(name: str, secret: str) -> Issued:
         .not_valid_after(datetime(2100, 1, 1, tzinfo=UTC))
         .add_extension(public, critical=False)
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
-        .add_extension(_usage("key_cert_sign", "crl_sign", "digital_signature"), critical=True)
+        .add_extension(_key_usage("key_cert_sign", "crl_sign", "digital_signature"), critical=True)
     )
     signed = builder.sign(key, hashes.SHA256(), ecdsa_deterministic=True)
-    return Issued(_pem(signed), key_pem(key))
+    return PemKeyPair(_pem(signed), key_pem(key))
 
 
 def derive_key(purpose: bytes, secret: str) -> ec.EllipticCurvePrivateKey:
-    """Return the key that belongs to a secret: the same one each time, another for each purpose."""
-    digits = hashlib.scrypt(secret.encode(), salt=purpose, n=1 << 14, r=8, p=1, dklen=48)
-    return ec.derive_private_key(int.from_bytes(digits) % (_P256_ORDER - 1) + 1, ec.SECP256R1())
+    """Derive a P-256 key from a secret with scrypt, salted with `purpose`."""
+    digest = hashlib.scrypt(secret.encode(), salt=purpose, n=1 << 14, r=8, p=1, dklen=48)
+    return ec.derive_private_key(int.from_bytes(digest) % (_P256_ORDER - 1) + 1, ec.SECP256R1())
 
 
 def issue(
-    authority: Authority,
+    authority: CertificateAuthority,
     request: LeafRequest,
     validity: Validity,
     key: CertificateIssuerPrivateKeyTypes | None = None,
-) -> Issued:
-    """Issue a certificate, which expires with the authority at the latest. No `key`: a new one."""
+) -> PemKeyPair:
+    """Issue a certificate that does not outlive the CA. Generates a key if none is given."""
     key = key or ec.generate_private_key(ec.SECP256R1())
-    return Issued(certify(authority, request, validity, key.public_key()), key_pem(key))
+    return PemKeyPair(sign_public_key(authority, request, validity, key.public_key()), key_pem(key))
 
 
-def certify(
-    authority: Authority,
+def sign_public_key(
+    authority: CertificateAuthority,
     request: LeafRequest,
     validity: Validity,
     key: CertificatePublicKeyTypes,
 ) -> bytes:
-    """Issue a certificate for a key that somebody else has."""
+    """Sign a certificate for a public key, such as the one in a CSR. Returns PEM."""
     end = min(validity.end, authority.certificate.not_valid_after_utc)
     purposes = []
     if request.server:
@@ -144,14 +140,14 @@ def certify(
     if request.client:
         purposes.append(ExtendedKeyUsageOID.CLIENT_AUTH)
     builder = (
-        _begun(
+        _builder(
             _subject(request.name, request.groups),
             subject_of(authority.certificate),
             key,
             Validity(validity.now, end - validity.now, validity.backdated),
         )
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
-        .add_extension(_usage("digital_signature"), critical=True)
+        .add_extension(_key_usage("digital_signature"), critical=True)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
         .add_extension(
             x509.AuthorityKeyIdentifier.from_issuer_public_key(_issuer_key(authority)),
@@ -159,22 +155,22 @@ def certify(
         )
     )
     if request.hosts:
-        names = x509.SubjectAlternativeName([_name(host) for host in request.hosts])
+        names = x509.SubjectAlternativeName([_san(host) for host in request.hosts])
         builder = builder.add_extension(names, critical=False)
     return _pem(builder.sign(authority.private_key, _digest(authority)))
 
 
-def _issuer_key(authority: Authority) -> CertificateIssuerPublicKeyTypes:
+def _issuer_key(authority: CertificateAuthority) -> CertificateIssuerPublicKeyTypes:
     return cast("CertificateIssuerPublicKeyTypes", authority.certificate.public_key())
 
 
-def _digest(authority: Authority) -> hashes.SHA256 | None:
-    """Return the hash of a signature. Edwards curves have their own."""
-    own = (ed25519.Ed25519PrivateKey, ed448.Ed448PrivateKey)
-    return None if isinstance(authority.private_key, own) else hashes.SHA256()
+def _digest(authority: CertificateAuthority) -> hashes.SHA256 | None:
+    """Return the signature's hash algorithm, or None for EdDSA, which has its own."""
+    eddsa = (ed25519.Ed25519PrivateKey, ed448.Ed448PrivateKey)
+    return None if isinstance(authority.private_key, eddsa) else hashes.SHA256()
 
 
-def _begun(
+def _builder(
     subject: x509.Name, issuer: x509.Name, key: CertificatePublicKeyTypes, validity: Validity
 ) -> x509.CertificateBuilder:
     return (
@@ -194,14 +190,14 @@ def _subject(name: str, groups: Sequence[str] = ()) -> x509.Name:
     return x509.Name([*organizations, x509.NameAttribute(NameOID.COMMON_NAME, name)])
 
 
-def _name(host: str) -> x509.GeneralName:
+def _san(host: str) -> x509.GeneralName:
     try:
         return x509.IPAddress(ipaddress.ip_address(host))
     except ValueError:
         return x509.DNSName(host)
 
 
-def _usage(*names: str) -> x509.KeyUsage:
+def _key_usage(*names: str) -> x509.KeyUsage:
     flags = dict.fromkeys(
         (
             "digital_signature",

@@ -1,7 +1,4 @@
-"""X.509 certificates: read from PEM, and described in words.
-
-This module imports `cryptography`, which takes about 0.1 s. Import it only where it is needed.
-"""
+"""Parses and describes X.509 certificates. Import it lazily: `cryptography` takes 0.1 s."""
 
 from __future__ import annotations
 
@@ -44,10 +41,10 @@ _PURPOSES: Final = {
 
 
 @dataclass(frozen=True, slots=True)
-class CertificateFacts:
-    """The contents of a certificate. `names` are its hosts and addresses, without their kind.
+class CertificateInfo:
+    """The fields of a certificate. `names` are its SANs.
 
-    `purposes` contains `server`, `client`, `any` or object identifiers. Empty: all are allowed.
+    `purposes` are the extended key usages: `server`, `client`, `any` or OIDs. Empty allows all.
     """
 
     subject: str
@@ -55,7 +52,7 @@ class CertificateFacts:
     names: tuple[str, ...]
     not_before: datetime
     not_after: datetime
-    is_authority: bool
+    is_ca: bool
     usages: tuple[str, ...]
     purposes: tuple[str, ...]
     key: str
@@ -63,33 +60,35 @@ class CertificateFacts:
     fingerprint: str
 
     @property
-    def serves(self) -> bool:
+    def allows_server_auth(self) -> bool:
         """Whether clients accept it from a server."""
         return not self.purposes or "server" in self.purposes or "any" in self.purposes
 
     @property
-    def calls(self) -> bool:
+    def allows_client_auth(self) -> bool:
         """Whether servers accept it from a client."""
         return not self.purposes or "client" in self.purposes or "any" in self.purposes
 
-    def left(self, now: datetime) -> timedelta:
-        """Return the time until it expires, negative after that."""
+    def time_left(self, now: datetime) -> timedelta:
+        """Return the time until expiry, negative if it has expired."""
         return self.not_after - now
 
     def is_valid(self, now: datetime) -> bool:
-        """Return whether its time has begun and not ended."""
+        """Return whether `now` is within the validity period."""
         return self.not_before <= now < self.not_after
 
-    def is_due(self, now: datetime) -> bool:
-        """Return whether to renew it: in its last third, or after the clock was set back."""
-        return not self.is_valid(now) or self.left(now) <= (self.not_after - self.not_before) / 3
+    def needs_renewal(self, now: datetime) -> bool:
+        """Return whether it is in the last third of its validity period, or outside it."""
+        return (
+            not self.is_valid(now) or self.time_left(now) <= (self.not_after - self.not_before) / 3
+        )
 
 
 def read_certificates(pem: bytes) -> list[x509.Certificate]:
     """Read all certificates of a PEM text. Raises `ValueError` with the reason."""
-    _check_text(pem)
+    _validate_pem(pem)
     if b"-----BEGIN CERTIFICATE-----" not in pem:
-        raise ValueError(f"{_found_in(pem)}, not a certificate")
+        raise ValueError(f"{_describe_content(pem)}, not a certificate")
     try:
         return x509.load_pem_x509_certificates(pem)
     except ValueError as error:
@@ -98,9 +97,9 @@ def read_certificates(pem: bytes) -> list[x509.Certificate]:
 
 def read_private_key(pem: bytes) -> PrivateKeyTypes:
     """Read a private key. Raises `ValueError` with the reason."""
-    _check_text(pem)
+    _validate_pem(pem)
     if b"PRIVATE KEY-----" not in pem:
-        raise ValueError(f"{_found_in(pem)}, not a private key")
+        raise ValueError(f"{_describe_content(pem)}, not a private key")
     try:
         return serialization.load_pem_private_key(pem, password=None)
     except TypeError as error:
@@ -111,20 +110,20 @@ def read_private_key(pem: bytes) -> PrivateKeyTypes:
         raise ValueError("the private key in it is damaged") from error
 
 
-def read_request(pem: bytes) -> x509.CertificateSigningRequest:
-    """Read the request for a certificate. Raises `ValueError` with the reason."""
+def read_csr(pem: bytes) -> x509.CertificateSigningRequest:
+    """Parse a certificate signing request and verify its signature. Raises `ValueError`."""
     try:
-        found = x509.load_pem_x509_csr(pem)
-        is_signed = found.is_signature_valid
+        csr = x509.load_pem_x509_csr(pem)
+        is_signed = csr.is_signature_valid
     except (ValueError, TypeError, UnsupportedAlgorithm) as error:
         raise ValueError(f"the certificate request cannot be read: {error}") from error
     if not is_signed:
         raise ValueError("the certificate request was signed with another key")
-    return found
+    return csr
 
 
-def _check_text(pem: bytes) -> None:
-    """Refuse files that another program changed, and that TLS libraries read differently."""
+def _validate_pem(pem: bytes) -> None:
+    """Reject encodings other than plain PEM, on which TLS libraries disagree."""
     if not pem.strip():
         raise ValueError("the file is empty")
     if pem.startswith(b"0\x82"):
@@ -140,7 +139,7 @@ def _check_text(pem: bytes) -> None:
         raise ValueError("the file has carriage returns instead of line feeds")
 
 
-def _found_in(pem: bytes) -> str:
+def _describe_content(pem: bytes) -> str:
     if b"PRIVATE KEY-----" in pem:
         return "the file contains a private key"
     if b"-----BEGIN CERTIFICATE-----" in pem:
@@ -148,21 +147,21 @@ def _found_in(pem: bytes) -> str:
     return "the file is not PEM"
 
 
-def belong_together(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
-    """Return whether a key belongs to a certificate."""
+def key_matches(certificate: x509.Certificate, key: PrivateKeyTypes) -> bool:
+    """Return whether a private key matches a certificate's public key."""
     return _spki(certificate.public_key()) == _spki(key.public_key())
 
 
-def facts_of(certificate: x509.Certificate) -> CertificateFacts:
-    """Return the contents of a certificate in words."""
-    with _any_name():
-        return CertificateFacts(
+def certificate_info(certificate: x509.Certificate) -> CertificateInfo:
+    """Return the fields of a certificate as plain values."""
+    with _ignore_name_warnings():
+        return CertificateInfo(
             subject=certificate.subject.rfc4514_string(),
             issuer=certificate.issuer.rfc4514_string(),
             names=_names(certificate),
             not_before=certificate.not_valid_before_utc,
             not_after=certificate.not_valid_after_utc,
-            is_authority=_is_authority(certificate),
+            is_ca=_is_ca(certificate),
             usages=_usages(certificate),
             purposes=_purposes(certificate),
             key=_key_kind(certificate.public_key()),
@@ -172,19 +171,19 @@ def facts_of(certificate: x509.Certificate) -> CertificateFacts:
 
 
 def fingerprint_of(certificate: x509.Certificate) -> str:
-    """Return the hash by which people and tokens recognize a certificate."""
+    """Return the SHA-256 fingerprint of a certificate, in hexadecimal."""
     return certificate.fingerprint(hashes.SHA256()).hex()
 
 
 def subject_of(certificate: x509.Certificate) -> x509.Name:
     """Return the subject of a certificate."""
-    with _any_name():
+    with _ignore_name_warnings():
         return certificate.subject
 
 
 @contextmanager
-def _any_name() -> Iterator[None]:
-    """Accept unusual names without warnings of the library, like a country of three letters."""
+def _ignore_name_warnings() -> Iterator[None]:
+    """Silence `cryptography`'s warnings about unusual names, such as a three-letter country."""
     with warnings.catch_warnings():
         warnings.filterwarnings("ignore", "Attribute's length must be", UserWarning)
         yield
@@ -207,7 +206,7 @@ def _names(certificate: x509.Certificate) -> tuple[str, ...]:
     return tuple(str(value) for value in values if isinstance(value, shown))
 
 
-def _is_authority(certificate: x509.Certificate) -> bool:
+def _is_ca(certificate: x509.Certificate) -> bool:
     try:
         return certificate.extensions.get_extension_for_class(x509.BasicConstraints).value.ca
     except x509.ExtensionNotFound:

@@ -1,8 +1,8 @@
 """Encrypts single values with AES-256-GCM.
 
-HKDF derives a key for each field from a secret, so a secret must be random: a password is refused
-by its length. The owner is authenticated with the value. A value that was copied to another owner
-or field therefore cannot be decrypted.
+HKDF derives a key for each field from a secret, which must be random: short ones are rejected. The
+value's owner is the associated data, so a value copied to another owner or field cannot be
+decrypted.
 
     encrypted value: base64( id of the secret, 4 bytes | nonce, 12 bytes | ciphertext and tag )
 
@@ -32,14 +32,14 @@ class UnknownSecret(Denied):
 
 
 class UnreadableValue(Corrupt):
-    """A value was changed, or belongs to another owner or field."""
+    """A ciphertext was tampered with, or belongs to another owner or field."""
 
 
 class Encryption:
-    """Secrets for one purpose. Without any, nothing can be encrypted or decrypted."""
+    """Encrypts with the first of a list of secrets, and decrypts with any of them."""
 
     def __init__(self, secrets: Sequence[str | bytes], purpose: str) -> None:
-        """Accept secrets. Raises `Invalid` for one that can be guessed."""
+        """Raise `Invalid` if a secret is too short."""
         self._purpose = purpose
         self._secrets: dict[bytes, bytes] = {}
         self._ciphers: dict[tuple[bytes, str], AESGCM] = {}
@@ -48,10 +48,10 @@ class Encryption:
     @property
     def ids(self) -> tuple[str, ...]:
         """The ids of the secrets, as `secret_id` returns them."""
-        return tuple(identity.hex() for identity in self._secrets)
+        return tuple(key_id.hex() for key_id in self._secrets)
 
     def use(self, secrets: Sequence[str | bytes]) -> None:
-        """Replace the secrets. Raises `Invalid` for one that can be guessed."""
+        """Replace the secrets. Raises `Invalid` if one is too short."""
         by_id: dict[bytes, bytes] = {}
         for secret in secrets:
             content = secret.encode() if isinstance(secret, str) else bytes(secret)
@@ -68,10 +68,10 @@ class Encryption:
         """Encrypt the value of a field. Raises `UnknownSecret` without a secret."""
         if not self._secrets:
             raise UnknownSecret(f"there is no secret to encrypt {field}")
-        identity = next(iter(self._secrets))
+        key_id = next(iter(self._secrets))
         nonce = os.urandom(_NONCE_BYTES)
-        ciphertext = self._cipher(identity, field).encrypt(nonce, value, owner)
-        return b64encode(identity + nonce + ciphertext).decode()
+        ciphertext = self._cipher(key_id, field).encrypt(nonce, value, owner)
+        return b64encode(key_id + nonce + ciphertext).decode()
 
     def decrypt(self, encrypted: object, field: str, owner: bytes) -> bytes:
         """Decrypt the value of a field. Raises `UnknownSecret` and `UnreadableValue`."""
@@ -81,11 +81,11 @@ class Encryption:
         nonce = content[_ID_BYTES:][:_NONCE_BYTES]
         if len(nonce) < _NONCE_BYTES:
             raise UnreadableValue(f"{field} is not encrypted as it should be")
-        identity = content[:_ID_BYTES]
-        if identity not in self._secrets:
+        key_id = content[:_ID_BYTES]
+        if key_id not in self._secrets:
             raise UnknownSecret(f"{field} was encrypted with another secret")
         try:
-            cipher = self._cipher(identity, field)
+            cipher = self._cipher(key_id, field)
             return cipher.decrypt(nonce, content[_ID_BYTES + _NONCE_BYTES :], owner)
         except InvalidTag as error:
             raise UnreadableValue(f"{field} was changed or copied from another row") from error
@@ -94,14 +94,14 @@ class Encryption:
         """Return whether a value was encrypted with the first secret."""
         return secret_id(encrypted) == next(iter(self._secrets), b"").hex()
 
-    def _cipher(self, identity: bytes, field: str) -> AESGCM:
-        """Return the cipher of a field. Its key takes long to derive, so it is kept."""
+    def _cipher(self, key_id: bytes, field: str) -> AESGCM:
+        """Return the cached cipher of a field: deriving its key is slow."""
         from cryptography.hazmat.primitives.ciphers.aead import AESGCM  # noqa: PLC0415
 
-        if (identity, field) not in self._ciphers:
-            key = self._derive(self._secrets[identity], b"field " + field.encode())
-            self._ciphers[identity, field] = AESGCM(key)
-        return self._ciphers[identity, field]
+        if (key_id, field) not in self._ciphers:
+            key = self._derive(self._secrets[key_id], b"field " + field.encode())
+            self._ciphers[key_id, field] = AESGCM(key)
+        return self._ciphers[key_id, field]
 
     def _derive(self, secret: bytes, use: bytes) -> bytes:
         from cryptography.hazmat.primitives.hashes import SHA256  # noqa: PLC0415

@@ -10,7 +10,7 @@ _LETTERS: Final = re.compile(r"[A-Za-z0-9+/\r\n]*")
 
 
 def decode_base64(text: str) -> bytes:
-    """Return the bytes of a text. Raises `ValueError` with Go's message."""
+    """Decode a base64 string. Raises `ValueError` with Go's message."""
     joined = text.replace("\n", "").replace("\r", "")
     try:
         # Python's strict mode allows padding after a complete group.

@@ -47,9 +47,9 @@ _SLICE_BYTES: Final = 1 << 18
 
 
 def decode_json(content: bytes) -> tuple[Any, list[str]]:
-    """Return the value of a text, and the paths of its repeated keys, of which the last counts.
+    """Decode JSON, and also return the paths of duplicate keys (the last value wins).
 
-    Raises `ValueError`, which is `TooDeep` or `TooLarge` for a text beyond the limits.
+    Raises `ValueError`, which is `TooDeep` or `TooLarge` for a document beyond the limits.
     """
     check_limits(content)
     try:
@@ -64,7 +64,7 @@ def decode_json(content: bytes) -> tuple[Any, list[str]]:
     encoded = msgspec.json.encode(value)
     if encoded == content.strip() or _count_keys(encoded) == _count_keys(content):
         return value, []
-    return value, list(islice(_repeated_keys(content), REPEATED_MAX))
+    return value, list(islice(_duplicate_keys(content), REPEATED_MAX))
 
 
 def check_limits(content: bytes) -> None:
@@ -79,12 +79,12 @@ def check_limits(content: bytes) -> None:
         if _values_in(skeleton) > VALUES_MAX:
             raise too_many_values()
     zeros = content.translate(_AS_ZEROS)
-    if _number_fault(zeros) and (fault := _number_fault(_outside_strings(zeros, _NOT_NUMBERS))):
-        raise ValueError(fault)
+    if _number_error(zeros) and (error := _number_error(_outside_strings(zeros, _NOT_NUMBERS))):
+        raise ValueError(error)
 
 
-def _number_fault(zeros: bytes) -> str:
-    """Return why the numbers of a text, in which all digits are 0, are too slow to convert."""
+def _number_error(zeros: bytes) -> str:
+    """Return an error if numbers are too slow to convert. In `zeros`, all digits are 0."""
     if _LONG_NUMBER in zeros:
         return f"a number has more than {DIGITS_MAX} digits"
     if (
@@ -112,17 +112,17 @@ def _count_keys(content: bytes) -> int:
 
 
 def _outside_strings(content: bytes, deleted: bytes) -> bytes:
-    """Return what is not in a string, without some bytes."""
+    """Return the bytes outside of JSON strings, except those in `deleted`."""
     if b"\\" in content:
         content = content.replace(b"\\\\", b"__").replace(b'\\"', b"__")
     # Removing two quotes leaves everything else on its side.
     rest = content.translate(None, deleted).replace(b'""', b"")
-    found, is_inside = [], 0
+    outside, is_inside = [], 0
     for start in range(0, len(rest), _SLICE_BYTES):
         pieces = rest[start : start + _SLICE_BYTES].split(b'"')
-        found.append(b"".join(pieces[is_inside::2]))
+        outside.append(b"".join(pieces[is_inside::2]))
         is_inside = (is_inside + len(pieces) - 1) % 2
-    return b"".join(found)
+    return b"".join(outside)
 
 
 def _repaired(content: bytes) -> bytes:
@@ -133,8 +133,8 @@ def _repaired(content: bytes) -> bytes:
     return _LONE_SURROGATE.sub(lambda _: _REPLACEMENT, hidden).replace(b"\xff", b"\\")
 
 
-def _repeated_keys(content: bytes) -> Iterator[str]:
-    """Yield the path of each key that an object of a valid text has more than once."""
+def _duplicate_keys(content: bytes) -> Iterator[str]:
+    """Yield the path of each duplicate key in valid JSON."""
     path: list[str | int] = []
     counts: list[dict[str, int]] = []
     for token in _TOKEN.finditer(content):

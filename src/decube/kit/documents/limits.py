@@ -13,7 +13,7 @@ DIGITS_MAX: Final = 300
 EXTREME_NUMBERS_MAX: Final = 2000
 """Numbers with 20 digits or an exponent of 3 digits, which are 100 times slower to decode."""
 EXPANSION_BYTES_MAX: Final = 3 * 1024 * 1024
-"""What YAML aliases, the copies of a JSON patch or the defaults of a schema may add."""
+"""The bytes that YAML aliases, JSON patch copies or schema defaults may add to a document."""
 
 
 class TooDeep(ValueError):
@@ -33,10 +33,7 @@ def too_many_values() -> TooLarge:
 
 
 def abridged(text: str, length_max: int = 1024) -> str:
-    """Return a path or a value for messages, without its middle if it is very long.
-
-    The path of each item starts with that of its parent, so one long key would be copied for all.
-    """
+    """Shorten a very long field path or value for an error message, by eliding its middle."""
     if len(text) <= length_max:
         return text
     return f"{text[: length_max // 2]}...{text[-length_max // 4 :]}"

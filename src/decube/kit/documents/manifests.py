@@ -1,6 +1,6 @@
 """Manifests as kubectl reads them: `yaml.v2` resolves scalars, and `sigs.k8s.io/yaml` makes JSON.
 
-`22:22` and `2026-01-01` are texts, `y` is true, and `1e3` is the integer 1000. A key is resolved
+`22:22` and `2026-01-01` are strings, `y` is true, and `1e3` is the integer 1000. A key is resolved
 too and then printed, so the key `on` is `true`.
 """
 
@@ -105,7 +105,7 @@ KUBECTL: Final = Dialect(_value, _key, is_go=True)
 
 
 class _Dumper(yaml.SafeDumper):
-    """Also quotes the texts that only kubectl reads as another type, such as `y` and `1e3`."""
+    """Also quotes the strings that only kubectl reads as another type, such as `y` and `1e3`."""
 
     def represent_text(self, text: str) -> yaml.ScalarNode:
         style = None if type(_plain(text)) is str else "'"
@@ -132,8 +132,10 @@ def list_items(document: dict[str, Any]) -> list[Any] | None:
         return [] if items is None else None
     implied = {"apiVersion": document.get("apiVersion"), "kind": kind.removesuffix("List")}
     return [
-        {**item, **implied}
-        if isinstance(item, dict) and not item.get("kind") and not item.get("apiVersion")
-        else item
-        for item in items
+        {**manifest, **implied}
+        if isinstance(manifest, dict)
+        and not manifest.get("kind")
+        and not manifest.get("apiVersion")
+        else manifest
+        for manifest in items
     ]

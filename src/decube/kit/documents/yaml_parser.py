@@ -38,7 +38,7 @@ _JSON_TOKEN: Final = re.compile(r'"[^"\\]*+(?:\\.[^"\\]*+)*+"|[\[\]{}\n]|[^\[\]{
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 _TAG_DIRECTIVE: Final = re.compile("%TAG[ \t](?<![^\r\n\x85\u2028\u2029]%TAG.)")
 _VALUE_BYTES: Final = 8
-"""What each value adds to the expanded size, besides its text."""
+"""The bytes that each value adds to the expanded size, in addition to its text."""
 _EXPANSION_FACTOR_MAX: Final = 4
 """The aliases of a large file may add this multiple of its size."""
 _COLLECTION_TAGS: Final = (None, "!", f"{TAG}map", f"{TAG}seq")
@@ -84,8 +84,8 @@ def _end_of_json(text: str) -> int:
 
 
 def _after_space(text: str, start: int) -> int:
-    found = _SPACE.match(text, start)
-    return found.end() if found else start
+    match = _SPACE.match(text, start)
+    return match.end() if match else start
 
 
 def _ignore(_: object) -> None:
@@ -99,12 +99,12 @@ def _reject(name: str) -> None:
 def _json_events(text: str) -> Iterator[Any]:
     """Yield the events of valid JSON."""
     line = line_start = 0
-    for found in _JSON_TOKEN.finditer(text):
-        token = found[0]
+    for match in _JSON_TOKEN.finditer(text):
+        token = match[0]
         if token == "\n":  # noqa: S105 - not a secret
-            line, line_start = line + 1, found.end()
+            line, line_start = line + 1, match.end()
             continue
-        mark = yaml.Mark("", found.start(), line, found.start() - line_start, None, 0)
+        mark = yaml.Mark("", match.start(), line, match.start() - line_start, None, 0)
         match token[0]:
             case "{":
                 yield yaml.MappingStartEvent(None, None, implicit=True, start_mark=mark)
@@ -136,7 +136,7 @@ class Dialect(NamedTuple):
 
 
 class RepeatedKey(NamedTuple):
-    """A key that its mapping has already: its name, its path, and the line of its value."""
+    """A duplicate key of a mapping: its name, its path, and the line of its value."""
 
     name: str
     path: str
@@ -144,7 +144,7 @@ class RepeatedKey(NamedTuple):
 
 
 class _Anchor(NamedTuple):
-    """A collection that aliases can refer to, with its expanded measures."""
+    """An anchored collection, with its value count, size and depth after alias expansion."""
 
     value: Any
     values: int
@@ -167,7 +167,7 @@ class _Collection:
 
 
 class Builder:
-    """Builds the documents of one text. `repeated` collects the first repeated keys."""
+    """Builds the documents of one YAML stream. `repeated` collects duplicate keys."""
 
     def __init__(self, dialect: Dialect, text_size: int, *, is_request: bool) -> None:
         self.repeated: list[tuple[RepeatedKey, yaml.Mark]] = []
@@ -300,8 +300,8 @@ class Builder:
 
 def _unshared(value: Any) -> Any:  # noqa: ANN401 - any value
     if type(value) is dict:
-        return {key: _unshared(item) for key, item in value.items()}
-    return [_unshared(item) for item in value] if type(value) is list else value
+        return {key: _unshared(child) for key, child in value.items()}
+    return [_unshared(child) for child in value] if type(value) is list else value
 
 
 def _error(problem: str, mark: yaml.Mark) -> yaml.MarkedYAMLError:

@@ -1,10 +1,8 @@
 """The one reader of YAML and JSON documents: files, standard input and YAML request bodies.
 
-All documents have the same syntax (`yaml_events`) and limits (`yaml_values`). A dialect decides
-what a scalar without quotes means: `SETTINGS` follows YAML 1.1, `manifest_yaml.KUBECTL` follows Go.
-
-A key that a mapping has twice is rejected or reported: YAML libraries silently use the last one.
-Errors are one line that names the place. Import this module only to read a file: it needs 10 ms.
+A dialect decides what an unquoted scalar means: `SETTINGS` follows YAML 1.1, `manifests.KUBECTL`
+follows Go. Duplicate keys are rejected or reported, where YAML libraries silently use the last.
+Errors are one line with the position. Import this module lazily: it takes 10 ms.
 """
 
 from __future__ import annotations
@@ -23,14 +21,14 @@ _ONLY_LENIENT: Final = (
     "found unexpected ':'",
     "found a tab character where an indentation space is expected",
 )
-"""libyaml's errors for texts that PyYAML's own parser accepts."""
+"""libyaml's errors for documents that PyYAML's own parser accepts."""
 _LENIENT_CHARACTERS_MAX: Final = 256 * 1024
 _NULLS: Final = frozenset({"", "~", "null", "Null", "NULL"})
 _YAML_1_1: Final = yaml.SafeLoader("")
 
 
 class YamlError(ValueError):
-    """A text is not YAML. The message has the reason and the place."""
+    """A document is not valid YAML. The message has the reason and the position."""
 
 
 class Scalar(str):  # noqa: SLOT000 - it has attributes
@@ -78,7 +76,7 @@ def _text(text: str, _tag: str, _line: int) -> str:
 SETTINGS: Final = Dialect(_setting, _setting)
 """YAML 1.1: `yes` is true, `22:22` a number, and `2026-01-01` a date."""
 TEXTS: Final = Dialect(_text, _text)
-"""Everything is text as it was typed: `1.10` is not a number."""
+"""Every scalar stays a string: `1.10` is not a number."""
 SCALARS: Final = Dialect(_scalar_or_null, Scalar)
 """Keys and values are `Scalar`, and null is None: for callers that know the types of fields."""
 
@@ -90,10 +88,10 @@ def parse_documents(
     repeated: list[RepeatedKey] | None = None,
     is_request: bool = False,
 ) -> list[Any]:
-    """Return the documents that are not empty, for files with any text. Raises `YamlError`.
+    """Parse the non-empty documents of a YAML stream. Raises `YamlError`.
 
-    With `repeated`, repeated keys are added to this list instead of rejected; the last one counts.
-    With `is_request`, the number of values is limited, and too large a text raises `TooLarge`.
+    With `repeated`, duplicate keys are added to this list instead of rejected; the last one wins.
+    With `is_request`, the number of values is limited, and `TooLarge` is raised beyond it.
     """
     try:
         documents, keys = _build(text, dialect, is_request=is_request)
@@ -117,10 +115,9 @@ def parse_documents(
 def parse_document(
     text: str, dialect: Dialect = SETTINGS, *, repeated: list[RepeatedKey] | None = None
 ) -> Any:  # noqa: ANN401 - what YAML holds
-    """Return the only document, for files with settings. Raises `YamlError`.
+    """Parse a configuration file with one document; None if it is empty. Raises `YamlError`.
 
-    It is None if the text is empty. The spaces of web pages and word processors, which are letters
-    in YAML, count as plain ones.
+    Unicode spaces, as pasted from web pages, count as plain spaces.
     """
     documents = parse_documents(_OTHER_SPACES.sub(" ", text), dialect, repeated=repeated)
     if len(documents) > 1:
@@ -142,7 +139,7 @@ def _build(
 
 
 def _reason_of(error: yaml.YAMLError, text: str) -> str:
-    """Return in one line what is wrong, and where."""
+    """Return a one-line message with the position of a YAML error."""
     mark = getattr(error, "problem_mark", None)
     problem = getattr(error, "problem", None) or str(error).partition("\n")[0]
     if mark is None:
@@ -161,8 +158,8 @@ def _reason_of(error: yaml.YAMLError, text: str) -> str:
 
 def _character_at(text: str, mark: yaml.Mark) -> str:
     start = 0
-    for _, found in zip(range(mark.line), _LINE_BREAK.finditer(text), strict=False):
-        start = found.end()
+    for _, match in zip(range(mark.line), _LINE_BREAK.finditer(text), strict=False):
+        start = match.end()
     return text[start + mark.column : start + mark.column + 1]
 
 

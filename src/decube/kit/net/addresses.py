@@ -7,7 +7,7 @@ from typing import Final
 
 PORT_MAX: Final = 65535
 ALL_INTERFACES: Final = "0.0.0.0"  # noqa: S104 - only a name for it; the default is loopback
-_OF_NO_HOST: Final = frozenset("/@[]\"'$(){}<>|\\,;&?#%=*!")
+_INVALID_HOST_CHARACTERS: Final = frozenset("/@[]\"'$(){}<>|\\,;&?#%=*!")
 
 
 class Address:
@@ -66,7 +66,7 @@ class Address:
 
     @property
     def is_any(self) -> bool:
-        """Whether it means all addresses of the machine."""
+        """Whether it is the wildcard address, `0.0.0.0` or `::`."""
         try:
             return ipaddress.ip_address(self.host).is_unspecified
         except ValueError:
@@ -74,17 +74,14 @@ class Address:
 
     @property
     def reachable(self) -> Address:
-        """The address for clients on this machine."""
+        """The address that local clients dial: loopback instead of the wildcard."""
         if not self.is_any:
             return self
         return Address("::1" if ":" in self.host else "127.0.0.1", self.port)
 
 
 def parse_address(text: str) -> Address:
-    """Read `host:port`, `[::1]:port`, or `:port` and `*:port` for all interfaces.
-
-    Raises `ValueError` with the reason and the correct notation.
-    """
+    """Parse `host:port`, `[::1]:port`, `:port` or `*:port`. Raises `ValueError`."""
     host, colon, port_text = text.strip().rpartition(":")
     if not colon:
         if port_text.isdecimal():
@@ -110,6 +107,6 @@ def _parse_host(text: str, host: str) -> str:
         )
     if host in ("", "*"):
         return ALL_INTERFACES
-    if any(char.isspace() or char in _OF_NO_HOST for char in host):
+    if any(char.isspace() or char in _INVALID_HOST_CHARACTERS for char in host):
         raise ValueError(f'"{text}" is not host:port: write it like 127.0.0.1:8080, without a URL')
     return host

@@ -1,11 +1,8 @@
-"""The addresses to which the server sends nothing for its users, who choose URLs.
+"""Protects against server-side request forgery (SSRF) through URLs that users choose.
 
-A request of the server reaches more than one of the user: services on its own machine, and the
-metadata service of its cloud, which has credentials. So these addresses are refused. Addresses of
-private networks are allowed, because most receivers are there.
-
-The decision is about the address that is connected to, not about a name: a name can have another
-address a moment later.
+Loopback, link-local and cloud metadata addresses are denied. Private networks are allowed, because
+most receivers are there. Callers check the resolved address that they connect to, not the name,
+which defeats DNS rebinding.
 """
 
 from __future__ import annotations
@@ -20,7 +17,7 @@ if TYPE_CHECKING:
     AnyAddress = IPv4Address | IPv6Address
     AnyNetwork = IPv4Network | IPv6Network
 
-_REFUSED: Final = {
+_DENIED: Final = {
     ip_network(network): reason
     for network, reason in {
         "0.0.0.0/8": "this machine",
@@ -51,36 +48,33 @@ _EMBEDDING: Final = {
     IPv6Network("64:ff9b:1::/48"): 0,
     IPv6Network("2002::/16"): 80,
 }
-"""IPv6 networks whose addresses contain one of IPv4, and the bits after it."""
+"""IPv6 networks that embed an IPv4 address, and the number of bits after it."""
 _IPV4_MASK: Final = 0xFFFFFFFF
 
 
-def refusal_of(address: AnyAddress, allowed: Sequence[AnyNetwork] = ()) -> str:
-    """Return why nothing may be sent to an address, "" if it may.
-
-    `allowed` are networks that the administrator permits in spite of this.
-    """
-    for one in _meant_by(address):
-        if any(one in network for network in allowed):
+def denial_reason(address: AnyAddress, allowed: Sequence[AnyNetwork] = ()) -> str:
+    """Return why an address is denied, or "" if it is not. `allowed` networks are exempt."""
+    for candidate in _with_embedded_ipv4(address):
+        if any(candidate in network for network in allowed):
             return ""
-        for network, reason in _REFUSED.items():
-            if one in network:
+        for network, reason in _DENIED.items():
+            if candidate in network:
                 return reason
     return ""
 
 
 def read_address(text: str) -> AnyAddress:
-    """Return an address as the resolver writes it, without the interface of a link-local one."""
+    """Parse an IP address from the resolver, dropping an IPv6 zone such as `%eth0`."""
     return ip_address(text.partition("%")[0])
 
 
-def _meant_by(address: AnyAddress) -> list[AnyAddress]:
-    """Return the address, and the one of IPv4 that it contains."""
-    found: list[AnyAddress] = [address]
+def _with_embedded_ipv4(address: AnyAddress) -> list[AnyAddress]:
+    """Return the address and any IPv4 address that it embeds."""
+    addresses: list[AnyAddress] = [address]
     if isinstance(address, IPv6Address):
-        found += [
+        addresses += [
             IPv4Address(int(address) >> bits & _IPV4_MASK)
             for network, bits in _EMBEDDING.items()
             if address in network and int(address) > 1
         ]
-    return found
+    return addresses

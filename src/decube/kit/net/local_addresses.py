@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 # Reserved for documentation (RFC 5737, RFC 3849). Nothing is sent there.
-_ELSEWHERE: Final = (
+_PROBE_TARGETS: Final = (
     (socket.AF_INET, ("192.0.2.1", 9)),
     (socket.AF_INET6, ("2001:db8::1", 9)),
 )
@@ -25,7 +25,7 @@ _ADDRESSES_MAX: Final = 256
 
 def default_route_host() -> str:
     """Return the address of the interface with the default route, else the first one."""
-    for family, address in _ELSEWHERE:
+    for family, address in _PROBE_TARGETS:
         with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as probe:
             probe.connect(address)
             return str(probe.getsockname()[0])
@@ -34,8 +34,10 @@ def default_route_host() -> str:
 
 def own_addresses() -> list[str]:
     """Return the addresses at which other machines may reach this one, IPv4 first."""
-    found = map(ipaddress.ip_address, (*_ipv4_addresses(), *_ipv6_addresses()))
-    usable = [address for address in found if not (address.is_loopback or address.is_link_local)]
+    addresses = map(ipaddress.ip_address, (*_ipv4_addresses(), *_ipv6_addresses()))
+    usable = [
+        address for address in addresses if not (address.is_loopback or address.is_link_local)
+    ]
     return list(map(str, usable[:_ADDRESSES_MAX]))
 
 
@@ -69,15 +71,15 @@ def _lines(file: str) -> list[str]:
 
 
 def is_own_host(host: str) -> bool:
-    """Return whether a name or IP address is one of this machine. Blocks for a name."""
+    """Return whether a host name or IP address is local to this machine. May block on DNS."""
     if host.lower() in _own_names():
         return True
     try:
-        found = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
+        resolved = socket.getaddrinfo(host, 0, type=socket.SOCK_STREAM)
     except (OSError, UnicodeError):
         # In Kubernetes the name of a pod can be resolved only after its start.
         return f"{socket.getfqdn().lower()}.".startswith(f"{host.lower()}.")
-    return any(_can_bind(family, address[0]) for family, _, _, _, address in found)
+    return any(_can_bind(family, address[0]) for family, _, _, _, address in resolved)
 
 
 def _own_names() -> set[str]:

@@ -13,19 +13,13 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 OWNER_SOCKET: Final = "rest.sock"
-"""The REST API for the owner of a data directory, in that directory."""
+"""The file name of the socket on which the owner of a data directory reaches the REST API."""
 KEEP_FILE: Final[dict[str, Any]] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
-"""For `asyncio.start_unix_server` with a private socket.
-
-Since Python 3.13 it would look for the socket's file, at the short address that is no longer valid.
-"""
+"""Stops Python 3.13's `start_unix_server` from unlinking the expired `short_address`."""
 
 
 def private_socket(path: Path) -> socket.socket:
-    """Return a bound socket that only the owner of its file can open. Raises `OSError`.
-
-    It replaces one that a killed process left. Clients can connect only after `listen`.
-    """
+    """Bind a socket with mode 0600, replacing a stale one. The caller calls `listen`."""
     path.unlink(missing_ok=True)
     listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
@@ -40,7 +34,7 @@ def private_socket(path: Path) -> socket.socket:
 
 @contextlib.contextmanager
 def short_address(path: Path) -> Iterator[str]:
-    """Return another name of a path, because the address of a socket has at most 107 bytes."""
+    """Yield a short alias of a socket's path through /proc: `sun_path` has only 107 bytes."""
     directory = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         yield f"/proc/self/fd/{directory}/{path.name}"

@@ -1,4 +1,4 @@
-"""Reserves the data directory of a program, so that only one process uses it."""
+"""Locks a data directory, so that only one process uses it."""
 
 from __future__ import annotations
 
@@ -16,16 +16,13 @@ if TYPE_CHECKING:
 
 
 @contextmanager
-def reserved(directory: Path, holder: str, options: str = "--data-dir") -> Iterator[None]:
-    """Create and lock the directory. Raises `StartFailure`.
-
-    If it is in use, the error names the holder, and the options that lead to another directory.
-    """
+def lock_directory(directory: Path, holder: str, options: str = "--data-dir") -> Iterator[None]:
+    """Create and lock a directory. Raises `StartFailure`, naming `holder` if it is in use."""
     try:
         directory.mkdir(parents=True, exist_ok=True)
         lock = os.open(directory / "lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     except OSError as error:
-        raise unusable(directory, error) from error
+        raise unwritable_directory_error(directory, error) from error
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
     except OSError as error:
@@ -41,7 +38,7 @@ def reserved(directory: Path, holder: str, options: str = "--data-dir") -> Itera
         os.close(lock)
 
 
-def unusable(directory: Path, error: OSError) -> StartFailure:
+def unwritable_directory_error(directory: Path, error: OSError) -> StartFailure:
     """Return the error for a directory that cannot be created or written."""
     return StartFailure(
         f"cannot use {directory}: {system_reason(error)}",

@@ -1,7 +1,4 @@
-"""Settings of the C library's allocator, and of garbage collections, that keep processes small.
-
-glibc has the former. With other C libraries they do nothing.
-"""
+"""Tunes glibc's malloc and Python's garbage collector to keep processes small."""
 
 from __future__ import annotations
 
@@ -14,26 +11,22 @@ _M_ARENA_MAX: Final = -8
 
 
 def return_large_blocks() -> None:
-    """Let the C library return each large block to the system when it is freed.
+    """Make glibc return large blocks to the system when they are freed, and use one arena.
 
-    glibc does so at first. But after the first such block it takes blocks of that size from its
-    heaps, one for each thread, and these stay large: a backup of any size cost 20 MB for good. All
-    threads share one heap, because they only wait for others.
+    By default it raises its mmap threshold after the first such block, and the per-thread arenas
+    then stay large: a backup of any size would cost 20 MB permanently.
     """
     _call("mallopt", _M_MMAP_THRESHOLD, LARGE_BYTES)
     share_one_heap()
 
 
 def share_one_heap() -> None:
-    """Let threads that start later use the heap of the first one, with its free space."""
+    """Limit glibc to one malloc arena, which threads that start later share."""
     _call("mallopt", _M_ARENA_MAX, 1)
 
 
-def settle() -> None:
-    """Exclude what the start has made from garbage collections: it lives as long as the process.
-
-    What is free in the heaps returns to the system. Imports leave much of it.
-    """
+def freeze_startup_objects() -> None:
+    """Freeze the objects created at startup (`gc.freeze`), and return free heap to the system."""
     gc.collect()
     gc.freeze()
     _call("malloc_trim", 0)

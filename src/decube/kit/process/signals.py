@@ -1,4 +1,4 @@
-"""Runs clients that work until they are stopped."""
+"""Runs the main coroutine of a long-running client."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ _SIGNALS: Final = (signal.SIGTERM, signal.SIGINT)
 
 
 def run_until_signal(work: Coroutine[Any, Any, None]) -> None:
-    """Work until the end. SIGTERM and Ctrl-C cancel the work. Raises its error."""
+    """Run a coroutine on uvloop until it returns, or until SIGTERM or SIGINT cancels it."""
     with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
         runner.run(_run(work))
 
 
 async def _run(work: Coroutine[Any, Any, None]) -> None:
     task = asyncio.create_task(work, name="work")
-    for number in _SIGNALS:
-        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    for signum in _SIGNALS:
+        asyncio.get_running_loop().add_signal_handler(signum, task.cancel)
     with suppress(asyncio.CancelledError):
         await task

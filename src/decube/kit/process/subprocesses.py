@@ -1,4 +1,4 @@
-"""Runs other programs."""
+"""Runs subprocesses."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _REASON_MAX: Final = 500
 
 
 async def run_program(*command: str, text: str = "") -> str:
-    """Run a program with a text as its input, and return its output. Raises `Unavailable`."""
+    """Run a command with `text` on stdin, and return its stdout. Raises `Unavailable`."""
     try:
         process = await asyncio.create_subprocess_exec(
             *command, stdin=PIPE if text else DEVNULL, stdout=PIPE, stderr=PIPE
@@ -27,20 +27,20 @@ async def run_program(*command: str, text: str = "") -> str:
     except OSError as error:
         raise Unavailable(f"cannot run {command[0]}: {error.strerror}") from error
     try:
-        output, problem = await process.communicate(text.encode() if text else None)
+        output, stderr = await process.communicate(text.encode() if text else None)
     except RuntimeError as error:
         # uvloop says this if the program ends before it has read everything.
         await process.wait()
         raise Unavailable(f"{command[0]} did not read its input") from error
     if process.returncode:
-        reason = problem.decode(errors="replace").strip()[:_REASON_MAX]
+        reason = stderr.decode(errors="replace").strip()[:_REASON_MAX]
         raise Unavailable(f"{command[0]} failed: {reason}")
     return output.decode(errors="replace")
 
 
-def signal_at_parent_end(number: Signals) -> Callable[[], object] | None:
-    """Return a function for a new process: Linux then signals it when this one ends."""
+def parent_death_signal(signal: Signals) -> Callable[[], object] | None:
+    """Return a `preexec_fn` that has Linux signal the child when this process exits."""
     if sys.platform != "linux":
         return None
     prctl = ctypes.CDLL(None).prctl
-    return lambda: prctl(_PR_SET_PDEATHSIG, number)
+    return lambda: prctl(_PR_SET_PDEATHSIG, signal)

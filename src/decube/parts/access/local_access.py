@@ -16,7 +16,7 @@ from decube.serving.rest.transport.connection import is_owner
 
 if TYPE_CHECKING:
     from decube.access.guard import Guard
-    from decube.access.guarded_mode import OwnerToken
+    from decube.model.reserved_keys import OwnerToken
 
 
 class LocalProof(msgspec.Struct, frozen=True):
@@ -51,4 +51,4 @@ class LocalAccessPart(Part):
         host, port = scope["server"] or ("", None)
         if self._guard.is_on or is_owner(scope) or port is None:
             return LocalProof()
-        return LocalProof(str(self._token.file), proof_of(self._token.text, nonce, (host, port)))
+        return LocalProof(str(self._token.file), proof_of(self._token.token, nonce, (host, port)))

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from decube.access.control import AccessControl
     from decube.access.guarded_mode import GuardedMode
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 

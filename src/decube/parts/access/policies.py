@@ -18,8 +18,8 @@ from decube.access.authorization.types import ClusterRoleBinding, RoleBinding
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists
 from decube.kit.ids import RandomIds
-from decube.objects.listing import ListQuery, Page
 from decube.objects.objects import Objects
+from decube.objects.pagination import ListQuery, Page
 from decube.store.types import RangeRequest
 
 if TYPE_CHECKING:
@@ -27,8 +27,9 @@ if TYPE_CHECKING:
     from decube.access.control import AccessControl
     from decube.access.users import User
     from decube.model.names import Namespace
+    from decube.objects.codec import UnreadableRows
     from decube.objects.kind import Kind
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.pagination import Page
     from decube.store.protocol import Store
 
 KINDS: Final[dict[str, Kind[Any]]] = {

@@ -16,7 +16,7 @@ from decube.access.users import ADMINISTRATORS, EXECUTORS, User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Denied, Invalid, Unauthenticated, Unavailable
 from decube.kit.ids import RandomIds
-from decube.model.names import check_name
+from decube.model.names import validate_name
 from decube.model.timestamps import rfc3339
 from decube.parts.access.reviews import acting_user
 from decube.parts.access.types import SignedTokenCreated, SignedTokenView, Verification
@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from decube.access.authentication.bearer_tokens.service import BearerTokens, NewToken
     from decube.access.authorization.authorizer import Authorizer
     from decube.access.control import AccessControl
-    from decube.objects.listing import Page
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
+    from decube.objects.pagination import Page
     from decube.parts.access.types import SignedTokenDraft, TokenDraft
     from decube.store.protocol import Store
 
@@ -191,7 +191,7 @@ def identity_of(draft: TokenDraft | SignedTokenDraft) -> tuple[str, tuple[str, .
         return draft.name, draft.groups
     if draft.groups:
         raise Invalid(f"the groups of {draft.kind}s are given: leave them out", field="groups")
-    return f"system:{draft.kind}:{check_name(draft.name)}", (_GROUPS[draft.kind],)
+    return f"system:{draft.kind}:{validate_name(draft.name)}", (_GROUPS[draft.kind],)
 
 
 def authorize_impersonation(

@@ -15,15 +15,15 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import NotFound
 from decube.kit.ids import RandomIds
 from decube.model.names import Namespace
-from decube.objects.listing import ListQuery
 from decube.objects.objects import Objects
+from decube.objects.pagination import ListQuery
 from decube.parts.jobs.compat.octavius.registrations import OCTAVIUS_EXECUTORS, OctaviusExecutor
 from decube.parts.jobs.definitions.secrets import JOB_SECRETS, JobSecrets, SecretService
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS
 from decube.parts.jobs.schedules.types import SCHEDULES, Schedule
 
 if TYPE_CHECKING:
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.parts.jobs.runs.types import Run
     from decube.store.protocol import Store
 

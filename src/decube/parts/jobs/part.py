@@ -49,7 +49,7 @@ if TYPE_CHECKING:
     from decube.access.guard import Guard
     from decube.config.settings import Settings
     from decube.keyring.service import Keyring
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 _LOST_EXECUTORS_INTERVAL_S: Final = 1.0
 _GARBAGE_COLLECTION_INTERVAL_S: Final = 60.0

@@ -20,7 +20,7 @@ import msgspec
 from msgspec.structs import replace
 
 from decube.kit.errors import DecubeError
-from decube.model.recovery import Outcome, RecoveryPlan, Rollback, below, name_in
+from decube.model.recovery import Outcome, RecoveryPlan, Rollback, key_suffix, rows_with_prefix
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.objects.unknown_fields import keep_unknown
@@ -56,20 +56,22 @@ def plan_jobs(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Add the repairs of runs, schedules, notifications and executors to a recovery plan."""
     unfinished = _plan_runs(rollback, plan)
     _plan_slots(rollback, unfinished, plan)
-    for key, value in below(_SCHEDULES, rollback.restored).items():
+    for key, value in rows_with_prefix(_SCHEDULES, rollback.restored).items():
         _plan_schedule(rollback, key, value, plan)
     _plan_notifications(rollback, plan)
-    plan.writes |= dict.fromkeys(below(_EXECUTORS, rollback.restored))
+    plan.writes |= dict.fromkeys(rows_with_prefix(_EXECUTORS, rollback.restored))
     if rollback.is_complete:
-        plan.writes |= dict.fromkeys(below(_REGISTRATIONS, rollback.restored))
-        plan.writes |= below(_REGISTRATIONS, rollback.later)
+        plan.writes |= dict.fromkeys(rows_with_prefix(_REGISTRATIONS, rollback.restored))
+        plan.writes |= rows_with_prefix(_REGISTRATIONS, rollback.later)
 
 
 def _plan_runs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
     """Plan the repair of unfinished runs, and return the runs that stay unfinished."""
     later, unfinished = rollback.later or {}, []
-    keys = below(_RUNS, rollback.restored).keys()
-    for key in sorted(keys | below(_RUNS, later).keys() if rollback.is_complete else keys):
+    keys = rows_with_prefix(_RUNS, rollback.restored).keys()
+    for key in sorted(
+        keys | rows_with_prefix(_RUNS, later).keys() if rollback.is_complete else keys
+    ):
         value = later.get(_finished_key(key)) if key not in later else None
         if value is not None and (run := _decode(value, Run)) is not None:
             plan.writes |= {key: None, _finished_key(key): value}
@@ -111,7 +113,7 @@ def _report(plan: RecoveryPlan, run: Run, outcome: Outcome, message: str) -> Non
 
 def _plan_slots(rollback: Rollback, unfinished: Iterable[Run], plan: RecoveryPlan) -> None:
     """Rebuild the keys of concurrency slots from the runs that hold them."""
-    plan.writes |= dict.fromkeys(below(SLOTS_PREFIX, rollback.restored))
+    plan.writes |= dict.fromkeys(rows_with_prefix(SLOTS_PREFIX, rollback.restored))
     for run in unfinished:
         for slot in run.status.slots:
             plan.writes[SLOTS_PREFIX + slot.encode()] = run.metadata.name.encode()
@@ -154,13 +156,15 @@ def _plan_notifications(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Drop notifications that were probably sent. A promotion keeps them: at least once."""
     if rollback.cause == "promotion":
         return
-    unsent: Mapping[bytes, bytes] = below(_OUTBOX, rollback.later) if rollback.is_complete else {}
+    unsent: Mapping[bytes, bytes] = (
+        rows_with_prefix(_OUTBOX, rollback.later) if rollback.is_complete else {}
+    )
     plan.writes |= unsent
-    for key in below(_OUTBOX, rollback.restored).keys() - unsent.keys():
+    for key in rows_with_prefix(_OUTBOX, rollback.restored).keys() - unsent.keys():
         plan.writes[key] = None
         if not rollback.is_complete:
             message = "may have been sent since, and is not sent again"
-            plan.report("notification", name_in(key, _OUTBOX), "skipped", message)
+            plan.report("notification", key_suffix(key, _OUTBOX), "skipped", message)
 
 
 def _finished_key(key: bytes) -> bytes:

@@ -15,8 +15,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.kit.errors import NotFound
-from decube.objects.companions import Companions
 from decube.objects.kind import ROOT
+from decube.objects.objects import Companions
 from decube.store.types import (
     Compare,
     CompareOperator,

@@ -19,11 +19,11 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
 from decube.kit.ids import Ids, RandomIds
 from decube.model.metadata import ObjectMeta
-from decube.model.names import Name, shown
+from decube.model.names import Name, quoted
+from decube.objects.codec import UnreadableRows
 from decube.objects.kind import Kind
-from decube.objects.listing import ListQuery
 from decube.objects.objects import ATTEMPTS_MAX, Objects
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.pagination import ListQuery
 from decube.parts.leases.names import free_name, read_name, require_name
 from decube.parts.leases.store_leases import NAMESPACE, LeaseMoved, StoreLeases
 from decube.parts.leases.types import (
@@ -239,7 +239,7 @@ class Leases:
     async def _read(self, lease_id: str) -> NamedLease:
         if not _ID.fullmatch(lease_id):
             raise NotFound(
-                f"there is no lease {shown(lease_id)}: ids are lease- and 16 hexadecimal digits"
+                f"there is no lease {quoted(lease_id)}: ids are lease- and 16 hexadecimal digits"
             )
         return await self._store_leases.read(lease_id)
 

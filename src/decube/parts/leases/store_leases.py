@@ -20,14 +20,14 @@ import msgspec
 from decube.kit.errors import AlreadyExists, Conflict, DecubeError, NotFound
 from decube.model.metadata import NO_STORE_LEASE
 from decube.model.names import NAMESPACE_DEFAULT, Name
-from decube.objects.companions import NO_COMPANIONS, Companions
+from decube.objects.objects import NO_COMPANIONS, Companions
 from decube.parts.leases.names import claim, move, name_key
 from decube.parts.leases.types import LeaseSpec, LeaseView, NamedLease, view_of
 from decube.store.types import LeaseId, lease_text
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
-    from decube.objects.objects import Objects
+    from decube.objects.objects import Companions, Objects
     from decube.store.protocol import Store
 
 NAMESPACE = NAMESPACE_DEFAULT

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.model.labels import check_annotations
+from decube.model.labels import validate_annotations
 from decube.model.lease_ttl import TTL_S_MAX, TTL_S_MIN
 from decube.model.metadata import Resource
-from decube.model.names import check_name
+from decube.model.names import validate_name
 from decube.model.timestamps import rfc3339
 
 if TYPE_CHECKING:
@@ -79,8 +79,8 @@ def validate_lease(lease: NamedLease) -> None:
     _validate_holder(spec.holder)
     validate_ttl(spec.ttl_seconds)
     if spec.name:
-        check_name(spec.name)
-    check_annotations(lease.metadata.annotations, field="metadata")
+        validate_name(spec.name)
+    validate_annotations(lease.metadata.annotations, field="metadata")
 
 
 def validate_ttl(ttl_s: int) -> None:

@@ -10,7 +10,7 @@ import structlog
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Exhausted, Unavailable
 from decube.kit.ids import RandomIds
-from decube.model.server_secrets import KUBERNETES_SECRET_KEY
+from decube.model.reserved_keys import KUBERNETES_SECRET_KEY
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
     API_SERVICES,

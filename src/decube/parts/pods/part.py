@@ -13,7 +13,7 @@ from decube.serving.rest.routing import RestRoutes, RestStreams
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.parts.pods.real_pods import RealPods
     from decube.serving.part import Call, CallWithCaller
     from decube.store.protocol import Store

@@ -16,19 +16,24 @@ from decube.access.guard import OpenGuard
 from decube.access.users import ANONYMOUS, User
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.ids import Ids, RandomIds
-from decube.model.metadata import ObjectMeta
-from decube.model.names import ALL_NAMESPACES, NAMESPACE_DEFAULT, Name, Namespace, check_namespace
+from decube.model.metadata import ObjectMeta, parse_resource_version
+from decube.model.names import (
+    ALL_NAMESPACES,
+    NAMESPACE_DEFAULT,
+    Name,
+    Namespace,
+    validate_namespace,
+)
 from decube.model.pod_writes import PodPatch
-from decube.model.resource_versions import parse_resource_version
 from decube.model.selector import EVERYTHING, Selector
+from decube.objects.codec import UnreadableRows
 from decube.objects.kind import Kind
-from decube.objects.listing import ListQuery, Page
 from decube.objects.objects import Objects
-from decube.objects.unreadable import UnreadableRows
-from decube.objects.watching import Change, Changes, WatchQuery
+from decube.objects.pagination import ListQuery, Page
+from decube.objects.watch import ObjectEvent, ObjectEventBatch, WatchQuery
 from decube.parts.pods.real_pods import RealPods
 from decube.parts.pods.types import Pod, PodSpec, PodStatus, validate_pod
-from decube.store.local import LocalReads
+from decube.store.wrappers import LocalReads
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
@@ -200,7 +205,7 @@ class Pods:
 
     def watch(
         self, namespace: str, selector: Selector = EVERYTHING, *, resource_version: str = ""
-    ) -> AbstractAsyncContextManager[AsyncIterator[Changes[Pod]]]:
+    ) -> AbstractAsyncContextManager[AsyncIterator[ObjectEventBatch[Pod]]]:
         """Watch the pods in a namespace, or with `*` in all.
 
         It starts after `resource_version`. Without one, or with `0`, it starts with the existing
@@ -218,10 +223,10 @@ class Pods:
 
     @asynccontextmanager
     async def _redacted_changes(
-        self, watch: AbstractAsyncContextManager[AsyncIterator[Changes[Pod]]]
-    ) -> AsyncIterator[AsyncIterator[Changes[Pod]]]:
-        def redact(change: Change[Pod]) -> Change[Pod]:
-            return Change(change.type, self._real_pods.redact(change.item))
+        self, watch: AbstractAsyncContextManager[AsyncIterator[ObjectEventBatch[Pod]]]
+    ) -> AsyncIterator[AsyncIterator[ObjectEventBatch[Pod]]]:
+        def redact(change: ObjectEvent[Pod]) -> ObjectEvent[Pod]:
+            return ObjectEvent(change.type, self._real_pods.redact(change.item))
 
         async with watch as batches:
             yield (
@@ -233,4 +238,4 @@ def listed_namespace(namespace: str) -> Namespace | None:
     """Return the namespace to list: the default one for "", and None for `*`, which means all."""
     if namespace == ALL_NAMESPACES:
         return None
-    return check_namespace(namespace) if namespace else NAMESPACE_DEFAULT
+    return validate_namespace(namespace) if namespace else NAMESPACE_DEFAULT

@@ -5,9 +5,9 @@ from __future__ import annotations
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.model.labels import check_annotations, check_labels
-from decube.model.metadata import Nothing, Resource
-from decube.model.names import check_name, check_namespace, check_subdomain
+from decube.model.labels import validate_annotations, validate_labels
+from decube.model.metadata import EmptyStruct, Resource
+from decube.model.names import validate_name, validate_namespace, validate_subdomain
 
 PHASE_LENGTH_MAX = 63
 
@@ -19,7 +19,7 @@ class PodSpec(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
     """
 
     node_name: str = ""
-    containers: tuple[Nothing, ...] = ()
+    containers: tuple[EmptyStruct, ...] = ()
 
 
 class PodStatus(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
@@ -76,12 +76,12 @@ def updated_at(pod: Pod) -> str:
 
 def validate_pod(pod: Pod) -> None:
     """Validate a pod. Raises `Invalid` with the API's field name."""
-    check_name(pod.metadata.name)
-    check_namespace(pod.metadata.namespace)
-    check_labels(pod.metadata.labels)
-    check_annotations(pod.metadata.annotations)
+    validate_name(pod.metadata.name)
+    validate_namespace(pod.metadata.namespace)
+    validate_labels(pod.metadata.labels)
+    validate_annotations(pod.metadata.annotations)
     if pod.spec.node_name:
-        check_subdomain(pod.spec.node_name, "node_name")
+        validate_subdomain(pod.spec.node_name, "node_name")
     _validate_phase(pod.status.phase)
 
 

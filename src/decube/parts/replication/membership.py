@@ -17,7 +17,7 @@ import structlog
 
 from decube.access.server_secrets import ServerSecrets
 from decube.access.state import server_metadata
-from decube.config.listener_tls import tls_of
+from decube.config.listeners import tls_of
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, NotLeader
 from decube.store.embedded.replication import PeerTls, Replication, ReplicationOptions
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from decube.kit.net.addresses import Address
     from decube.model.replication import ReplicationState
     from decube.parts.replication.service import SentRevision
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
     from decube.store.embedded import EmbeddedStore
     from decube.store.remote import RemoteStore
     from decube.store.types import Revision
@@ -228,7 +228,7 @@ def replication_options(settings: Settings, listen: Address) -> ReplicationOptio
         else PeerTls(
             cert_file=tls.certificate.path,
             key_file=tls.private_key.path,
-            ca_file=tls.authorities.path if tls.authorities else None,
+            ca_file=tls.ca.path if tls.ca else None,
             client_auth=tls.client_auth,
             reload_interval_s=settings.security.reload_interval.seconds,
         ),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Protocol
 
-from decube.archives.chunks import ChunkForm
+from decube.archives.chunks import ChunkFormat
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.ids import Ids, RandomIds
 from decube.parts.snapshots.metrics import SnapshotMetrics
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from decube.keyring.snapshots import SnapshotKeys
     from decube.model.recovery import Consequence
     from decube.parts.snapshots.locations import SnapshotIndex
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
     from decube.store.protocol import StoreDump
     from decube.store.types import Revision, StoreStatus
 
@@ -100,6 +100,6 @@ class SnapshotDependencies:
 class SnapshotOptions:
     """How snapshots are stored and read. Each use reads `identity_file` again."""
 
-    form: ChunkForm = field(default_factory=ChunkForm)
+    form: ChunkFormat = field(default_factory=ChunkFormat)
     identity_file: str = ""
     tool_version: str = ""

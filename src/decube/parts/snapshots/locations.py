@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.archives.encryption import DecryptionKeys, Recipients
 from decube.archives.index import ManifestIndex
-from decube.archives.location import opening
-from decube.archives.settings import naming
+from decube.archives.location import factory
+from decube.archives.settings import errors_for_setting
 from decube.kit.errors import Invalid
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT, Manifest
 
@@ -50,14 +50,14 @@ def parse_snapshot_url(url: str) -> SnapshotUrl:
     head, _, last = path.rpartition("/")
     if last == FOLDER and not head.endswith(":/"):
         path = head or ("/" if path.startswith("/") else ".")
-    opening.check_location(path)
+    factory.validate_location(path)
     return SnapshotUrl(path, snapshot_id)
 
 
 def open_location(
     url: str, environment: Mapping[str, str], *, metadata_allowed: bool = False
 ) -> Location:
-    """Open the location of snapshots without any request to it; see `opening.open_location`.
+    """Open the location of snapshots without any request to it; see `factory.open_location`.
 
     Raises `Invalid` for a location that cannot exist, or whose library is not installed.
     """
@@ -66,7 +66,7 @@ def open_location(
         raise Invalid(
             f'location "{url}" ends with the id of a snapshot: remove the id', field="location"
         )
-    return opening.open_location(location, environment, metadata_allowed=metadata_allowed)
+    return factory.open_location(location, environment, metadata_allowed=metadata_allowed)
 
 
 def open_configured_location(
@@ -78,9 +78,9 @@ def open_configured_location(
     """
     if settings.encryption.identity_file:
         # It is read again for each use; checking it now reports a mistake at the start.
-        with naming("snapshot.encryption.identity_file"):
+        with errors_for_setting("snapshot.encryption.identity_file"):
             DecryptionKeys.load(Path(settings.encryption.identity_file))
-    with naming("snapshot.location"):
+    with errors_for_setting("snapshot.location"):
         # Snapshots are in `snapshots` below a location.
         location = open_location(
             settings.location or str(data_directory),
@@ -89,5 +89,5 @@ def open_configured_location(
         )
     if not settings.encryption.recipients:
         return location, None
-    with naming("snapshot.encryption.recipients"):
+    with errors_for_setting("snapshot.encryption.recipients"):
         return location, Recipients.parse(settings.encryption.recipients)

@@ -7,10 +7,9 @@ from typing import Final, Literal
 
 import msgspec
 
-from decube.archives.chunk_entry import ChunkEntry, Compression, Encryption
-from decube.archives.manifest import ManifestFormat
+from decube.archives.manifest import ChunkEntry, Compression, Encryption, ManifestFormat
 from decube.keyring.row import KeyringIds
-from decube.model.names import shown
+from decube.model.names import quoted
 
 FORMAT: Final = "decube-snapshot"
 FORMAT_VERSION: Final = 1
@@ -49,7 +48,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
 
 def _validate(manifest: Manifest) -> str | None:
     if not _REVISION.fullmatch(manifest.etcd_revision):
-        return f"etcd_revision is {shown(manifest.etcd_revision)}, not a revision"
+        return f"etcd_revision is {quoted(manifest.etcd_revision)}, not a revision"
     return None
 
 

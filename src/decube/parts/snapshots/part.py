@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 import structlog
 
 from decube.access.permissions import Permission, Verb
-from decube.archives.chunks import ChunkForm
-from decube.archives.settings import decrypts_new
+from decube.archives.chunks import ChunkFormat
+from decube.archives.settings import identity_matches_recipients
 from decube.kit.version import product_version
 from decube.parts.snapshots.api.rest import STREAMED_SUFFIX, SnapshotRoutes, refine_schemas
 from decube.parts.snapshots.dependencies import ServerRole, SnapshotDependencies, SnapshotOptions
@@ -51,7 +51,7 @@ class SnapshotsPart(Part):
         self._role = role
         location, recipients = open_configured_location(settings, data_directory)
         identity_file = settings.encryption.identity_file
-        if recipients is not None and not decrypts_new(recipients, identity_file):
+        if recipients is not None and not identity_matches_recipients(recipients, identity_file):
             _log.warning(
                 "new snapshots cannot be restored in place: the key file belongs to no recipient",
                 setting="snapshot.encryption.identity_file",
@@ -67,7 +67,7 @@ class SnapshotsPart(Part):
                 metrics=SnapshotMetrics(metrics),
             ),
             SnapshotOptions(
-                form=ChunkForm("zstd" if settings.compression else "none", recipients),
+                form=ChunkFormat("zstd" if settings.compression else "none", recipients),
                 identity_file=identity_file,
                 tool_version=product_version(),
             ),

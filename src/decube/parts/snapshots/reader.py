@@ -10,19 +10,19 @@ from dataclasses import dataclass
 from functools import partial
 from typing import TYPE_CHECKING
 
-from decube.archives.location.directory import failure
-from decube.archives.read_ahead import read_ahead
+from decube.archives.location.directory import translate_os_error
 from decube.archives.reader import ChunkReader, missing_chunk
+from decube.archives.writer import read_ahead
 from decube.kit.errors import Damaged, NotFound
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable
     from pathlib import Path
 
-    from decube.archives.chunk_entry import ChunkEntry
     from decube.archives.location.protocol import LocalFiles
+    from decube.archives.manifest import ChunkEntry
     from decube.parts.snapshots.dependencies import Rewrite
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +52,7 @@ class ChunkFile:
 
     def unreadable(self, error: OSError) -> Exception:
         """Translate an `OSError`. A missing file means that the snapshot is damaged."""
-        translated = failure("read", self.path, error)
+        translated = translate_os_error("read", self.path, error)
         return missing_chunk(self.description) if isinstance(translated, NotFound) else translated
 
 
@@ -86,4 +86,4 @@ class SnapshotReader(ChunkReader):
             path = local.path(f"{self._folder}/{entry.name}")
             size_bytes += entry.plain_bytes
             on_read = partial(on_progress, size_bytes, chunk_count)
-            yield ChunkFile(self.called(entry), entry, path, digested, on_read)
+            yield ChunkFile(self.title_of(entry), entry, path, digested, on_read)

@@ -14,7 +14,7 @@ import msgspec
 import structlog
 
 from decube.kit.errors import Closed, Conflict, Damaged, Invalid, NotFound
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.activity import Activities, Activity, progress_of, view_of
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
@@ -133,11 +133,11 @@ class Snapshots:
         ids = {activity.id for activity in unfinished if activity.name == id_or_name}
         ids |= {manifest.id for manifest in await self.index.all() if manifest.name == id_or_name}
         if not ids:
-            raise NotFound(f"there is no snapshot with the id or name {shown(id_or_name)}")
+            raise NotFound(f"there is no snapshot with the id or name {quoted(id_or_name)}")
         if len(ids) > 1:
             listing = ", ".join(sorted(ids, reverse=True))
             raise Invalid(
-                f"{len(ids)} snapshots have the name {shown(id_or_name)}: use an id ({listing})",
+                f"{len(ids)} snapshots have the name {quoted(id_or_name)}: use an id ({listing})",
                 field="id",
                 reason="ambiguous_name",
             )

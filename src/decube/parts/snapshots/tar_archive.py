@@ -21,7 +21,7 @@ from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT, Manifest
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator
 
-    from decube.archives.chunk_entry import ChunkEntry
+    from decube.archives.manifest import ChunkEntry
     from decube.parts.snapshots.locations import SnapshotIndex
     from decube.parts.snapshots.reader import SnapshotReader
 

@@ -7,7 +7,7 @@ from typing import Literal
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.model.labels import check_annotations
+from decube.model.labels import validate_annotations
 
 NAME_LENGTH_MAX = 253
 
@@ -93,4 +93,4 @@ def validate_draft(name: str, metadata: dict[str, str]) -> None:
         )
     if not name.isprintable():
         raise Invalid("name has characters that cannot be printed", field="name")
-    check_annotations(metadata, field="metadata")
+    validate_annotations(metadata, field="metadata")

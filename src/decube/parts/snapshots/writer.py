@@ -6,16 +6,16 @@ import asyncio
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from decube.archives.chunk_entry import ChunkEntry, chunk_name
-from decube.archives.writing import CHUNKS_IN_FLIGHT, Written, first_of, write_chunks
+from decube.archives.manifest import ChunkEntry, chunk_name
+from decube.archives.writer import CHUNKS_IN_FLIGHT, WriteResult, first_error, write_chunks
 from decube.parts.snapshots.manifest import Manifest
-from decube.store.dump_files import DumpForFiles
+from decube.store.dumps import DumpForFiles
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from decube.archives.chunks import ChunkForm
+    from decube.archives.chunks import ChunkFormat
     from decube.archives.location.protocol import LocalFiles
     from decube.keyring.snapshots import SnapshotKeys
     from decube.parts.snapshots.activity import Activity
@@ -30,7 +30,7 @@ class SnapshotWriter:
 
     source: DumpSource
     index: SnapshotIndex
-    form: ChunkForm
+    form: ChunkFormat
     tool_version: str
     keys: SnapshotKeys | None = None
 
@@ -71,7 +71,7 @@ class SnapshotWriter:
 
     async def _write(
         self, dump: StoreDump, folder: str, on_progress: Callable[[int, int], None]
-    ) -> Written:
+    ) -> WriteResult:
         location, form = self.index.location, self.form
         files = location.files if form.is_plain else None
         if files is not None and isinstance(dump, DumpForFiles):
@@ -85,7 +85,7 @@ async def write_files(
     dump: DumpForFiles,
     chunk_bytes: int,
     on_progress: Callable[[int, int], None],
-) -> Written:
+) -> WriteResult:
     """Write a dump's chunks as plain local files below `folder`; see `write_chunks`.
 
     The engine creates, hashes and writes them in its own threads, so no data passes through Python.
@@ -96,8 +96,8 @@ async def write_files(
         async with asyncio.TaskGroup() as tasks:
             await writer.run(folder, tasks)
     except BaseExceptionGroup as group:
-        raise first_of(group) from group
-    return Written(writer.size_bytes, await dump.sha256(), tuple(writer.chunks))
+        raise first_error(group) from group
+    return WriteResult(writer.size_bytes, await dump.sha256(), tuple(writer.chunks))
 
 
 class _ChunkFileWriter:

@@ -17,7 +17,7 @@ from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
 from decube.kit.errors import Invalid, Unavailable, Unimplemented, require
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.pb.decube.decube_pb2 import DESCRIPTOR
 from decube.serving.grpc.errors import fail
 
@@ -223,4 +223,4 @@ def _unknown_call_message(path: str, paths: Sequence[str]) -> str:
     same_name = [valid_path for valid_path in paths if valid_path.endswith(f"/{name}")]
     closest = same_name or difflib.get_close_matches(path, paths, n=1)
     hint = f"did you mean {closest[0]}?" if closest else "reflection lists all calls"
-    return f"there is no call {shown(path)}: {hint}"
+    return f"there is no call {quoted(path)}: {hint}"

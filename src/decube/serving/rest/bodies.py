@@ -20,7 +20,7 @@ import msgspec
 from msgspec import inspect
 
 from decube.kit.offload import offload, weigh
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.parameters import spelling_hint
@@ -125,7 +125,7 @@ def _reject_duplicate_keys(pairs: list[tuple[str, object]]) -> None:
     seen: set[str] = set()
     for name, _ in pairs:
         if name in seen:
-            raise HttpError(_BAD_REQUEST, "invalid", f"{shown(name)} is given twice", field=name)
+            raise HttpError(_BAD_REQUEST, "invalid", f"{quoted(name)} is given twice", field=name)
         seen.add(name)
 
 
@@ -142,7 +142,7 @@ def validate_media_type(headers: Mapping[bytes, bytes]) -> None:
         raise HttpError(
             _UNSUPPORTED_MEDIA_TYPE,
             "unsupported_media_type",
-            f"content-encoding {shown(encoding)} is not supported: send the body uncompressed",
+            f"content-encoding {quoted(encoding)} is not supported: send the body uncompressed",
             field="content-encoding",
         )
     content_type = headers.get(b"content-type", b"").decode("latin-1")
@@ -150,7 +150,7 @@ def validate_media_type(headers: Mapping[bytes, bytes]) -> None:
         raise HttpError(
             _UNSUPPORTED_MEDIA_TYPE,
             "unsupported_media_type",
-            f"content-type is {shown(content_type) if content_type else 'missing'}: "
+            f"content-type is {quoted(content_type) if content_type else 'missing'}: "
             "send application/json",
         )
 
@@ -201,7 +201,7 @@ def _encoding_from_charset(content_type: str) -> str:
         raise HttpError(
             _UNSUPPORTED_MEDIA_TYPE,
             "unsupported_media_type",
-            f"charset {shown(name)} is not supported: send the body in UTF-8",
+            f"charset {quoted(name)} is not supported: send the body in UTF-8",
             field="content-type",
         )
     return encoding
@@ -227,7 +227,7 @@ def explain_validation_error(
     if unknown := _UNKNOWN_FIELD.fullmatch(reason):
         field = _child_path(path, unknown["name"])
         hint = spelling_hint(unknown["name"], _field_names_at(body_type, path))
-        return FieldError(f"unknown field {shown(field)}: {hint}", field)
+        return FieldError(f"unknown field {quoted(field)}: {hint}", field)
     if missing := _MISSING_FIELD.fullmatch(reason):
         field = _child_path(path, missing["name"])
         return FieldError(f"{field} is required", field)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final
 
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.responses import Headers, Response
 
@@ -59,11 +59,11 @@ class Cors:
         if method is None:
             return None
         if not self.allows(headers[b"origin"]):
-            origin = shown(headers[b"origin"].decode("latin-1"))
+            origin = quoted(headers[b"origin"].decode("latin-1"))
             raise _preflight_error(f"origin {origin} is not in api.rest.cors_origins", "Origin")
         if method.decode("latin-1") not in _METHODS:
             raise _preflight_error(
-                f"method {shown(method.decode('latin-1'))} is not one of {', '.join(_METHODS)}",
+                f"method {quoted(method.decode('latin-1'))} is not one of {', '.join(_METHODS)}",
                 "Access-Control-Request-Method",
             )
         names = self._allowed_headers(headers.get(b"access-control-request-headers", b""))
@@ -91,7 +91,7 @@ class Cors:
             return sorted(names)
         if forbidden := sorted(names - self._headers - _ALWAYS_ALLOWED):
             raise _preflight_error(
-                f"header {shown(forbidden[0])} is not in api.rest.cors_headers",
+                f"header {quoted(forbidden[0])} is not in api.rest.cors_headers",
                 "Access-Control-Request-Headers",
             )
         return sorted(self._headers)

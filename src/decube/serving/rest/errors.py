@@ -24,7 +24,7 @@ from decube.kit.errors import (
     mapping_of,
 )
 from decube.serving.rest.responses import JSON, Headers, Response
-from decube.store.limits import QUOTA
+from decube.store.types import QUOTA
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -19,7 +19,7 @@ from prometheus_client import CollectorRegistry, Counter, Histogram, disable_cre
 from decube.access.web_sessions import SESSION_START
 from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.serving.rest.access import RestAccess, set_session
 from decube.serving.rest.cors import Cors
 from decube.serving.rest.errors import REQUEST_ID_KEY, HttpError, error_response
@@ -275,7 +275,7 @@ class HostValidator:
             raise HttpError(_BAD_REQUEST, "invalid", "header host is missing", field="host")
         decoded = host.decode("latin-1")
         if not _HOST.fullmatch(host):
-            message = f"header host {shown(decoded)} is not a host with an optional port"
+            message = f"header host {quoted(decoded)} is not a host with an optional port"
             raise HttpError(_BAD_REQUEST, "invalid", message, field="host")
         if (
             self._is_loopback
@@ -285,7 +285,7 @@ class HostValidator:
             raise HttpError(
                 _MISDIRECTED_REQUEST,
                 "wrong_host",
-                f"host {shown(decoded)} is not a name of this API: a listener on loopback accepts "
+                f"host {quoted(decoded)} is not a name of this API: a listener on loopback accepts "
                 "localhost, loopback addresses and the names in api.rest.allowed_hosts",
             )
         if len(self._accepted) < _ACCEPTED_MAX:

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 from urllib.parse import parse_qsl
 
 from decube.kit.errors import Invalid
-from decube.model.names import shown
-from decube.objects.listing import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX
+from decube.model.names import quoted
+from decube.objects.pagination import PAGE_LIMIT_DEFAULT, PAGE_LIMIT_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Mapping, Sequence
@@ -101,7 +101,7 @@ def read_query(scope: Scope, allowed: Collection[str]) -> Mapping[str, str]:
     for name, value in pairs:
         if name not in allowed:
             hint = spelling_hint(name, tuple(allowed))
-            raise Invalid(f"unknown query parameter {shown(name)}: {hint}", field=name)
+            raise Invalid(f"unknown query parameter {quoted(name)}: {hint}", field=name)
         if name in parameters:
             raise Invalid(f"query parameter {name} is given twice", field=name)
         parameters[name] = value.strip()
@@ -117,7 +117,7 @@ def parse_boolean(name: str, value: str) -> bool:
     """Parse a boolean in any common spelling, like `true`, `True`, `1` or `yes`."""
     parsed = _BOOLEANS.get(value.lower())
     if parsed is None:
-        reason = f"{shown(value)} is neither true nor false" if value else "has no value"
+        reason = f"{quoted(value)} is neither true nor false" if value else "has no value"
         raise Invalid(f"{name} {reason}: write {name}=true or {name}=false", field=name)
     return parsed
 
@@ -125,7 +125,7 @@ def parse_boolean(name: str, value: str) -> bool:
 def parse_count(name: str, value: str, *, digits_max: int = 9) -> int:
     """Parse an unsigned decimal integer."""
     if not (value.isascii() and value.isdigit() and len(value) <= digits_max):
-        raise Invalid(f"{name} {shown(value)} is not a count", field=name)
+        raise Invalid(f"{name} {quoted(value)} is not a count", field=name)
     return int(value)
 
 

@@ -17,8 +17,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, TypeVar, cast
 
 from decube.kit.errors import Conflict, Invalid, NotFound
-from decube.model.names import shown
-from decube.model.resource_versions import parse_resource_version
+from decube.model.metadata import parse_resource_version
+from decube.model.names import quoted
 from decube.objects.objects import ATTEMPTS_MAX
 from decube.serving.rest.errors import HttpError, error_body
 from decube.serving.rest.headers import headers_of
@@ -94,7 +94,7 @@ def _read_tags(field: bytes, value: bytes) -> frozenset[str]:
 
 def _malformed(field: bytes, value: bytes) -> HttpError:
     name = "If-Match" if field == IF_MATCH else "If-None-Match"
-    text = shown(value.decode("latin-1"))
+    text = quoted(value.decode("latin-1"))
     message = f'{name} {text} is not a list of ETags like "12", nor *'
     return HttpError(_BAD_REQUEST, "invalid", message, field=name)
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from urllib.parse import urlsplit
 
 from decube.kit.errors import DecubeError, Denied
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.responses import STREAMED
@@ -249,5 +249,5 @@ def check_origin(origin: bytes | None, host: bytes, cors: Cors) -> None:
     url = origin.decode("latin-1")
     if urlsplit(url).netloc.lower() != host.decode("latin-1").lower():
         raise Denied(
-            f"web pages may not open this: origin {shown(url)} is not in api.rest.cors_origins"
+            f"web pages may not open this: origin {quoted(url)} is not in api.rest.cors_origins"
         )

@@ -1,13 +1,9 @@
-"""The store in this process: the engine of `crates/engine`, durable or in memory.
-
-Outside this package only `store.remote`, `store.tikv`, `store.digests` and the gossip of
-`parts.etcd_clusters` import the extension module.
-"""
+"""The embedded store: the engine of `crates/engine` in this process, durable or in memory."""
 
 from __future__ import annotations
 
+from decube.store.embedded.core_logs import CoreLogs
 from decube.store.embedded.listener import EtcdListener
-from decube.store.embedded.logs import CoreLogs
 from decube.store.embedded.offline import (
     ReplayLog,
     RestoredStore,
@@ -20,7 +16,6 @@ from decube.store.embedded.options import (
     JwtOptions,
     ListenerTls,
     ListenerTlsStatus,
-    OwnerToken,
 )
 from decube.store.embedded.store import EmbeddedStore
 
@@ -33,7 +28,6 @@ __all__ = [
     "JwtOptions",
     "ListenerTls",
     "ListenerTlsStatus",
-    "OwnerToken",
     "ReplayLog",
     "RestoredStore",
     "import_etcd_file",

@@ -67,14 +67,14 @@ def _encode_compare(compare: Compare) -> _native._Compare:
     return (keys.key, keys.end, compare.target, compare.operator, operand)
 
 
-def decode_txn(request: Txn, answer: _native._TxnAnswer) -> TxnResult:
-    """Convert the answer to a transaction and its nested ones."""
-    return _decode_txn(request, answer, Revision(answer[0]))
+def decode_txn(request: Txn, response: _native._TxnResponse) -> TxnResult:
+    """Convert the engine's response to a transaction, including nested ones."""
+    return _decode_txn(request, response, Revision(response[0]))
 
 
-def _decode_txn(request: Txn, answer: _native._TxnAnswer, revision: Revision) -> TxnResult:
-    # As in etcd, nested answers have no revision: they share the outermost one.
-    _, succeeded, results = answer
+def _decode_txn(request: Txn, response: _native._TxnResponse, revision: Revision) -> TxnResult:
+    # As in etcd, nested responses have no revision: they share the outermost one.
+    _, succeeded, results = response
     operations = request.success if succeeded else request.failure
     return TxnResult(
         revision,
@@ -89,31 +89,31 @@ def _decode_txn(request: Txn, answer: _native._TxnAnswer, revision: Revision) ->
 
 
 def _decode_result(
-    operation: Operation, result: _native._OperationAnswer, outermost: Revision
+    operation: Operation, result: _native._OperationResponse, outermost: Revision
 ) -> OperationResult:
     match operation, result:
         case _, ("put", revision, previous):
             return PutResult(Revision(revision), previous and decode_key_value(previous))
         case RangeRequest(keys_only=keys_only), ("range", revision, records, count, more):
             # The engine returns complete records.
-            make = _decode_key if keys_only else decode_key_value
-            kvs = tuple([make(record) for record in records])
+            decode = _decode_key_only if keys_only else decode_key_value
+            kvs = tuple([decode(record) for record in records])
             return RangeResult(Revision(revision), kvs, count, more)
         case _, ("delete", revision, deleted, previous):
             return DeleteResult(Revision(revision), deleted, decode_key_values(previous))
         case Txn(), ("txn", revision, succeeded, results):
             return _decode_txn(operation, (revision, succeeded, results), outermost)
         case _:
-            raise Internal("the engine answered another kind of operation")
+            raise Internal("the engine returned another kind of operation")
 
 
-def _decode_key(record: _native._KeyValue) -> KeyValue:
+def _decode_key_only(record: _native._KeyValue) -> KeyValue:
     key, _, create_revision, mod_revision, version, _ = record
     return KeyValue(key, b"", Revision(create_revision), Revision(mod_revision), version)
 
 
 def decode_key_value(record: _native._KeyValue) -> KeyValue:
-    """Convert a record."""
+    """Convert a key-value tuple of the engine to a `KeyValue`."""
     key, value, create_revision, mod_revision, version, lease = record
     return KeyValue(
         key, value, Revision(create_revision), Revision(mod_revision), version, LeaseId(lease)
@@ -121,11 +121,11 @@ def decode_key_value(record: _native._KeyValue) -> KeyValue:
 
 
 def decode_key_values(records: list[_native._KeyValue]) -> tuple[KeyValue, ...]:
-    """Convert records."""
+    """Convert key-value tuples of the engine to `KeyValue`s."""
     return tuple([decode_key_value(record) for record in records])
 
 
 def decode_event(event: _native._Event) -> Event:
-    """Convert an event."""
+    """Convert a watch event tuple of the engine to an `Event`."""
     record, deleted, previous = event
     return Event(decode_key_value(record), deleted, previous and decode_key_value(previous))

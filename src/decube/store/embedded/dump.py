@@ -1,28 +1,30 @@
-"""Reads and installs dumps of the embedded store in pieces, on a worker thread."""
+"""Streams, scans and installs dumps of the embedded store, in worker threads."""
 
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Literal, Self, TypeVar
+from typing import TYPE_CHECKING, Final, Literal, Self, TypeVar
 
 from decube import _native
-from decube.store.dump_files import FilePart
+from decube.kit.errors import Corrupt
+from decube.store.dumps import FilePart
 from decube.store.embedded.errors import translate
 from decube.store.types import CancelledTooLate, Revision
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterable, Coroutine
+    from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine
     from pathlib import Path
 
-    from decube.store.dump_files import DumpFile, DumpPiece
+    from decube.store.dumps import DumpFile, DumpPiece
 
 T = TypeVar("T")
 
 PIECE_BYTES = 2 * 1024 * 1024
+_ETCD_ACCESS: Final = ("auth", "user", "role")
 
 
 class EmbeddedDump:
-    """A `StoreDump`. The store creates and closes it."""
+    """A `StoreDump` of the embedded engine."""
 
     def __init__(self, native: _native.Dump) -> None:
         self._native = native
@@ -67,10 +69,7 @@ class EmbeddedDump:
 async def install_dump(
     engine: _native.Engine, mode: Literal["restore", "reseed"], pieces: AsyncIterable[DumpPiece]
 ) -> Revision:
-    """Install a dump. Raises the errors of the extension module.
-
-    Reads each file while the previous one is installed.
-    """
+    """Install a dump, reading ahead by one file. Raises `_native.StoreError`."""
     installer = await asyncio.to_thread(engine.open_installer, mode)
     expected: DumpFile | None = None
     try:
@@ -107,20 +106,85 @@ async def _push_file(installer: _native.DumpInstaller, file: DumpFile) -> None:
 
 
 async def uninterrupted(call: Coroutine[None, None, T]) -> T:
-    """Await a call that cannot be undone once it has started.
+    """Await a call that cannot be undone, deferring any cancellation until it ends.
 
-    A cancellation is raised only after the call has ended, as `CancelledTooLate` if it succeeded.
-    So the caller neither assumes that nothing happened, nor closes the store during the call.
+    The cancellation is raised as `CancelledTooLate` if the call succeeded. So the caller neither
+    assumes that nothing happened, nor closes the store during the call.
     """
-    running = asyncio.ensure_future(call)
+    task = asyncio.ensure_future(call)
     cancelled: asyncio.CancelledError | None = None
-    while not running.done():
+    while not task.done():
         try:
-            await asyncio.wait((running,))
+            await asyncio.wait((task,))
         except asyncio.CancelledError as error:
             cancelled = error
     if cancelled is None:
-        return running.result()
-    if running.exception() is not None:
+        return task.result()
+    if task.exception() is not None:
         raise cancelled
-    raise CancelledTooLate(running.result()) from None
+    raise CancelledTooLate(task.result()) from None
+
+
+async def scan_dump(
+    pieces: AsyncIterable[bytes], on_key: Callable[[bytes, bytes], None], end: bytes
+) -> list[str] | None:
+    """Call `on_key` in a worker thread for each key of a dump before `end`, in order.
+
+    Returns the names of etcd's users, or None if the dump has no users and roles. Raises `Corrupt`,
+    and `Unimplemented` for a newer format.
+    """
+    decoder = _native.DumpDecoder()
+    users: list[str] | None = None
+
+    def feed(piece: bytes) -> bool:
+        nonlocal users
+        for item in _decode(decoder, piece):
+            if item[0] == "put":
+                if item[1][0] >= end:
+                    return False
+                on_key(item[1][0], item[1][1])
+            elif item[0] in _ETCD_ACCESS:
+                users = users or []
+                if item[0] == "user":
+                    users.append(item[1])
+        return True
+
+    async for piece in pieces:
+        if not await asyncio.to_thread(feed, piece):
+            break
+    return users
+
+
+async def without_users(pieces: AsyncIterable[bytes]) -> AsyncGenerator[bytes]:
+    """Strip etcd's users and roles from a dump, so that the restored store keeps its own."""
+    decoder = _native.DumpDecoder()
+    encoder: _native.DumpEncoder | None = None
+
+    def convert(piece: bytes) -> bytes:
+        nonlocal encoder
+        for item in _decode(decoder, piece):
+            if item[0] == "head" and (origin := decoder.origin()) is not None:
+                encoder = _native.DumpEncoder(item[3], item[4], origin[0], origin[1])
+            elif item[0] == "lease" and encoder is not None:
+                encoder.lease(*item[1:])
+            elif item[0] == "put" and encoder is not None:
+                encoder.put(*item[1])
+        return b"" if encoder is None else encoder.take()
+
+    async for piece in pieces:
+        if converted := await asyncio.to_thread(convert, piece):
+            yield converted
+    try:
+        decoder.finish()
+    except _native.StoreError as error:
+        raise translate(error) from None
+    if encoder is None:
+        raise Corrupt("the dump has no head")
+    yield encoder.finish()
+
+
+def _decode(decoder: _native.DumpDecoder, piece: bytes) -> list[_native._DumpItem]:
+    try:
+        return decoder.feed(piece)
+    except _native.StoreError as error:
+        raise translate(error) from None

@@ -1,8 +1,4 @@
-"""Converts the exception of the extension module to the kinds of errors in `decube.kit.errors`.
-
-The module raises `StoreError(kind, message, attributes)`. A kind is the name of an error of the
-engine, and `attributes` has the data for programs. Messages are for people and are never parsed.
-"""
+"""Translates `_native.StoreError(kind, message, attributes)` to `decube.kit.errors`."""
 
 from __future__ import annotations
 
@@ -26,7 +22,7 @@ from decube.kit.errors import (
     Unavailable,
     Unimplemented,
 )
-from decube.store.limits import QUOTA, QUOTA_HINT
+from decube.store.types import QUOTA, QUOTA_HINT
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -34,26 +30,26 @@ if TYPE_CHECKING:
     from decube._native import StoreError
 
     Attributes = Mapping[str, Any]
-    Make = Callable[[str, Attributes], DecubeError]
+    ErrorFactory = Callable[[str, Attributes], DecubeError]
 
 _NOT_PERMITTED = {errno.EACCES, errno.EPERM, errno.EROFS}
-_NO_ROOM = {errno.ENOSPC, errno.EDQUOT, errno.EMFILE}
+_NO_SPACE = {errno.ENOSPC, errno.EDQUOT, errno.EMFILE}
 
 
 def translate(error: StoreError) -> DecubeError:
-    """Return our error for one of the extension module."""
+    """Convert a `_native.StoreError` to the matching `DecubeError`."""
     kind, message, attributes = error.args
-    make = _BY_KIND.get(kind)
-    if make is None:
+    factory = _BY_KIND.get(kind)
+    if factory is None:
         return Internal(f"unknown kind of store error {kind!r}: {message}")
-    return make(message, attributes)
+    return factory(message, attributes)
 
 
-def _invalid(field: str) -> Make:
+def _invalid(field: str) -> ErrorFactory:
     return lambda message, _: Invalid(message, field=field)
 
 
-def _unavailable(reason: str) -> Make:
+def _unavailable(reason: str) -> ErrorFactory:
     return lambda message, attributes: Unavailable(message, reason=reason, **attributes)
 
 
@@ -61,16 +57,16 @@ def _closed(message: str, attributes: Attributes) -> DecubeError:
     return Closed(message, **attributes)
 
 
-def _input_output(message: str, attributes: Attributes) -> DecubeError:
-    number = attributes.get("errno")
-    if number in _NOT_PERMITTED:
+def _io_error(message: str, attributes: Attributes) -> DecubeError:
+    code = attributes.get("errno")
+    if code in _NOT_PERMITTED:
         return Denied(message, reason="not_permitted", **attributes)
-    if number in _NO_ROOM:
+    if code in _NO_SPACE:
         return Exhausted(message, reason="no_room", **attributes)
     return Unavailable(message, reason="io", **attributes)
 
 
-_BY_KIND: Mapping[str, Make] = {
+_BY_KIND: Mapping[str, ErrorFactory] = {
     "key_empty": _invalid("key"),
     "key_not_found": _invalid("key"),
     "value_provided": _invalid("value"),
@@ -126,6 +122,6 @@ _BY_KIND: Mapping[str, Make] = {
     "address_in_use": lambda message, attributes: Unavailable(
         message, reason="address_in_use", **attributes
     ),
-    "io": _input_output,
+    "io": _io_error,
     "internal": lambda message, attributes: Internal(message, **attributes),
 }

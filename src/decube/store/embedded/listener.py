@@ -21,15 +21,17 @@ class EtcdListener:
         self.address = native.address
 
     def tls_status(self) -> ListenerTlsStatus | None:
-        """Return the state of the port's certificate; None without TLS."""
+        """Return the state of the listener's certificate; None without TLS."""
         status = self._native.tls_status()
         if status is None:
             return None
-        not_after_s, refused, handshake_failures = status
+        not_after_s, reload_error, handshake_failures = status
         return ListenerTlsStatus(
-            not_after_s=not_after_s, refused=refused, handshake_failures=handshake_failures
+            not_after_s=not_after_s,
+            reload_error=reload_error,
+            handshake_failures=handshake_failures,
         )
 
     async def stop(self, grace_s: float = STOP_GRACE_S) -> None:
-        """Refuse new connections, and end the open ones after `grace_s`. Twice is fine."""
+        """Stop accepting connections, and close open ones after `grace_s`. Idempotent."""
         await asyncio.to_thread(self._native.stop, grace_s)

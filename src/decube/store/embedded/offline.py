@@ -1,7 +1,4 @@
-"""Makes a store without running it, for `decube snapshots restore --data-dir`.
-
-Blocks and needs no event loop.
-"""
+"""Creates a store without running it, for `decube snapshots restore --data-dir`. Blocking."""
 
 from __future__ import annotations
 
@@ -21,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class ReplayLog(msgspec.Struct, frozen=True, kw_only=True):
-    """The log of the dump's store, and how far to replay it on top of the dump.
+    """The write-ahead log to replay on top of a dump, for point-in-time recovery.
 
     The end is either `to_revision`, inclusive, or `to_time_s`, in seconds since the epoch. The
     store must not run. In `log_dir` only the lock file changes.
@@ -33,7 +30,7 @@ class ReplayLog(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class RestoredStore(msgspec.Struct, frozen=True, kw_only=True):
-    """The new store.
+    """A store that an offline restore created.
 
     Its revision is `revision`. It has the keys that existed at `restored_revision`, which was
     written at `restored_at_s` (seconds since the epoch). It is a new member of the old cluster.
@@ -55,7 +52,7 @@ def restore_offline(
     replay: ReplayLog | None = None,
     keep_numbers: bool = False,
 ) -> RestoredStore:
-    """Make a store in the directories of `options`, which must be empty.
+    """Restore a dump into the directories of `options`, which must be empty.
 
     Its revision is 1,000,000,000 above the restored one and earlier history is compacted, so that
     no client sees a revision twice with different data. `keep_numbers` keeps the revisions, for a
@@ -71,14 +68,14 @@ def restore_offline(
             restore.push(piece)
         if replay is not None:
             restore.replay(replay.log_dir, replay.to_revision, replay.to_time_s)
-        made = restore.create(options, keep_numbers)
+        result = restore.create(options, keep_numbers)
     except _native.StoreError as error:
         raise translate(error) from None
-    return msgspec.convert(made, RestoredStore)
+    return msgspec.convert(result, RestoredStore)
 
 
 def import_etcd_file(path: Path, options: EmbeddedOptions) -> RestoredStore:
-    """Make a store from a snapshot of etcd, or the database of a stopped member.
+    """Create a store from an etcd snapshot, or from the database file of a stopped member.
 
     It has the same revisions and history, and each lease has its full TTL. The directories of
     `options` must be empty.
@@ -87,7 +84,7 @@ def import_etcd_file(path: Path, options: EmbeddedOptions) -> RestoredStore:
     file of a running etcd, `AlreadyExists`, and `OSError` for a file that cannot be read.
     """
     try:
-        made = _native.import_etcd_file(path, options)
+        result = _native.import_etcd_file(path, options)
     except _native.StoreError as error:
         raise translate(error) from None
-    return msgspec.convert(made, RestoredStore)
+    return msgspec.convert(result, RestoredStore)

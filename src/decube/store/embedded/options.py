@@ -7,12 +7,13 @@ from pathlib import Path
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.store.limits import REQUEST_BYTES_MAX
+from decube.model.reserved_keys import OwnerToken
+from decube.store.types import REQUEST_BYTES_MAX
 
 MIB = 1 << 20
 DAY_S = 24 * 60 * 60
 
-_ONE_AT_LEAST = (
+_POSITIVE_OPTIONS = (
     "segment_bytes",
     "checkpoints_kept",
     "queue_length_max",
@@ -59,12 +60,12 @@ class EmbeddedOptions(msgspec.Struct, frozen=True, kw_only=True):
     watch_progress_interval_s: float = 10.0
 
     def __post_init__(self) -> None:
-        """Refuse values that the engine does not support."""
+        """Reject values that the engine does not support."""
         if self.log_dir is None and self.checkpoint_dir is not None:
             raise Invalid("checkpoint_dir needs log_dir", field="checkpoint_dir")
         if self.log_dir is None and self.values_on_disk:
             raise Invalid("values_on_disk needs log_dir", field="values_on_disk")
-        for field in _ONE_AT_LEAST:
+        for field in _POSITIVE_OPTIONS:
             if getattr(self, field) < 1:
                 raise Invalid(f"{field} must be at least 1", field=field)
 
@@ -77,7 +78,7 @@ class EmbeddedOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ListenerTls(msgspec.Struct, frozen=True, kw_only=True):
-    """The certificate of a port of the core. The PEM files are read again once per interval.
+    """The TLS settings of a listener of the Rust core, whose PEM files are reloaded regularly.
 
     `client_auth` is `none`, `request` (checks the certificate of a client that has one) or
     `require`. The latter two need `ca_file`.
@@ -92,13 +93,10 @@ class ListenerTls(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ListenerTlsStatus(msgspec.Struct, frozen=True, kw_only=True):
-    """The state of a port's certificate, which expires at `not_after_s` since the epoch.
-
-    `refused` is the reason why the current files are not in use.
-    """
+    """The expiry (Unix time) of a listener's certificate, and why a reload failed, if it did."""
 
     not_after_s: int
-    refused: str | None
+    reload_error: str | None
     handshake_failures: int
 
 
@@ -110,22 +108,12 @@ class JwtOptions(msgspec.Struct, frozen=True, kw_only=True):
     private_key_file: Path | None = None
 
 
-class OwnerToken(msgspec.Struct, frozen=True, kw_only=True):
-    """What identifies the owner of the server on the etcd port, and the file that contains it."""
-
-    file: Path
-    token: str
-
-    def __repr__(self) -> str:
-        return f"OwnerToken({self.file})"
-
-
 class EtcdListenerOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The options of the etcd port. Port 0 selects a free port.
 
     `MemberList` returns `advertise_client_urls`, or the listening address if they are empty.
-    `is_guarded` keeps anonymous clients from the data that guarded APIs trust; with None, that
-    holds while the store has jobs or objects of the Kubernetes API.
+    `is_guarded` denies anonymous clients access to the data that guarded APIs trust. With None, it
+    applies while the store has jobs or Kubernetes objects.
     """
 
     address: str = "127.0.0.1:2379"

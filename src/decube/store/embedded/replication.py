@@ -23,7 +23,7 @@ T = TypeVar("T")
 
 
 class PeerTls(msgspec.Struct, frozen=True, kw_only=True):
-    """PEM files of the certificate that the server shows on its peer port and when it dials."""
+    """The PEM files for replication, used both by the peer listener and for dialing."""
 
     cert_file: Path
     key_file: Path
@@ -65,22 +65,19 @@ class Replication:
 
         Raises `Unavailable` (`reason` `address_in_use`), `Denied` and `Invalid`.
         """
-        return cls(await _in_a_thread(lambda: engine.start_replication(options)))
+        return cls(await _in_thread(lambda: engine.start_replication(options)))
 
     def state(self) -> ReplicationState:
         """Return the current state without `tails`. Fast enough for several calls a second."""
         return msgspec.convert(self._native.state(), ReplicationState)
 
     def tails(self) -> tuple[str, ...]:
-        """Return the files of frames that were never replicated. Lists a directory."""
+        """List the files with log frames that a former primary never replicated."""
         return self._native.tails()
 
     async def ask_peers(self) -> None:
-        """Ask the peers of a primary whether another server replaced it.
-
-        If so, it is a standby when this returns. Waits at most two seconds for silent peers.
-        """
-        await _in_a_thread(self._native.ask_peers)
+        """Check whether a peer has replaced this primary, and if so step down. Takes up to 2 s."""
+        await _in_thread(self._native.ask_peers)
 
     def announce(self, *, rest: str, grpc: str, etcd: str) -> None:
         """Send the addresses of this server's ports to its peers. The first call connects them."""
@@ -92,11 +89,11 @@ class Replication:
         Raises `Conflict` for a primary, and for a standby without a copy of the data unless `force`
         is set.
         """
-        await _in_a_thread(lambda: self._native.promote(force))
+        await _in_thread(lambda: self._native.promote(force))
 
     async def demote(self) -> None:
         """Become a standby. Raises `Conflict` for a standby."""
-        await _in_a_thread(self._native.demote)
+        await _in_thread(self._native.demote)
 
     async def copy_revisions(
         self, revisions: list[tuple[int, list[tuple[bytes, bytes | None, int]]]]
@@ -106,14 +103,14 @@ class Replication:
         Each has its writes: key, value (None deletes), lease. Raises `Conflict` (not a standby,
         connected to its primary, or a gap: `wanted`), and the errors of a transaction.
         """
-        return await _in_a_thread(lambda: self._native.copy_revisions(revisions))
+        return await _in_thread(lambda: self._native.copy_revisions(revisions))
 
     async def stop(self, _grace_s: float = 0.0) -> None:
-        """Disconnect from the peers at once. Stopping twice is fine."""
+        """Disconnect from the peers immediately. Idempotent."""
         await asyncio.to_thread(self._native.stop)
 
 
-async def _in_a_thread(call: Callable[[], T]) -> T:
+async def _in_thread(call: Callable[[], T]) -> T:
     try:
         return await asyncio.to_thread(call)
     except _native.StoreError as error:

@@ -1,9 +1,9 @@
 """The store in this process: an asyncio interface to the engine in the extension module.
 
-Writes are queued with a ticket. The loop wakes up once per group commit for all its answers. Reads
+Writes are queued with a ticket. The loop wakes up once per group commit for all its results. Reads
 of one key take microseconds and run on the loop; ranges run on two threads. Their results become
 Python objects page by page, so a long list does not block the loop. Cancelling a call abandons only
-the answer: the write may still happen.
+the result: the write may still happen.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from decube.store.types import (
 if TYPE_CHECKING:
     from collections.abc import AsyncIterable, AsyncIterator, Callable, Mapping
 
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
     from decube.store.embedded.options import EmbeddedOptions, EtcdListenerOptions
     from decube.store.embedded.replication import ReplicationOptions
     from decube.store.protocol import StoreDump, Watch
@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 RANGE_THREADS = 2
 RANGES_WAITING_MAX = 1_000
 PAGE_RECORDS = 1_000
-_TOGETHER = 8
+_SMALL_VALUES_PER_BATCH = 8
 _SMALL_BYTES = 16 * 1024
 
 
@@ -66,7 +66,7 @@ class EmbeddedStore:
         self._ranges_waiting = 0
         self._closing: asyncio.Task[None] | None = None
         self._pid = os.getpid()
-        self._loop.add_reader(engine.fileno(), self._take)
+        self._loop.add_reader(engine.fileno(), self._dispatch_results)
 
     @classmethod
     async def open(cls, options: EmbeddedOptions) -> Self:
@@ -89,7 +89,7 @@ class EmbeddedStore:
     async def range(self, request: RangeRequest) -> RangeResult:
         """Read keys; see `Store.range`."""
         if not request.range.end:
-            answer = self._read(request)
+            result = self._read(request)
         else:
             if self._ranges_waiting >= RANGES_WAITING_MAX:
                 raise Exhausted("too many ranges are being read", reason="overload")
@@ -97,24 +97,20 @@ class EmbeddedStore:
             self._ranges_waiting += 1
             reading = self._loop.run_in_executor(self._threads, self._read, request)
             reading.add_done_callback(self._range_done)
-            answer = await reading
+            result = await reading
         if request.bytes_max:
-            return _limited(answer, request.bytes_max)
-        kvs = decode_key_values(answer.take(PAGE_RECORDS))
+            return _limit_bytes(result, request.bytes_max)
+        kvs = decode_key_values(result.take(PAGE_RECORDS))
         if len(kvs) == PAGE_RECORDS:
             pages = [kvs]
-            while page := answer.take(PAGE_RECORDS):
+            while page := result.take(PAGE_RECORDS):
                 await asyncio.sleep(0)
                 pages.append(decode_key_values(page))
             kvs = tuple(itertools.chain.from_iterable(pages))
-        return RangeResult(Revision(answer.revision), kvs, answer.count, answer.more)
+        return RangeResult(Revision(result.revision), kvs, result.count, result.more)
 
     async def txn(self, request: Txn, *, beyond_quota: bool = False) -> TxnResult:
-        """Evaluate a transaction; see `Store.txn`.
-
-        With `beyond_quota` it is executed although the quota is exhausted. This is for a few rows
-        without which nobody could free space.
-        """
+        """Evaluate a transaction; see `Store.txn` and `Txn.beyond_quota`."""
         compares, success, failure = encode_txn(request)
         return decode_txn(
             request,
@@ -145,9 +141,9 @@ class EmbeddedStore:
 
     async def lease_grant(self, ttl_s: int, lease_id: LeaseId | None = None) -> LeaseGrant:
         """Grant a lease; see `Store.lease_grant`."""
-        wanted = lease_id or NO_LEASE
+        requested_id = lease_id or NO_LEASE
         granted = await self._submit(
-            lambda ticket: self._engine.submit_lease_grant(ticket, wanted, ttl_s)
+            lambda ticket: self._engine.submit_lease_grant(ticket, requested_id, ttl_s)
         )
         return LeaseGrant(*granted)
 
@@ -172,7 +168,7 @@ class EmbeddedStore:
             raise lease_not_found(lease_id) from error
 
     async def lease_status(self, lease_id: LeaseId, *, with_keys: bool = False) -> LeaseStatus:
-        """Look at a lease; see `Store.lease_status`."""
+        """Read the state of a lease; see `Store.lease_status`."""
         try:
             remaining_s, granted_s, keys = self._engine.lease_status(lease_id, with_keys)
         except _native.StoreError as error:
@@ -190,10 +186,7 @@ class EmbeddedStore:
             raise translate(error) from None
 
     def start_leases(self) -> None:
-        """Let the time of leases begin: clients can renew them from now on.
-
-        Needed only after an opening with `leases_wait`. Calling it twice is fine.
-        """
+        """Start the expiry timers of leases, if opened with `leases_wait`. Idempotent."""
         try:
             self._engine.start_leases()
         except _native.StoreError as error:
@@ -229,26 +222,26 @@ class EmbeddedStore:
             raise translate(error) from None
 
     def server_proof(self) -> str | None:
-        """Return what identifies this server to others while etcd requires users; else None."""
+        """Return the token that authenticates this server to its peers while etcd auth is on."""
         return self._engine.server_proof()
 
     async def status(self) -> StoreStatus:
         """Return the store's version, revision, size and ids."""
-        figures = self.statistics()
+        stats = self.statistics()
         return StoreStatus(
             backend=self.backend,
             program=f"DeCube {_native.__version__}",
             version=_native.__version__,
-            revision=Revision(figures["revision"]),
-            db_size_bytes=figures["db_size_bytes"],
-            db_size_in_use_bytes=figures["db_size_in_use_bytes"],
-            cluster_id=figures["cluster_id"],
-            member_id=figures["member_id"],
-            term=figures["term"],
+            revision=Revision(stats["revision"]),
+            db_size_bytes=stats["db_size_bytes"],
+            db_size_in_use_bytes=stats["db_size_in_use_bytes"],
+            cluster_id=stats["cluster_id"],
+            member_id=stats["member_id"],
+            term=stats["term"],
         )
 
     def statistics(self) -> Mapping[str, int]:
-        """Return all the engine's figures by name, for metrics."""
+        """Return the engine's counters and gauges by name, for metrics."""
         try:
             return self._engine.status()
         except _native.StoreError as error:
@@ -262,7 +255,7 @@ class EmbeddedStore:
             raise translate(error) from None
 
     def troubles(self) -> tuple[str | None, str | None]:
-        """Return why writes are refused, and the last failure of a checkpoint or of log cleanup."""
+        """Return why writes are rejected, and the last checkpoint or log cleanup error."""
         try:
             return self._engine.troubles()
         except _native.StoreError as error:
@@ -293,7 +286,7 @@ class EmbeddedStore:
 
     async def _close(self) -> None:
         await asyncio.to_thread(self._engine.close)
-        self._take()
+        self._dispatch_results()
         self._loop.remove_reader(self._engine.fileno())
         closed = Closed("the store was closed")
         for future in self._pending.values():
@@ -308,7 +301,7 @@ class EmbeddedStore:
         self._progress = self._loop.call_later(interval_s, self._report_progress)
 
     def _report_progress(self) -> None:
-        """Have all idle watches report their revision together, which wakes the threads once."""
+        """Send progress notifications to all idle watches at once, to save wakeups."""
         self._progress = None
         for watch in self._watches.values():
             watch.report_progress()
@@ -331,31 +324,31 @@ class EmbeddedStore:
     def _range_done(self, _reading: asyncio.Future[_native.RangeAnswer]) -> None:
         self._ranges_waiting -= 1
 
-    async def _submit(self, send: Callable[[int], None]) -> Any:  # noqa: ANN401 - any answer
-        """Queue a command and wait for its answer. A cancelled caller abandons the answer."""
+    async def _submit(self, send: Callable[[int], None]) -> Any:  # noqa: ANN401 - any result
+        """Queue a command and await its result. Cancelling does not withdraw the command."""
         ticket = next(self._tickets)
         try:
             send(ticket)
         except _native.StoreError as error:
             raise translate(error) from None
-        answer: asyncio.Future[Any] = self._loop.create_future()
-        self._pending[ticket] = answer
+        result: asyncio.Future[Any] = self._loop.create_future()
+        self._pending[ticket] = result
         try:
-            return await answer
+            return await result
         finally:
             del self._pending[ticket]
 
-    def _take(self) -> None:
-        """Deliver the answers of a group commit, and wake the watches that have events."""
-        answers, ready = self._engine.take()
-        for ticket, answer in answers:
+    def _dispatch_results(self) -> None:
+        """Deliver the results of a group commit, and wake the watches that have events."""
+        results, ready = self._engine.take()
+        for ticket, result in results:
             future = self._pending.get(ticket)
             if future is None or future.done():
                 continue
-            if isinstance(answer, _native.StoreError):
-                future.set_exception(translate(answer))
+            if isinstance(result, _native.StoreError):
+                future.set_exception(translate(result))
             else:
-                future.set_result(answer)
+                future.set_result(result)
         for watch_id in ready:
             watch = self._watches.get(watch_id)
             if watch is not None:
@@ -366,16 +359,16 @@ class EmbeddedStore:
             raise Closed("the store is closed")
 
 
-def _limited(answer: _native.RangeAnswer, bytes_max: int) -> RangeResult:
-    """Return the records until their values have a size: several at a time if they are small."""
+def _limit_bytes(result: _native.RangeAnswer, bytes_max: int) -> RangeResult:
+    """Take key-values from a range result until their values add up to `bytes_max`."""
     kvs: list[KeyValue] = []
     size = 0
     while size < bytes_max:
-        number = _TOGETHER if size < _SMALL_BYTES * len(kvs) else 1
-        found = decode_key_values(answer.take(number))
-        if not found:
+        batch_size = _SMALL_VALUES_PER_BATCH if size < _SMALL_BYTES * len(kvs) else 1
+        batch = decode_key_values(result.take(batch_size))
+        if not batch:
             break
-        kvs += found
-        size += sum(len(row.value) for row in found)
-    revision, count = Revision(answer.revision), answer.count
+        kvs += batch
+        size += sum(len(row.value) for row in batch)
+    revision, count = Revision(result.revision), result.count
     return RangeResult(revision, tuple(kvs), count, more=len(kvs) < count)

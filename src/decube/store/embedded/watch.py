@@ -21,12 +21,12 @@ if TYPE_CHECKING:
 
     from decube.store.types import WatchRequest
 
-# A watcher that is late reads history on the event loop, in slices.
+# An unsynced watcher reads history on the event loop, in slices.
 TAKE_BYTES_MAX = 256 * 1024
 
 
 class EmbeddedWatch:
-    """An iterator of batches. The store creates, wakes and closes it."""
+    """A `Watch` on the embedded engine, which the store creates, wakes and closes."""
 
     def __init__(self, native: _native.Watch, request: WatchRequest) -> None:
         self._native = native
@@ -46,7 +46,7 @@ class EmbeddedWatch:
         self._wake.set()
 
     def request_progress(self) -> None:
-        """Ask for a batch without events; see `Watch.request_progress`."""
+        """Request a progress notification; see `Watch.request_progress`."""
         if self._failure is None:
             self._native.request_progress()
 
@@ -86,8 +86,8 @@ class EmbeddedWatch:
         match item:
             case ("events", events):
                 self._idle = False
-                whole = tuple([decode_event(event) for event in events])
-                self._batches.append(WatchBatch(whole[-1].kv.mod_revision, whole))
+                decoded = tuple([decode_event(event) for event in events])
+                self._batches.append(WatchBatch(decoded[-1].kv.mod_revision, decoded))
             case ("progress", revision):
                 self._batches.append(WatchBatch(Revision(revision)))
             case ("compacted", compact_revision):
@@ -100,7 +100,7 @@ class EmbeddedWatch:
                 self._failure = translate(error)
 
     def report_progress(self) -> None:
-        """Request a batch without events, if the consumer had no events since the last call."""
+        """Request a progress notification if there were no events since the last call."""
         if self._request.progress:
             if self._idle:
                 self.request_progress()

@@ -1,8 +1,7 @@
-"""Sends calls to the endpoint in use, and decides which failed calls are repeated.
+"""Sends RPCs to the current endpoint, and retries those for which that is safe.
 
-Repeated within the deadline: idempotent calls when the endpoint fails, and all calls that were
-certainly not executed, for example because the endpoint is a learner or has no leader. A write
-that was sent is not repeated: it may have been executed, so it raises `Unavailable`.
+Idempotent calls are retried until the deadline, as are calls that were certainly not executed (on a
+learner, or without a leader). A write that was sent raises `Unavailable` instead.
 """
 
 from __future__ import annotations
@@ -36,14 +35,14 @@ REQUIRE_LEADER: Final[Metadata] = (("hasleader", "true"),)
 _USER_REJECTED: Final = "user_rejected"
 
 
-class Calls:
-    """The calls of one store."""
+class RpcCaller:
+    """Sends a remote store's RPCs, with retries, failover and token renewal."""
 
     def __init__(self, connection: Connection, options: RemoteOptions, clock: Clock) -> None:
         self._connection = connection
         self._options = options
         self._clock = clock
-        self._worked = False
+        self._has_succeeded = False
 
     async def unary(
         self,
@@ -69,7 +68,7 @@ class Calls:
         *,
         idempotent: bool,
     ) -> Response:
-        """Run `send` with an endpoint, metadata and a timeout until it works or must not again."""
+        """Call `send` with a member, metadata and timeout, retrying while that is safe."""
         deadline_s = self._clock.monotonic_s() + self._options.request_timeout_s
         backoff: Backoff | None = None
         while True:
@@ -82,16 +81,16 @@ class Calls:
             except DecubeError as error:
                 failure = error
             else:
-                self._worked = True
+                self._has_succeeded = True
                 return response
             if not isinstance(failure, Unavailable):
-                raise self._at_runtime(failure)
-            self._connection.leave(member)
+                raise self._for_caller(failure)
+            self._connection.fail_over(member)
             backoff = backoff or Backoff(self._options.backoff, clock=self._clock)
             delay_s = backoff.next_delay_s()
-            is_repeatable = idempotent or failure.details.get("reason") in NOT_EXECUTED
+            is_retryable = idempotent or failure.details.get("reason") in NOT_EXECUTED
             is_last = self._clock.monotonic_s() + delay_s >= deadline_s or self._gives_up(backoff)
-            if not is_repeatable or is_last:
+            if not is_retryable or is_last:
                 raise failure
             await self._clock.sleep(delay_s)
 
@@ -101,27 +100,24 @@ class Calls:
         send: Callable[[Member, Metadata, float], Awaitable[Response]],
         deadline_s: float,
     ) -> Response:
-        """Send once, or twice when etcd rejects the token, which it does before it executes."""
+        """Send once, and again with a new token if etcd rejected the old one."""
         session = member.session
-        metadata = await session.metadata(self._left_s(deadline_s))
+        metadata = await session.metadata(self._remaining_s(deadline_s))
         try:
-            return await send(member, metadata, self._left_s(deadline_s))
+            return await send(member, metadata, self._remaining_s(deadline_s))
         except grpc.aio.AioRpcError as error:
             if not session.is_stale(error):
                 raise
-        metadata = await session.metadata(self._left_s(deadline_s), rejected=metadata)
-        return await send(member, metadata, self._left_s(deadline_s))
+        metadata = await session.metadata(self._remaining_s(deadline_s), rejected=metadata)
+        return await send(member, metadata, self._remaining_s(deadline_s))
 
     def _gives_up(self, backoff: Backoff) -> bool:
         endpoints = len(self._options.endpoints)
         return not self._options.patient and backoff.failures >= endpoints
 
-    def _at_runtime(self, failure: DecubeError) -> DecubeError:
-        """Return the error for our caller, whose own credentials are not the store's.
-
-        A user that etcd accepted before and rejects now is an outage of the store.
-        """
-        if not self._worked or not isinstance(failure, Unauthenticated):
+    def _for_caller(self, failure: DecubeError) -> DecubeError:
+        """Turn `Unauthenticated` into `Unavailable` if etcd accepted our credentials before."""
+        if not self._has_succeeded or not isinstance(failure, Unauthenticated):
             return failure
         outage = Unavailable(
             f"etcd does not accept the user of this server any more: {failure.message}",
@@ -130,7 +126,7 @@ class Calls:
         outage.__cause__ = failure
         return outage
 
-    def _left_s(self, deadline_s: float) -> float:
+    def _remaining_s(self, deadline_s: float) -> float:
         return max(0.0, deadline_s - self._clock.monotonic_s())
 
 

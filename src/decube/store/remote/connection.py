@@ -41,11 +41,7 @@ class Connection:
         self.closed = False
 
     async def connected(self, deadline_s: float) -> Member:
-        """Return a connected endpoint.
-
-        Raises `Unavailable` when there is none until the deadline; without
-        `RemoteOptions.patient` after one try of each endpoint.
-        """
+        """Return a connected member. Raises `Unavailable` at the deadline; see `patient`."""
         backoff: Backoff | None = None
         while True:
             if self.closed:
@@ -58,27 +54,23 @@ class Connection:
                 member = self._members[self._current]
                 if await self._becomes_ready(member, deadline_s):
                     return member
-                self.leave(member)
+                self.fail_over(member)
             left_s = deadline_s - self._clock.monotonic_s()
             if left_s <= 0 or not self._options.patient:
                 raise Unavailable(
-                    f"no endpoint answers: {', '.join(self._options.endpoints)}", reason=NOT_SENT
+                    f"no endpoint responds: {', '.join(self._options.endpoints)}", reason=NOT_SENT
                 )
             backoff = backoff or Backoff(self._options.backoff, clock=self._clock)
             await self._clock.sleep(min(backoff.next_delay_s(), left_s))
 
-    def leave(self, member: Member) -> None:
+    def fail_over(self, member: Member) -> None:
         """Select the next endpoint, unless another caller has done so already."""
         member.session.forget()
         if self._members[self._current] is member:
             self._current = (self._current + 1) % len(self._members)
 
     async def complete(self, call: Awaitable[Result]) -> Result:
-        """Await a call on an endpoint.
-
-        Raises `Closed` or `Unavailable` if its channel is closed, which gRPC reports like a
-        cancellation of the caller.
-        """
+        """Await an RPC. gRPC reports a closed channel as a cancellation: raise an error instead."""
         try:
             return await call
         except asyncio.CancelledError:
@@ -95,7 +87,7 @@ class Connection:
             await member.channel.close(None)
 
     async def _becomes_ready(self, member: Member, deadline_s: float) -> bool:
-        """Wait until the endpoint is connected, or has failed, or the time is over."""
+        """Wait until a member's channel is ready, fails or times out."""
         left_s = max(0.0, deadline_s - self._clock.monotonic_s())
         try:
             async with asyncio.timeout(min(left_s, self._options.connect_timeout_s)):

@@ -55,7 +55,7 @@ class RemoteDump:
         await self._pieces.aclose()
 
     async def _read(self) -> AsyncGenerator[bytes]:
-        encoder = await self._begin()
+        encoder = await self._create_encoder()
         keys, next_key = FIRST_PAGE_KEYS, b"\0"
         more = True
         while more:
@@ -72,7 +72,7 @@ class RemoteDump:
                 yield encoder.take()
         yield encoder.finish()
 
-    async def _begin(self) -> _native.DumpEncoder:
+    async def _create_encoder(self) -> _native.DumpEncoder:
         """Create the encoder and encode the leases, which come first."""
         status = await self._store.status()
         new = [lease for lease in await self._store.leases() if lease not in self._leases]
@@ -89,21 +89,21 @@ class RemoteDump:
 
 
 async def _read_leases(store: Store, ids: Iterable[LeaseId]) -> dict[LeaseId, LeaseStatus]:
-    """Read the state of leases, some at a time, without those that end during that."""
-    gate = asyncio.Semaphore(LEASES_AT_ONCE)
-    found: dict[LeaseId, LeaseStatus] = {}
+    """Read the status of leases concurrently, skipping those that expire in between."""
+    semaphore = asyncio.Semaphore(LEASES_AT_ONCE)
+    statuses: dict[LeaseId, LeaseStatus] = {}
 
     async def read(lease_id: LeaseId) -> None:
-        async with gate:
+        async with semaphore:
             try:
-                found[lease_id] = await store.lease_status(lease_id)
+                statuses[lease_id] = await store.lease_status(lease_id)
             except NotFound:
                 return
 
     async with asyncio.TaskGroup() as tasks:
         for lease_id in ids:
             tasks.create_task(read(lease_id), name=f"lease {lease_id:x} for a dump")
-    return found
+    return statuses
 
 
 def _put(encoder: _native.DumpEncoder, kvs: Iterable[KeyValue]) -> None:

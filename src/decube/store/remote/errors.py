@@ -1,7 +1,7 @@
-"""Translates etcd's errors to our kinds: by text where etcd has one, else by code.
+"""Translates etcd's errors to `DecubeError`s: by message if it is known, else by gRPC code.
 
-etcd's texts are part of its contract (clients compare them), and one code stands for several
-kinds: `OutOfRange` means both a compacted and a future revision.
+etcd's messages are part of its contract (clients compare them), and one code has several meanings:
+`OutOfRange` is both a compacted and a future revision.
 """
 
 from __future__ import annotations
@@ -26,8 +26,7 @@ from decube.kit.errors import (
     Unavailable,
     Unimplemented,
 )
-from decube.store.limits import QUOTA, QUOTA_HINT, REQUEST_BYTES_MAX
-from decube.store.types import NOT_SENT
+from decube.store.types import NOT_SENT, QUOTA, QUOTA_HINT, REQUEST_BYTES_MAX
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -106,14 +105,18 @@ def translate(error: AioRpcError, *, request_bytes: int = 0) -> DecubeError:
     """
     code, details = error.code(), error.details() or ""
     if code is StatusCode.DEADLINE_EXCEEDED:
-        return Unavailable("the store did not answer in time")
+        return Unavailable("the store did not respond in time")
     text = details.removeprefix(PREFIX)
     if text == "request is too large":
         return _too_large(request_bytes, limit_bytes=min(request_bytes, REQUEST_BYTES_MAX))
-    if found := _MESSAGE_TOO_LARGE.search(text):
-        return _too_large(request_bytes, limit_bytes=int(found[1]) - _GRPC_OVERHEAD_BYTES)
-    make = _BY_TEXT.get(text) or _BY_CODE.get(code)
-    return make(text) if make is not None else Unavailable(f"the store is unavailable: {details}")
+    if match := _MESSAGE_TOO_LARGE.search(text):
+        return _too_large(request_bytes, limit_bytes=int(match[1]) - _GRPC_OVERHEAD_BYTES)
+    factory = _BY_TEXT.get(text) or _BY_CODE.get(code)
+    return (
+        factory(text)
+        if factory is not None
+        else Unavailable(f"the store is unavailable: {details}")
+    )
 
 
 def _too_large(request_bytes: int, *, limit_bytes: int) -> TooLarge:

@@ -1,16 +1,19 @@
-"""One endpoint of an etcd cluster: its channel, and the services on it."""
+"""One member of an etcd cluster: its gRPC channel, and what its version guarantees."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 import grpc
 
+from decube.pb.etcd import rpc_pb2 as rpc
 from decube.pb.etcd.rpc_pb2_grpc import AuthStub, KVStub, LeaseStub, MaintenanceStub, WatchStub
 from decube.store.remote.session import Session
 from decube.store.remote.tls import ConnectionCertificates
 
 if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
     from decube.kit.clock import Clock
     from decube.pb.etcd.rpc_pb2_grpc import (
         AuthAsyncStub,
@@ -19,7 +22,13 @@ if TYPE_CHECKING:
         MaintenanceAsyncStub,
         WatchAsyncStub,
     )
-    from decube.store.remote.options import Endpoint, RemoteOptions
+    from decube.store.remote.member import Member
+    from decube.store.remote.options import Endpoint, Metadata, RemoteOptions
+# The first patch release of a minor version whose responses to progress requests do not overtake
+# events (https://github.com/etcd-io/etcd/issues/15220). Later minor versions have no such bug.
+_PROGRESS_PATCH_MIN: Final[Mapping[tuple[int, int], int]] = {(3, 4): 25, (3, 5): 8}
+_PROGRESS_MINOR_MIN: Final = (3, 4)
+_DECUBE_VERSION: Final = "decube-version"
 
 
 class Member:
@@ -87,3 +96,32 @@ def _channel_arguments(options: RemoteOptions) -> list[tuple[str, int | str]]:
     if options.tls is not None and options.tls.server_name is not None:
         arguments.append(("grpc.ssl_target_name_override", options.tls.server_name))
     return arguments
+
+
+def program_of(version: str, metadata: Iterable[tuple[str, str | bytes]]) -> str:
+    """Return a server's product and version. DeCube sends its own in the metadata of `Status`."""
+    for name, value in metadata:
+        if name == _DECUBE_VERSION:
+            return f"DeCube {value if isinstance(value, str) else value.decode()}"
+    return f"etcd {version}"
+
+
+async def sends_progress_in_order(member: Member, user: Metadata) -> bool:
+    """Return whether this member sends requested progress after the events before it.
+
+    Ask after the watch was created: if the member is replaced by another version in between, the
+    watch ends too. Raises `AioRpcError`.
+    """
+    status = await member.maintenance.Status(rpc.StatusRequest(), metadata=user)
+    return progress_is_in_order(status.version)
+
+
+def progress_is_in_order(version: str) -> bool:
+    """Return whether requested progress can be trusted; False for an unknown version."""
+    try:
+        major, minor, patch = (int(part) for part in version.partition("-")[0].split("."))
+    except ValueError:
+        return False
+    if (major, minor) < _PROGRESS_MINOR_MIN:
+        return False
+    return patch >= _PROGRESS_PATCH_MIN.get((major, minor), 0)

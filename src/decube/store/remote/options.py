@@ -1,4 +1,4 @@
-"""How to reach a remote store, with the limits of every wait."""
+"""The endpoints, credentials and timeouts of a remote store."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from decube.kit.backoff import BackoffPolicy
 from decube.kit.errors import Invalid
 
 Metadata = tuple[tuple[str, str], ...]
-"""What each call of a user has, besides its message."""
+"""gRPC metadata, sent with each call."""
 
 
 class TlsOptions(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,4 +1,4 @@
-"""The token that names our user in each call, for an etcd with authentication.
+"""The auth token that is sent with each call to an etcd with authentication.
 
 etcd forgets a token that was not used for some minutes, and all tokens when its users change. It
 rejects a call with such a token before it executes anything, so that call is repeated with a new
@@ -42,7 +42,7 @@ _log = logging.getLogger("decube.store")
 
 
 class Session:
-    """Our user at one endpoint. Call `open` with each new channel."""
+    """The auth token for one endpoint. Call `open` with each new channel."""
 
     def __init__(self, endpoint: Endpoint, options: RemoteOptions, clock: Clock) -> None:
         self._endpoint = endpoint
@@ -68,10 +68,10 @@ class Session:
         age_s_max: float = math.inf,
         rejected: Metadata | None = None,
     ) -> Metadata:
-        """Return the metadata that names our user, at most `age_s_max` old and not `rejected`.
+        """Return metadata with an auth token that is at most `age_s_max` old and not `rejected`.
 
         Raises `Unauthenticated` when etcd rejects the user, and `Unavailable` with the reason
-        `NOT_SENT` when it does not answer.
+        `NOT_SENT` when it does not respond.
         """
         user = await self._user(timeout_s, age_s_max, rejected)
         return user if self._extra_metadata is None else user + self._extra_metadata(self._endpoint)
@@ -83,15 +83,15 @@ class Session:
             return NO_METADATA if self._identify is None else await self._identify()
         try:
             async with asyncio.timeout(timeout_s), self._renewing:
-                known = self._metadata
+                cached = self._metadata
                 is_old = self._clock.monotonic_s() - self._since_s > age_s_max
-                if known is None or _is_part_of(known, rejected) or is_old:
-                    began_s = self._clock.monotonic_s()
-                    known = self._metadata = await self._renew(self._credentials)
-                    self._since_s = began_s
-                return known
+                if cached is None or _was_sent(cached, rejected) or is_old:
+                    started_s = self._clock.monotonic_s()
+                    cached = self._metadata = await self._renew(self._credentials)
+                    self._since_s = started_s
+                return cached
         except TimeoutError:
-            raise Unavailable("the store did not answer in time", reason=NOT_SENT) from None
+            raise Unavailable("the store did not respond in time", reason=NOT_SENT) from None
 
     def is_stale(self, error: grpc.aio.AioRpcError) -> bool:
         """Return whether a call failed because of its token, and a new token can help."""
@@ -99,14 +99,14 @@ class Session:
         return self._credentials is not None and text in _STALE
 
     def forget(self) -> None:
-        """Authenticate again before the next call: its token can be the cause of a failure."""
+        """Drop the cached token, so that the next call authenticates again."""
         if self._credentials is not None:
             self._metadata = None
 
     async def _renew(self, credentials: Credentials) -> Metadata:
         request = rpc.AuthenticateRequest(name=credentials.username, password=credentials.password)
         try:
-            answer = await self._authenticate(request)
+            response = await self._authenticate(request)
         except grpc.aio.AioRpcError as error:
             if (error.details() or "").removeprefix(PREFIX) == _DISABLED:
                 self._warn(credentials)
@@ -116,7 +116,7 @@ class Session:
                 raise Unavailable(failure.message, reason=NOT_SENT) from error
             raise failure from error
         self._warned = False
-        return (("token", answer.token),)
+        return (("token", response.token),)
 
     def _warn(self, credentials: Credentials) -> None:
         if not self._warned:
@@ -127,5 +127,5 @@ class Session:
         self._warned = True
 
 
-def _is_part_of(user: Metadata, sent: Metadata | None) -> bool:
+def _was_sent(user: Metadata, sent: Metadata | None) -> bool:
     return sent is not None and sent[: len(user)] == user

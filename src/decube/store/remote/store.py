@@ -10,10 +10,10 @@ import msgspec
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, NotFound, Unimplemented
 from decube.pb.etcd import rpc_pb2 as rpc
-from decube.store.remote.calls import REQUIRE_LEADER, Calls, exchange
+from decube.store.remote.calls import REQUIRE_LEADER, RpcCaller, exchange
 from decube.store.remote.codec import decode_range, decode_txn, encode_put, encode_range, encode_txn
 from decube.store.remote.connection import Connection
-from decube.store.remote.versions import program_of
+from decube.store.remote.member import program_of
 from decube.store.remote.watch import RemoteWatch
 from decube.store.types import (
     NO_LEASE,
@@ -55,14 +55,14 @@ class RemoteStore:
         self._options = options
         self._clock = clock
         self._connection = Connection(options, clock)
-        self._calls = Calls(self._connection, options, clock)
+        self._calls = RpcCaller(self._connection, options, clock)
         self._watches: set[RemoteWatch] = set()
 
     @classmethod
     async def connect(cls, options: RemoteOptions, clock: Clock = _SYSTEM_CLOCK) -> Self:
         """Create a store and read its status, which fails when no endpoint is reachable.
 
-        Raises `Unavailable` when no endpoint answers within `request_timeout_s`, and `Invalid` for
+        Raises `Unavailable` when no endpoint responds within `request_timeout_s`, and `Invalid` for
         certificates that cannot be used.
         """
         store = cls(options, clock)
@@ -73,8 +73,8 @@ class RemoteStore:
             raise
         return store
 
-    def as_stranger(self) -> Self:
-        """Return another store on the same endpoints, without our user and certificate."""
+    def as_anonymous(self) -> Self:
+        """Return a client for the same endpoints, without credentials or client certificate."""
         tls = self._options.tls
         if tls is not None:
             tls = msgspec.structs.replace(tls, cert_file=None, key_file=None)
@@ -103,10 +103,7 @@ class RemoteStore:
         method: Callable[[Member], grpc.aio.UnaryUnaryMultiCallable[Request, Response]],
         request: Request,
     ) -> Response:
-        """Send a message of etcd's API that may be executed twice, and return the response.
-
-        For calls that `Store` does not have, and for bulk data, which needs no conversion.
-        """
+        """Send a raw, idempotent etcd RPC: for calls that `Store` lacks, and for bulk data."""
         return await self._calls.unary(method, request, idempotent=True)
 
     async def connected(self) -> tuple[Endpoint, TlsOptions | None, Metadata]:
@@ -117,7 +114,7 @@ class RemoteStore:
         return member.endpoint, self._options.tls, metadata
 
     async def put(self, put: Put) -> None:
-        """Write a key that is too large for a transaction, whose message has some more bytes."""
+        """Put a key without a transaction, for values that barely fit etcd's request limit."""
         await self._calls.unary(lambda member: member.kv.Put, encode_put(put))
 
     @asynccontextmanager
@@ -190,13 +187,13 @@ class RemoteStore:
     async def alarms(self) -> tuple[Alarm, ...]:
         """List the alarms that are raised."""
         message = rpc.AlarmRequest(action=rpc.AlarmRequest.GET)
-        found = await self._read(lambda member: member.maintenance.Alarm, message)
+        response = await self._read(lambda member: member.maintenance.Alarm, message)
         return tuple(
-            Alarm(raised.memberID, rpc.AlarmType.Name(raised.alarm)) for raised in found.alarms
+            Alarm(raised.memberID, rpc.AlarmType.Name(raised.alarm)) for raised in response.alarms
         )
 
     async def disarm(self, alarm: Alarm) -> None:
-        """End an alarm, if it is raised."""
+        """Disarm an alarm, if it is raised."""
         message = rpc.AlarmRequest(
             action=rpc.AlarmRequest.DEACTIVATE,
             memberID=alarm.member_id,
@@ -225,22 +222,22 @@ class RemoteStore:
         async def read(member: Member, metadata: Metadata, timeout_s: float) -> rpc.StatusResponse:
             nonlocal program
             call = member.maintenance.Status(message, timeout=timeout_s, metadata=metadata)
-            answer = await call
-            program = program_of(answer.version, await call.initial_metadata())
-            return answer
+            response = await call
+            program = program_of(response.version, await call.initial_metadata())
+            return response
 
-        answer = await self._calls.run(read, message, idempotent=True)
+        response = await self._calls.run(read, message, idempotent=True)
         return StoreStatus(
             backend=self._options.backend,
             program=program,
-            version=answer.version,
-            revision=Revision(answer.header.revision),
-            db_size_bytes=answer.dbSize,
-            db_size_in_use_bytes=answer.dbSizeInUse,
-            cluster_id=answer.header.cluster_id,
-            member_id=answer.header.member_id,
-            term=answer.header.raft_term,
-            is_full=any("NOSPACE" in error for error in answer.errors),
+            version=response.version,
+            revision=Revision(response.header.revision),
+            db_size_bytes=response.dbSize,
+            db_size_in_use_bytes=response.dbSizeInUse,
+            cluster_id=response.header.cluster_id,
+            member_id=response.header.member_id,
+            term=response.header.raft_term,
+            is_full=any("NOSPACE" in error for error in response.errors),
         )
 
     async def close(self) -> None:

@@ -13,14 +13,13 @@ import grpc
 
 from decube.kit.crypto.pem import read_pem
 from decube.kit.errors import Invalid, system_reason
+from decube.kit.files import FileSignature, file_signature
 
 if TYPE_CHECKING:
     from pathlib import Path
 
     from decube.store.remote.options import TlsOptions
 
-    # Inode, size and modification time of each file: they change when a file is replaced.
-    Signature = tuple[tuple[int, int, int] | None, ...]
 
 # The DER object identifiers of Ed25519 (1.3.101.112) and Ed448 (1.3.101.113).
 _EDWARDS_CURVES: Final = (b"\x06\x03\x2b\x65\x70", b"\x06\x03\x2b\x65\x71")
@@ -34,7 +33,7 @@ class ConnectionCertificates:
     def __init__(self, options: TlsOptions | None) -> None:
         """Read the files. Raises `Invalid` with the field of the file that cannot be used."""
         self._options = options
-        self._signature = self._look()
+        self._signature = self._stat_files()
         self.credentials = self._read()
 
     def refresh(self) -> bool:
@@ -43,7 +42,7 @@ class ConnectionCertificates:
         Files that cannot be used, for example a pair that is half written, leave `credentials` as
         they are. The next call tries again.
         """
-        signature = self._look()
+        signature = self._stat_files()
         if signature == self._signature:
             return False
         try:
@@ -53,13 +52,10 @@ class ConnectionCertificates:
         self._signature = signature
         return True
 
-    def _look(self) -> Signature:
+    def _stat_files(self) -> tuple[FileSignature, ...]:
         options = self._options
-        if options is None:
-            return ()
-        return tuple(
-            _signature(path) for path in (options.ca_file, options.cert_file, options.key_file)
-        )
+        paths = (options.ca_file, options.cert_file, options.key_file) if options else ()
+        return tuple(file_signature(path) for path in paths if path is not None)
 
     def _read(self) -> grpc.ChannelCredentials:
         options = self._options
@@ -77,16 +73,6 @@ class ConnectionCertificates:
             private_key=key,
             certificate_chain=_read("cert_file", options.cert_file),
         )
-
-
-def _signature(path: Path | None) -> tuple[int, int, int] | None:
-    if path is None:
-        return None
-    try:
-        found = path.stat()
-    except OSError:
-        return None
-    return (found.st_ino, found.st_size, found.st_mtime_ns)
 
 
 def _read(field: str, path: Path | None) -> bytes | None:

@@ -1,4 +1,4 @@
-"""One watch on a remote store, continued across as many streams as necessary.
+"""A watch on a remote store that resumes across broken gRPC streams.
 
 A task reads the stream and puts whole revisions into a bounded queue. When the stream breaks, it
 opens the next one at the first revision that is not in the queue yet. A consumer that does not read
@@ -20,8 +20,8 @@ from decube.pb.etcd import rpc_pb2 as rpc
 from decube.store.remote.calls import REQUIRE_LEADER, exchange, read
 from decube.store.remote.codec import decode_event
 from decube.store.remote.errors import cancelled_watch, translate
+from decube.store.remote.member import sends_progress_in_order
 from decube.store.remote.session import STREAM_TOKEN_AGE_S_MAX
-from decube.store.remote.versions import answers_progress_in_order
 from decube.store.types import Revision, WatchBatch
 
 if TYPE_CHECKING:
@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
 
 class RemoteWatch:
-    """An iterator of batches and a context manager; entering waits until the watch is accepted."""
+    """A `Watch` and its context manager. Entering waits until the server has created the watch."""
 
     def __init__(
         self, connection: Connection, options: RemoteOptions, clock: Clock, request: WatchRequest
@@ -91,7 +91,7 @@ class RemoteWatch:
         return item
 
     def request_progress(self) -> None:
-        """Ask for a batch without events; see `Watch.request_progress`."""
+        """Request a progress notification; see `Watch.request_progress`."""
         self._wants_progress.set()
 
     async def close(self) -> None:
@@ -129,9 +129,9 @@ class RemoteWatch:
                 await self._fail(error)
                 return
             except Exception as error:  # noqa: BLE001 - the root of a task: its consumer waits
-                defect = Internal(f"a watch failed: {type(error).__name__}: {error}")
-                defect.__cause__ = error
-                await self._fail(defect)
+                internal = Internal(f"a watch failed: {type(error).__name__}: {error}")
+                internal.__cause__ = error
+                await self._fail(internal)
                 return
 
     async def _fail(self, error: DecubeError) -> None:
@@ -150,19 +150,19 @@ class RemoteWatch:
         self._partial.clear()
         try:
             async with asyncio.timeout(left_s):
-                self._take_created(await exchange(call, self._create_request()), member)
-                requests = self._request.progress and await answers_progress_in_order(member, user)
+                self._handle_created(await exchange(call, self._create_request()), member)
+                requests = self._request.progress and await sends_progress_in_order(member, user)
             if requests:
                 progress = asyncio.create_task(self._request_progress(call))
             while True:
-                await self._take(await read(call))
+                await self._handle_response(await read(call))
         except grpc.aio.AioRpcError as error:
-            self._connection.leave(member)
+            self._connection.fail_over(member)
             if member.session.is_stale(error):
                 raise Unavailable("etcd does not accept the token any more") from error
             raise translate(error) from error
         except (TimeoutError, Unavailable) as error:
-            self._connection.leave(member)
+            self._connection.fail_over(member)
             raise Unavailable(f"the watch was lost: {error}") from error
         finally:
             call.cancel()
@@ -183,7 +183,7 @@ class RemoteWatch:
             )
         )
 
-    def _take_created(self, response: rpc.WatchResponse, member: Member) -> None:
+    def _handle_created(self, response: rpc.WatchResponse, member: Member) -> None:
         if response.canceled:
             failure = cancelled_watch(response.cancel_reason, response.compact_revision)
             if isinstance(failure, Denied) and not self._was_denied:
@@ -193,18 +193,18 @@ class RemoteWatch:
                 raise Unavailable(failure.message)
             raise failure
         if not response.created:
-            raise Unavailable("the store answered a new watch with another message")
+            raise Unavailable("the store responded to a new watch with another message")
         if self._next_revision == 0:
             self._next_revision = response.header.revision + 1
         self._is_accepted, self._was_denied = True, False
         if not self._accepted.done():
             self._accepted.set_result(None)
 
-    async def _take(self, response: rpc.WatchResponse) -> None:
+    async def _handle_response(self, response: rpc.WatchResponse) -> None:
         if response.canceled:
             raise cancelled_watch(response.cancel_reason, response.compact_revision)
         if not response.events:
-            await self._take_progress(response.header.revision)
+            await self._handle_progress(response.header.revision)
             return
         # Events that were delivered before a reconnect are not delivered twice.
         self._partial += [
@@ -222,7 +222,7 @@ class RemoteWatch:
             await self._queue.put(WatchBatch(revision, tuple(whole)))
             self._next_revision = revision + 1
 
-    async def _take_progress(self, revision: int) -> None:
+    async def _handle_progress(self, revision: int) -> None:
         """Advance to a revision without events, except before a start in the future."""
         if revision + 1 < self._next_revision:
             return
@@ -231,10 +231,7 @@ class RemoteWatch:
         self._next_revision = revision + 1
 
     async def _request_progress(self, call: Call) -> None:
-        """Request progress periodically, and when the consumer asks for it.
-
-        The server responds after all events up to then.
-        """
+        """Send a progress request periodically, and whenever the consumer asks for one."""
         request = rpc.WatchRequest(progress_request=rpc.WatchProgressRequest())
         # The reader handles a broken stream.
         with suppress(grpc.aio.AioRpcError, asyncio.InvalidStateError):

@@ -21,7 +21,7 @@ from decube.access.users import AUTHENTICATED
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Invalid, Unauthenticated
 from decube.kit.ids import RandomIds
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.store.types import KeyRange, Put, RangeRequest, Txn
 
 NODE = SignedTokenRequest(user="system:node:one", groups=("system:nodes",))

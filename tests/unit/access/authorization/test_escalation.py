@@ -12,7 +12,7 @@ from decube.access.authorization.rules import EVERYTHING, Rule
 from decube.access.authorization.types import GROUP, AggregationRule, ClusterRole, Role
 from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import Denied, Invalid, NotFound
-from decube.model.label_selector import LabelSelector
+from decube.model.selector import LabelSelector
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

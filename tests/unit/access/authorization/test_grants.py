@@ -12,7 +12,7 @@ from decube.access.authorization.grants import Grants
 from decube.access.authorization.types import Subject
 from decube.access.users import ADMINISTRATORS
 from decube.kit.errors import Denied, Invalid, NotFound
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

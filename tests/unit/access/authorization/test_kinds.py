@@ -30,7 +30,7 @@ from decube.access.authorization.types import (
     Subject,
 )
 from decube.kit.errors import Invalid
-from decube.model.label_selector import LabelExpression, LabelSelector
+from decube.model.selector import LabelExpression, LabelSelector
 from decube.store.types import KeyRange, RangeRequest
 
 if TYPE_CHECKING:

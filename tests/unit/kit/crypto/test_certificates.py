@@ -11,8 +11,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from decube.kit.crypto.ca import Authority, LeafRequest, Validity, issue
-from decube.kit.crypto.certificates import facts_of, read_certificates, read_private_key
+from decube.kit.crypto.ca import CertificateAuthority, LeafRequest, Validity, issue
+from decube.kit.crypto.certificates import certificate_info, read_certificates, read_private_key
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -21,7 +21,7 @@ BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 YEAR = timedelta(days=365)
 
 
-def authority_of(country: str) -> Authority:
+def authority_of(country: str) -> CertificateAuthority:
     """Make an authority like other tools, which do not check the length of a country's name."""
     key = ec.generate_private_key(ec.SECP256R1())
     with pytest.warns(UserWarning, match="length"):
@@ -39,7 +39,7 @@ def authority_of(country: str) -> Authority:
         .sign(key, hashes.SHA256())
     )
     (read,) = read_certificates(made.public_bytes(serialization.Encoding.PEM))
-    return Authority(read, key)
+    return CertificateAuthority(read, key)
 
 
 @pytest.mark.parametrize("country", ["USA", "D"])
@@ -49,8 +49,8 @@ def test_a_country_name_of_any_length_causes_no_warning(country: str) -> None:
     request = LeafRequest("leaf", ("localhost",), server=True, client=False)
     issued = issue(authority, request, Validity(BEGIN, YEAR))
     (leaf,) = read_certificates(issued.certificate)
-    assert facts_of(leaf).issuer == f"C={country}"
-    assert facts_of(authority_of(country).certificate).subject == f"C={country}"
+    assert certificate_info(leaf).issuer == f"C={country}"
+    assert certificate_info(authority_of(country).certificate).subject == f"C={country}"
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ from ipaddress import ip_address, ip_network
 
 import pytest
 
-from decube.kit.net.denied_addresses import read_address, refusal_of
+from decube.kit.net.denied_addresses import denial_reason, read_address
 
 
 @pytest.mark.parametrize(
@@ -42,7 +42,7 @@ from decube.kit.net.denied_addresses import read_address, refusal_of
     ],
 )
 def test_special_addresses_are_refused(address: str) -> None:
-    assert refusal_of(read_address(address))
+    assert denial_reason(read_address(address))
 
 
 @pytest.mark.parametrize(
@@ -50,12 +50,12 @@ def test_special_addresses_are_refused(address: str) -> None:
     ["10.0.0.5", "192.168.1.2", "172.16.0.1", "1.1.1.1", "100.64.0.1", "fd12::1", "2606:4700::1"],
 )
 def test_private_and_public_addresses_are_allowed(address: str) -> None:
-    assert refusal_of(ip_address(address)) == ""
+    assert denial_reason(ip_address(address)) == ""
 
 
 def test_an_administrator_can_allow_a_network() -> None:
     loopback = [ip_network("127.0.0.0/8")]
-    assert refusal_of(ip_address("127.0.0.1"), loopback) == ""
-    assert refusal_of(ip_address("::ffff:127.0.0.1"), loopback) == ""
-    assert refusal_of(ip_address("::1"), loopback) == "this machine"
-    assert refusal_of(ip_address("169.254.169.254"), loopback) == "a link-local address"
+    assert denial_reason(ip_address("127.0.0.1"), loopback) == ""
+    assert denial_reason(ip_address("::ffff:127.0.0.1"), loopback) == ""
+    assert denial_reason(ip_address("::1"), loopback) == "this machine"
+    assert denial_reason(ip_address("169.254.169.254"), loopback) == "a link-local address"

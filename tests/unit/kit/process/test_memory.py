@@ -10,7 +10,7 @@ import pytest
 START = """
 from pathlib import Path
 from threading import Thread
-from decube.kit.memory import return_large_blocks, settle, share_one_heap
+from decube.kit.process.memory import return_large_blocks, freeze_startup_objects, share_one_heap
 
 def resident_mib():
     return int(Path("/proc/self/statm").read_text().split()[1]) * 4096 >> 20
@@ -31,7 +31,7 @@ FREE_MEMORY = """
 before = resident_mib()
 used = use_and_free(100_000, 1000)
 assert resident_mib() - before > 90
-settle()
+freeze_startup_objects()
 """
 MEMORY_OF_OTHERS = """
 share_one_heap()

@@ -15,7 +15,7 @@ from decube.daemon.recovery.planning import RowCollector, apply_plan, plan_recov
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict
 from decube.model.recovery import RecoveryPlan, Rollback
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.protocol import AttemptId, Report
 from decube.parts.jobs.runs.states import awaits_decision
 from decube.parts.jobs.runs.storage import RunStorage

@@ -9,7 +9,7 @@ from tests.support.store.backends import embedded
 from decube.access.guard import OpenGuard
 from decube.access.users import OWNER
 from decube.kit.errors import Conflict, Denied, Invalid
-from decube.model.resource_versions import parse_resource_version
+from decube.model.metadata import parse_resource_version
 from decube.parts.pods.real_pods import RealPods
 from decube.parts.pods.service import PodChange, PodDraft, Pods, listed_namespace
 from decube.store.types import KeyRange, Put, RangeRequest, Txn

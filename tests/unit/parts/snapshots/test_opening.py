@@ -9,7 +9,7 @@ import pytest
 
 from decube.archives.encryption import Recipients
 from decube.archives.location.bucket import BucketLocation
-from decube.archives.settings import decrypts_new
+from decube.archives.settings import identity_matches_recipients
 from decube.config.sections.snapshot import SnapshotSettings
 from decube.parts.snapshots.locations import open_configured_location
 
@@ -28,7 +28,7 @@ def test_the_setting_allows_the_metadata_service(
     settings = SnapshotSettings(location="gs://backups", metadata_credentials=allowed)
     location, _ = open_configured_location(settings, tmp_path)
     assert isinstance(location, BucketLocation)
-    assert (location.refusal is None) == allowed
+    assert (location.auth_error is None) == allowed
 
 
 def test_a_key_file_that_belongs_to_no_recipient_is_found(tmp_path: Path) -> None:
@@ -36,6 +36,6 @@ def test_a_key_file_that_belongs_to_no_recipient_is_found(tmp_path: Path) -> Non
     own, other = (pyrage.x25519.Identity.generate() for _ in range(2))
     file = tmp_path / "key"
     file.write_text(str(own))
-    assert decrypts_new(Recipients.parse([str(own.to_public())]), str(file))
-    assert not decrypts_new(Recipients.parse([str(other.to_public())]), str(file))
-    assert decrypts_new(Recipients.parse([str(other.to_public())]), "")
+    assert identity_matches_recipients(Recipients.parse([str(own.to_public())]), str(file))
+    assert not identity_matches_recipients(Recipients.parse([str(other.to_public())]), str(file))
+    assert identity_matches_recipients(Recipients.parse([str(other.to_public())]), "")

@@ -10,10 +10,10 @@ import pyrage
 import pytest
 from tests.support.store.snapshots import KIB, SNAPSHOT_ID, gathered, noise, stored, stream
 
-from decube.archives.chunks import ChunkForm
+from decube.archives.chunks import ChunkFormat
 from decube.archives.encryption import DecryptionKeys, Recipients
 from decube.archives.location.directory import DirectoryLocation
-from decube.archives.writing import cut, write_chunks
+from decube.archives.writer import cut, write_chunks
 from decube.kit.errors import Damaged, Denied, Invalid
 from decube.parts.snapshots.locations import SnapshotIndex
 from decube.parts.snapshots.reader import SnapshotReader
@@ -29,10 +29,10 @@ KEY = pyrage.x25519.Identity.generate()
 RECIPIENTS = Recipients([KEY.to_public()])
 KEYS = DecryptionKeys([KEY], "a key")
 FORMS = {
-    "plain": ChunkForm(chunk_bytes=64 * KIB),
-    "zstd": ChunkForm("zstd", chunk_bytes=64 * KIB),
-    "age": ChunkForm(recipients=RECIPIENTS, chunk_bytes=64 * KIB),
-    "zstd and age": ChunkForm("zstd", RECIPIENTS, chunk_bytes=64 * KIB),
+    "plain": ChunkFormat(chunk_bytes=64 * KIB),
+    "zstd": ChunkFormat("zstd", chunk_bytes=64 * KIB),
+    "age": ChunkFormat(recipients=RECIPIENTS, chunk_bytes=64 * KIB),
+    "zstd and age": ChunkFormat("zstd", RECIPIENTS, chunk_bytes=64 * KIB),
 }
 CONTENT = noise(150 * KIB) + bytes(90 * KIB)
 
@@ -43,7 +43,7 @@ def index(tmp_path: Path) -> SnapshotIndex:
 
 
 @pytest.fixture(params=FORMS)
-def form(request: pytest.FixtureRequest) -> ChunkForm:
+def form(request: pytest.FixtureRequest) -> ChunkFormat:
     return FORMS[request.param]
 
 
@@ -59,7 +59,9 @@ def flip(path: Path, offset: int) -> None:
     path.write_bytes(content)
 
 
-async def test_a_stored_dump_is_read_back_unchanged(index: SnapshotIndex, form: ChunkForm) -> None:
+async def test_a_stored_dump_is_read_back_unchanged(
+    index: SnapshotIndex, form: ChunkFormat
+) -> None:
     manifest = await stored(index, CONTENT, form)
     assert len(manifest.chunks) == 4
     assert manifest.size_bytes == len(CONTENT)
@@ -74,7 +76,7 @@ async def test_compression_saves_space(index: SnapshotIndex) -> None:
 
 
 async def test_the_hash_and_size_of_a_chunk_are_those_of_the_stored_bytes(
-    index: SnapshotIndex, form: ChunkForm, tmp_path: Path
+    index: SnapshotIndex, form: ChunkFormat, tmp_path: Path
 ) -> None:
     manifest = await stored(index, CONTENT, form)
     for entry in manifest.chunks:
@@ -85,7 +87,7 @@ async def test_the_hash_and_size_of_a_chunk_are_those_of_the_stored_bytes(
 
 @pytest.mark.parametrize("offset", [0, 1000, -1])
 async def test_a_flipped_bit_is_found(
-    index: SnapshotIndex, form: ChunkForm, tmp_path: Path, offset: int
+    index: SnapshotIndex, form: ChunkFormat, tmp_path: Path, offset: int
 ) -> None:
     manifest = await stored(index, CONTENT, form)
     flip(tmp_path / "snapshots" / SNAPSHOT_ID / "chunk-1", offset)
@@ -106,7 +108,7 @@ async def test_damage_is_found_without_hashes_if_compressed_or_encrypted(
 
 @pytest.mark.parametrize("remaining", [0, 1, 1000])
 async def test_a_truncated_chunk_is_found_without_hash_checks(
-    index: SnapshotIndex, form: ChunkForm, tmp_path: Path, remaining: int
+    index: SnapshotIndex, form: ChunkFormat, tmp_path: Path, remaining: int
 ) -> None:
     manifest = await stored(index, CONTENT, form)
     path = tmp_path / "snapshots" / SNAPSHOT_ID / "chunk-2"
@@ -140,7 +142,7 @@ async def test_a_dump_that_differs_from_the_manifest_is_found(index: SnapshotInd
 
 
 async def test_a_verification_compares_the_hash_of_the_dump_in_every_form(
-    index: SnapshotIndex, form: ChunkForm
+    index: SnapshotIndex, form: ChunkFormat
 ) -> None:
     manifest = await stored(index, CONTENT, form)
     altered = msgspec.structs.replace(manifest, checksum="0" * 64)
@@ -172,7 +174,7 @@ async def test_a_wrong_key_is_reported(index: SnapshotIndex) -> None:
 
 
 async def test_a_verification_reports_all_damaged_chunks(
-    index: SnapshotIndex, form: ChunkForm, tmp_path: Path
+    index: SnapshotIndex, form: ChunkFormat, tmp_path: Path
 ) -> None:
     manifest = await stored(index, CONTENT, form)
     sound = (await verify(manifest, reader(index, manifest), lambda *_: None)).result

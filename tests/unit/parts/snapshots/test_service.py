@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from decube.archives.index import IndexPage
     from decube.parts.snapshots.types import SnapshotView
-    from decube.store.dump_files import DumpPiece
+    from decube.store.dumps import DumpPiece
     from decube.store.embedded import EmbeddedStore
     from decube.store.types import Revision
 

@@ -11,8 +11,8 @@ import pytest
 from tests.support.store.backends import embedded
 from tests.support.store.snapshots import SNAPSHOT_ID, noise, service_with_small_chunks, stream
 
+from decube.archives.index import UnfinishedChunks
 from decube.archives.location.directory import DirectoryLocation
-from decube.archives.unfinished import UnfinishedChunks
 from decube.kit.clock import ManualClock
 from decube.kit.errors import Unavailable
 from decube.parts.snapshots.locations import SnapshotIndex

@@ -16,7 +16,7 @@ from decube.kit.errors import (
     Unavailable,
 )
 from decube.serving.rest.errors import HttpError, error_response
-from decube.store.limits import QUOTA, QUOTA_HINT
+from decube.store.types import QUOTA, QUOTA_HINT
 
 
 def answer_to(error: Exception) -> tuple[int, dict[str, Any], dict[bytes, bytes]]:

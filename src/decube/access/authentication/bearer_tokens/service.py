@@ -32,8 +32,8 @@ from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
 from decube.model.timestamps import rfc3339
 from decube.objects.cache import Cache
-from decube.objects.listing import ListQuery
 from decube.objects.objects import Objects
+from decube.objects.pagination import ListQuery
 from decube.store.types import RangeRequest, Revision
 
 if TYPE_CHECKING:
@@ -41,8 +41,8 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.objects.listing import Page
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
+    from decube.objects.pagination import Page
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 

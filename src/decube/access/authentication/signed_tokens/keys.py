@@ -28,7 +28,7 @@ from decube.kit.errors import Corrupt, DecubeError, NotFound
 from decube.kit.text import escaped
 from decube.model.metadata import ObjectMeta, Resource
 from decube.model.names import Name
-from decube.model.server_secrets import SIGNING_KEYS_PREFIX
+from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.objects.cache import Cache
 from decube.objects.kind import Kind
 from decube.objects.objects import Objects
@@ -37,7 +37,7 @@ from decube.store.types import Delete, KeyRange, Txn
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
     from decube.store.types import KeyValue
 

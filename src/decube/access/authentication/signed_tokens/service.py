@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from decube.access.authentication.signed_tokens.types import SignedTokenRequest
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 ISSUER: Final = "decube"

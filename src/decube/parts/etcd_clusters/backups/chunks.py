@@ -9,9 +9,9 @@ import asyncio
 from contextlib import aclosing
 from typing import TYPE_CHECKING, NamedTuple
 
-from decube.archives.chunks import ChunkForm
+from decube.archives.chunks import ChunkFormat
 from decube.archives.reader import ChunkReader
-from decube.archives.writing import write_chunks
+from decube.archives.writer import write_chunks
 from decube.kit.errors import Damaged, Denied, NotFound
 from decube.kit.version import product_version
 from decube.model.timestamps import rfc3339_micro
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable
     from datetime import datetime
 
-    from decube.archives.chunk_entry import Compression
     from decube.archives.encryption import DecryptionKeys, Recipients
     from decube.archives.index import ManifestIndex
+    from decube.archives.manifest import Compression
 
 
 class BackupDraft(NamedTuple):
@@ -45,7 +45,7 @@ async def create_backup(
     recipients: Recipients | None,
 ) -> BackupManifest:
     """Store a snapshot stream as chunks, then commit the manifest. See `BackupService.create`."""
-    form = ChunkForm(compression, recipients)
+    form = ChunkFormat(compression, recipients)
     snapshot = SnapshotVerifier(database)
     try:
         async with aclosing(snapshot.checked()) as content:

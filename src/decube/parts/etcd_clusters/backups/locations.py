@@ -17,9 +17,9 @@ import structlog
 from decube.archives.encryption import DecryptionKeys, Recipients
 from decube.archives.index import ManifestIndex
 from decube.archives.location.credentials import METADATA_SETTING
-from decube.archives.location.opening import open_location
+from decube.archives.location.factory import open_location
 from decube.archives.location.s3_endpoint import ENDPOINT_VARIABLES
-from decube.archives.settings import naming
+from decube.archives.settings import errors_for_setting
 from decube.kit.errors import Invalid, Unauthenticated
 from decube.parts.etcd_clusters.backups.e2d import E2dFile, age_keys
 from decube.parts.etcd_clusters.backups.manifest import BACKUP_FORMAT
@@ -87,7 +87,7 @@ def _encryption(
     """Return the recipients of new backups, and a function that loads the decryption keys."""
     if settings.identity_file:
         # It is read again for each use; checking it now reports a mistake at the start.
-        with naming("snapshot.identityFile"):
+        with errors_for_setting("snapshot.identityFile"):
             DecryptionKeys.load(Path(settings.identity_file))
 
     def load_keys() -> DecryptionKeys | None:
@@ -98,7 +98,7 @@ def _encryption(
         return from_file.joined(from_ca) if from_file and from_ca else from_file or from_ca
 
     if settings.recipients:
-        with naming("snapshot.recipients"):
+        with errors_for_setting("snapshot.recipients"):
             return Recipients.parse(settings.recipients), load_keys
     if not settings.encryption:
         return None, load_keys
@@ -133,11 +133,11 @@ def open_locations(
     allowed = settings.metadata_credentials or metadata_allowed
     e2d = None
     if settings.file:
-        with naming("snapshot.file"):
+        with errors_for_setting("snapshot.file"):
             parent, key = parse_file_url(settings.file)
             e2d = (_open(parent, environment, metadata_allowed=allowed), key)
     if settings.location:
-        with naming("snapshot.location"):
+        with errors_for_setting("snapshot.location"):
             location = _open(settings.location, environment, metadata_allowed=allowed)
             return BackupLocations(location, FOLDER, is_own=False, e2d=e2d)
     if e2d is not None:
@@ -186,7 +186,7 @@ def _open(url: str, environment: Mapping[str, str], *, metadata_allowed: bool) -
         message = missing or credentials_error.message.replace(
             METADATA_SETTING, "snapshot.metadataCredentials"
         )
-        location.refusal = Unauthenticated(message)  # type: ignore[attr-defined]
+        location.auth_error = Unauthenticated(message)  # type: ignore[attr-defined]
     return location
 
 

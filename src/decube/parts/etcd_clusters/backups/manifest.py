@@ -9,9 +9,8 @@ from typing import Annotated, Final, Literal
 import msgspec
 from msgspec import Meta
 
-from decube.archives.chunk_entry import ChunkEntry, Compression, Encryption
-from decube.archives.manifest import ManifestFormat
-from decube.model.names import shown
+from decube.archives.manifest import ChunkEntry, Compression, Encryption, ManifestFormat
+from decube.model.names import quoted
 
 FORMAT: Final = "decube-etcd-backup"
 FORMAT_VERSION: Final = 1
@@ -62,9 +61,9 @@ class BackupManifest(msgspec.Struct, frozen=True, kw_only=True):
 def _manifest_error(manifest: BackupManifest) -> str | None:
     for name in ("cluster_id", "etcd_version"):
         if not _WORD.fullmatch(value := getattr(manifest, name)):
-            return f"{name} is {shown(value)}"
+            return f"{name} is {quoted(value)}"
     if not _SHA256.fullmatch(manifest.database_checksum):
-        return f"database_checksum is {shown(manifest.database_checksum)}, not a SHA-256"
+        return f"database_checksum is {quoted(manifest.database_checksum)}, not a SHA-256"
     return None
 
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, Self
 
-from decube.archives.location.directory import failure
+from decube.archives.location.directory import translate_os_error
 from decube.kit.errors import (
     AlreadyExists,
     Damaged,
@@ -101,7 +101,7 @@ class RestoreTool:
             await self._run("snapshot", "restore", str(database), *flags)
             await asyncio.to_thread(_publish_directory, partial, to)
         except OSError as error:
-            raise failure("write", to, error) from error
+            raise translate_os_error("write", to, error) from error
         finally:
             await asyncio.to_thread(shutil.rmtree, partial, ignore_errors=True)
 

@@ -18,8 +18,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 import structlog
 
+from decube.archives.index import UnfinishedChunks
 from decube.archives.location.directory import PARTIAL, DirectoryLocation
-from decube.archives.unfinished import UnfinishedChunks
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Unavailable, system_reason
 from decube.kit.ids import Ids, RandomIds
@@ -31,9 +31,9 @@ from decube.parts.etcd_clusters.backups.retention import expired
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
 
-    from decube.archives.chunk_entry import Compression
     from decube.archives.encryption import DecryptionKeys, Recipients
     from decube.archives.index import ManifestIndex
+    from decube.archives.manifest import Compression
     from decube.parts.etcd_clusters.backups.restore_tool import RestoreTool
 
 VERIFIED: Final = "verified.json"

@@ -133,9 +133,9 @@ class ClusterFile(_Section, frozen=True, kw_only=True):
 
 def read_cluster_file(text: str, name: str) -> ClusterFile:
     """Parse the text of `cluster.yaml`. Raises `Invalid`, naming the wrong key."""
-    from decube.kit.documents.yaml_reader import (
-        YamlError,  # noqa: PLC0415 - only here
-        parse_document,  # noqa: PLC0415 - only here
+    from decube.kit.documents.yaml_reader import (  # noqa: PLC0415 - only here
+        YamlError,
+        parse_document,
     )
 
     try:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, Self
 import structlog
 
 from decube.kit.errors import Conflict, DecubeError, NotFound
+from decube.kit.files import file_signature
 from decube.parts.etcd_clusters.machine.state_file import ManagerStateFile, SelectedBinary
 from decube.parts.etcd_clusters.process.binary import EtcdBinary, Version, find_binary
 
@@ -115,7 +116,7 @@ class EtcdBinaries:
 
     async def _read(self, path: Path) -> EtcdBinary | None:
         """Return the etcd binary at a path, None if it is not one. Cached until it changes."""
-        identity = await asyncio.to_thread(_file_identity, path)
+        identity = await asyncio.to_thread(file_signature, path)
         if identity is None:
             return None
         cached = self._cache.get(path)
@@ -127,15 +128,6 @@ class EtcdBinaries:
                 _log.warning("not a usable etcd", path=str(path), error=error.message)
             cached = self._cache[path] = (identity, binary)
         return cached[1]
-
-
-def _file_identity(path: Path) -> tuple[int, ...] | None:
-    """Return a file's inode, size and mtime, None if it does not exist."""
-    try:
-        stat = path.stat()
-    except OSError:
-        return None
-    return stat.st_ino, stat.st_size, stat.st_mtime_ns
 
 
 def _candidate_paths(search_paths: Sequence[str]) -> list[Path]:

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from cryptography import x509
     from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes
 
-    from decube.kit.crypto.ca import Authority, Issued
+    from decube.kit.crypto.ca import CertificateAuthority, PemKeyPair
 
 Role = Literal["server", "peer", "client"]
 
@@ -61,7 +61,7 @@ def create_ca(directory: Path, now: datetime) -> CertificateFiles:
     """Generate a self-signed CA. Raises `Conflict` if the directory already has one."""
     from decube.kit.crypto.ca import (  # noqa: PLC0415
         Validity,
-        make_authority,
+        create_root_ca,
     )
     from decube.kit.errors import Conflict  # noqa: PLC0415
 
@@ -69,7 +69,7 @@ def create_ca(directory: Path, now: datetime) -> CertificateFiles:
     for path in files:
         if path.exists():
             raise Conflict(f"{path} exists already: all certificates would have to be replaced")
-    _write(files, make_authority("etcd", Validity(now, CA_VALIDITY)))
+    _write(files, create_root_ca("etcd", Validity(now, CA_VALIDITY)))
     return files
 
 
@@ -80,12 +80,12 @@ def derive_authority(directory: Path, secrets: Sequence[str]) -> CertificateFile
     deleted, because whoever knew the old secret may know them. Raises `Invalid` if that fails.
     """
     from decube.kit.crypto.ca import (  # noqa: PLC0415
-        Issued,
-        derive_authority,
+        PemKeyPair,
+        derive_root_ca,
     )
 
-    derived = [derive_authority("DeCube cluster", secret.strip()) for secret in secrets]
-    desired = Issued(b"".join(ca.certificate for ca in derived), derived[0].private_key)
+    derived = [derive_root_ca("DeCube cluster", secret.strip()) for secret in secrets]
+    desired = PemKeyPair(b"".join(ca.certificate for ca in derived), derived[0].private_key)
     files = files_of(directory, "ca")
     if not files.certificate.exists() or files.certificate.read_bytes() != desired.certificate:
         if not files.key.exists() or files.key.read_bytes() != desired.private_key:
@@ -146,12 +146,12 @@ def _existing_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
 
 
 def _issue(
-    issuer: Authority,
+    issuer: CertificateAuthority,
     role: Role,
     hosts: Sequence[str],
     now: datetime,
     key: CertificateIssuerPrivateKeyTypes | None,
-) -> Issued:
+) -> PemKeyPair:
     from decube.kit.crypto.ca import (  # noqa: PLC0415
         WRONG_TIME_ZONE,
         LeafRequest,
@@ -166,12 +166,12 @@ def _issue(
 def _subject_alt_names(path: Path) -> Sequence[str]:
     """Return the subject alternative names of a certificate, none if it cannot be read."""
     from decube.kit.crypto.certificates import (  # noqa: PLC0415
-        facts_of,
+        certificate_info,
         read_certificates,
     )
 
     try:
-        return facts_of(read_certificates(path.read_bytes())[0]).names
+        return certificate_info(read_certificates(path.read_bytes())[0]).names
     except (OSError, ValueError):
         return ()
 
@@ -181,8 +181,8 @@ def _is_up_to_date(
 ) -> bool:
     """Return whether a certificate matches its key, CA and hosts, and is not due for renewal."""
     from decube.kit.crypto.certificates import (  # noqa: PLC0415
-        belong_together,
-        facts_of,
+        certificate_info,
+        key_matches,
         read_certificates,
         read_private_key,
     )
@@ -192,11 +192,11 @@ def _is_up_to_date(
         key = read_private_key(files.key.read_bytes())
     except (OSError, ValueError):
         return False
-    facts = facts_of(certificate)
+    facts = certificate_info(certificate)
     return (
-        belong_together(certificate, key)
+        key_matches(certificate, key)
         and _is_issued_by(certificate, ca)
-        and not facts.is_due(now)
+        and not facts.needs_renewal(now)
         and set(hosts) <= set(facts.names)
     )
 
@@ -212,10 +212,10 @@ def _is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
     return True
 
 
-def _load_ca(ca: CertificateFiles) -> Authority:
-    from decube.kit.crypto.ca import Authority  # noqa: PLC0415
+def _load_ca(ca: CertificateFiles) -> CertificateAuthority:
+    from decube.kit.crypto.ca import CertificateAuthority  # noqa: PLC0415
     from decube.kit.crypto.certificates import (  # noqa: PLC0415
-        belong_together,
+        key_matches,
         read_certificates,
         read_private_key,
     )
@@ -225,10 +225,10 @@ def _load_ca(ca: CertificateFiles) -> Authority:
         key = read_private_key(read_file(ca.key))
     except ValueError as error:
         raise Invalid(f"the CA of {ca.certificate} cannot be used: {error}") from error
-    matching = [certificate for certificate in certificates if belong_together(certificate, key)]
+    matching = [certificate for certificate in certificates if key_matches(certificate, key)]
     if not matching:
         raise Invalid(f"{ca.key} is not the key of {ca.certificate}")
-    return Authority(matching[0], cast("CertificateIssuerPrivateKeyTypes", key))
+    return CertificateAuthority(matching[0], cast("CertificateIssuerPrivateKeyTypes", key))
 
 
 def read_file(path: Path) -> bytes:
@@ -243,7 +243,7 @@ def read_file(path: Path) -> bytes:
         raise Invalid(f"cannot read {path}: {system_reason(error)}") from error
 
 
-def _write(files: CertificateFiles, issued: Issued, *, keep_key: bool = False) -> None:
+def _write(files: CertificateFiles, issued: PemKeyPair, *, keep_key: bool = False) -> None:
     """Write a new key and then its certificate, each atomically."""
     try:
         files.key.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

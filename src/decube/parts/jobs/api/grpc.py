@@ -14,7 +14,7 @@ from google.protobuf import json_format
 from decube.access.permissions import Permission, Verb
 from decube.kit.errors import Invalid
 from decube.kit.offload import offload
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.parts.jobs.api.rest.executors import executor_view_of
 from decube.parts.jobs.api.rest.runs import WAIT_S_MAX, RunCreation, run_view_of
 from decube.parts.jobs.api.rest.schedules import NEXT_TIMES, schedule_view_of
@@ -264,7 +264,7 @@ def _to_struct(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S
     for path in paths:
         if path not in field_names:
             raise Invalid(
-                f"update_mask names {shown(path)}: known are {', '.join(field_names)}",
+                f"update_mask names {quoted(path)}: known are {', '.join(field_names)}",
                 field="update_mask",
             )
     fields = json_format.MessageToDict(

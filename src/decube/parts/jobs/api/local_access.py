@@ -10,11 +10,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.access.guarded_mode import OwnerToken
 from decube.access.users import OWNER, User
 from decube.client.local_token import ensure_token
-from decube.config.listening import configured_addresses
+from decube.config.listeners import configured_addresses
 from decube.kit.errors import Denied, Unauthenticated
+from decube.model.reserved_keys import OwnerToken
 from decube.serving.rest.access import set_user, user_of
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.transport.connection import is_owner

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Mapping
 
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.parts.jobs.api.local_access import LocalAccess
     from decube.parts.jobs.definitions.secrets import SecretService
     from decube.parts.jobs.definitions.service import DefinitionService

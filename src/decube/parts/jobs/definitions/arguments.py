@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from decube.kit.errors import Invalid
 from decube.kit.offload import LARGE
-from decube.model.names import shown
+from decube.model.names import quoted
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -85,7 +85,7 @@ def arguments_weight(job: Job, given: Mapping[str, str]) -> int:
 
 def value_error(parameter: Parameter, value: str) -> str:
     """Return why a value is invalid for a parameter, as the end of a sentence, or ""."""
-    displayed = "the value" if parameter.secret else shown(value)
+    displayed = "the value" if parameter.secret else quoted(value)
     if _INVALID_ENV_CHARACTERS.search(value):
         return "has a character that no environment variable can have"
     if (size := len(value.encode())) > VALUE_BYTES_MAX:
@@ -126,7 +126,7 @@ def _reject_unknown_parameters(
             names = ", ".join(list(parameters)[:_NAMES_SHOWN_MAX])
             more = ", ..." if len(parameters) > _NAMES_SHOWN_MAX else ""
             expected = f"has the parameters {names}{more}" if names else "has no parameters"
-            raise Invalid(f"unknown parameter {shown(name)}: the job {expected}", field=name)
+            raise Invalid(f"unknown parameter {quoted(name)}: the job {expected}", field=name)
 
 
 def validate_pattern(pattern: str, field: str) -> None:

@@ -17,7 +17,7 @@ from decube.kit.crypto.encryption import UnknownSecret, secret_id
 from decube.kit.errors import AlreadyExists, Invalid, NotFound, Unavailable
 from decube.kit.ids import Ids, RandomIds
 from decube.model.metadata import ObjectMeta, Resource
-from decube.model.names import Name, Namespace, shown
+from decube.model.names import Name, Namespace, quoted
 from decube.objects.kind import Kind
 from decube.objects.objects import Objects
 from decube.parts.jobs.definitions.arguments import VALUE_BYTES_MAX
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
 
     from decube.keyring.service import Keyring
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.parts.jobs.types import Job
     from decube.store.protocol import Store
 _NO_NAMESPACE: Final = Namespace("")
@@ -116,7 +116,7 @@ class SecretService:
         if secret not in declared:
             choices = f"it has {', '.join(declared)}" if declared else "it has none"
             raise Invalid(
-                f"job {name} declares no secret {shown(secret)} in env_vars.secrets: {choices}",
+                f"job {name} declares no secret {quoted(secret)} in env_vars.secrets: {choices}",
                 field="name",
             )
         if "\0" in value or not value or len(value.encode()) > VALUE_BYTES_MAX:

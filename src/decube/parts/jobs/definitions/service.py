@@ -11,14 +11,12 @@ from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound
 from decube.kit.ids import Ids, RandomIds
 from decube.kit.offload import offload
-from decube.model.metadata import ObjectMeta, ResourceVersion
+from decube.model.metadata import ObjectMeta, ResourceVersion, parse_resource_version
 from decube.model.names import Name, Namespace
-from decube.model.resource_versions import parse_resource_version
 from decube.model.selector import EVERYTHING, Selector
-from decube.objects.companions import Companions
 from decube.objects.kind import Kind
-from decube.objects.listing import ListQuery, Page
-from decube.objects.objects import Objects
+from decube.objects.objects import Companions, Objects
+from decube.objects.pagination import ListQuery, Page
 from decube.parts.jobs.definitions.secrets import JOB_SECRETS
 from decube.parts.jobs.definitions.validation import (
     parameters_weight,
@@ -30,7 +28,7 @@ from decube.parts.jobs.types import Job, JobSpec
 from decube.store.types import Delete, KeyRange
 
 if TYPE_CHECKING:
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 JOBS: Final = Kind(

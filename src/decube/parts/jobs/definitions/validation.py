@@ -14,9 +14,9 @@ import msgspec
 
 from decube.access.users import ADMINISTRATORS, User
 from decube.kit.errors import Invalid
-from decube.model.labels import check_labels
-from decube.model.labels import value_fault as label_value_fault
-from decube.model.names import Name, shown
+from decube.model.labels import label_value_error as label_value_fault
+from decube.model.labels import validate_labels
+from decube.model.names import Name, quoted
 from decube.parts.jobs.definitions.arguments import match_weight, validate_pattern, value_error
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.types import PRIORITY_MAX, Job, JobSpec, Notification, Parameter
@@ -65,7 +65,7 @@ def validate_job(job: Job) -> None:
 def validate_definition(job: Job) -> None:
     """Validate a job, except its parameters' patterns, choices and defaults. Raises `Invalid`."""
     validate_job_name(job.metadata.name)
-    check_labels(job.metadata.labels)
+    validate_labels(job.metadata.labels)
     spec = job.spec
     _validate_descriptive_fields(spec)
     _validate_task(spec)
@@ -101,7 +101,7 @@ def _validate_descriptive_fields(spec: JobSpec) -> None:
     for group in spec.authorized_groups:
         if not group or not group.isprintable() or group != group.strip():
             raise Invalid(
-                f"authorized_groups has {shown(group)}, which is not the name of a group",
+                f"authorized_groups has {quoted(group)}, which is not the name of a group",
                 field="authorized_groups",
             )
 
@@ -113,7 +113,7 @@ def _validate_task(spec: JobSpec) -> None:
         )
     image = spec.image_name
     if len(image) > IMAGE_LENGTH_MAX or not image.isprintable() or " " in image or image[:1] == "-":
-        raise Invalid(f"image_name {shown(image)} is not the name of an image", field="image_name")
+        raise Invalid(f"image_name {quoted(image)} is not the name of an image", field="image_name")
     if spec.command and not spec.command[0]:
         raise Invalid("command begins with an empty word", field="command")
     size = sum(len(word.encode(errors="surrogatepass")) for word in spec.command)
@@ -125,7 +125,7 @@ def _validate_task(spec: JobSpec) -> None:
         )
     if any("\0" in word for word in spec.command):
         raise Invalid("command has a zero character", field="command")
-    check_labels(spec.requires, "requires")
+    validate_labels(spec.requires, "requires")
 
 
 def _validate_numbers(spec: JobSpec) -> None:
@@ -167,7 +167,7 @@ def _validate_label_limits(job: Job) -> None:
     for label, limit in limits.items():
         if label not in job.metadata.labels:
             raise Invalid(
-                f"{field} has {shown(label)}, which is not in the labels of the job: add it there",
+                f"{field} has {quoted(label)}, which is not in the labels of the job: add it there",
                 field=field,
             )
         if limit < 1:
@@ -220,8 +220,8 @@ def validate_job_name(name: str) -> Name:
         raise Invalid("name is empty", field="name")
     if label_value_fault(name):
         raise Invalid(
-            f"name {shown(name)} is not a name of a job: use up to 63 letters, digits, '-', '_' and"
-            " '.', starting and ending with a letter or digit",
+            f"name {quoted(name)} is not a name of a job: use up to 63 letters, digits, '-', '_'"
+            " and '.', starting and ending with a letter or digit",
             field="name",
         )
     return Name(name)
@@ -231,8 +231,8 @@ def validate_variable_name(name: str, field: str) -> None:
     """Raise `Invalid` unless `name` is a valid, unreserved environment variable name."""
     if len(name) > VARIABLE_LENGTH_MAX or not _VARIABLE_NAME.fullmatch(name):
         raise Invalid(
-            f"{field} {shown(name)} is not the name of an environment variable: use letters, digits"
-            " and '_', not starting with a digit",
+            f"{field} {quoted(name)} is not the name of an environment variable: use letters,"
+            " digits and '_', not starting with a digit",
             field=field,
         )
     if name in RESERVED_VARIABLES or name.startswith(RESERVED_PREFIX):
@@ -249,12 +249,12 @@ def validate_receivers(receivers: Sequence[Notification], secrets: Sequence[str]
         if receiver.type == "mail":
             if receiver.secret or not _MAIL_ADDRESS.fullmatch(receiver.to):
                 problem = "is not a mail address like ops@example.com"
-                raise Invalid(f"{_NOTIFY}: to {shown(receiver.to)} {problem}", field=_NOTIFY)
+                raise Invalid(f"{_NOTIFY}: to {quoted(receiver.to)} {problem}", field=_NOTIFY)
         elif bool(receiver.to) == bool(receiver.secret):
             problem = "needs either to with a URL, or secret with the name of a secret that has it"
             raise Invalid(f"{_NOTIFY}: a {receiver.type} {problem}", field=_NOTIFY)
         elif receiver.to:
             parse_webhook_url(receiver.to, _NOTIFY)
         elif receiver.secret not in secrets:
-            problem = f"the job declares no secret {shown(receiver.secret)} in env_vars.secrets"
+            problem = f"the job declares no secret {quoted(receiver.secret)} in env_vars.secrets"
             raise Invalid(f"{_NOTIFY}: {problem}", field=_NOTIFY)

@@ -17,7 +17,7 @@ from decube.kit.errors import Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.files import PARTIAL, replace_file
 from decube.kit.ids import RandomIds
-from decube.kit.process.directory_lock import reserved, unusable
+from decube.kit.process.directory_lock import lock_directory, unwritable_directory_error
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,14 +45,14 @@ def lock_data_directory(path: Path, user: JobUser | None) -> Iterator[str]:
             replace_file(file, RandomIds().request_id().encode())
         instance = file.read_text(encoding="ascii")
     except OSError as error:
-        raise unusable(path, error) from error
+        raise unwritable_directory_error(path, error) from error
     if user is not None and not _can_enter(path, user):
         raise StartFailure(
             f"the user of the jobs cannot enter {path}",
             ExitCode.DATA_DIRECTORY_NOT_WRITABLE,
             hint="choose a --data-dir below directories that all users can enter",
         )
-    with reserved(path, "another executor", options="--name or --data-dir"):
+    with lock_directory(path, "another executor", options="--name or --data-dir"):
         yield instance
 
 

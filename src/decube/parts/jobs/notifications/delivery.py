@@ -18,10 +18,13 @@ from decube.parts.jobs.notifications.messages import (
 from decube.parts.jobs.notifications.webhooks import WebhookClient
 
 if TYPE_CHECKING:
+    from decube.config.sections.jobs import NotificationSettings
+
+if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
     from datetime import datetime
 
-    from decube.config.sections.notifications import NotificationSettings
+    from decube.config.sections.jobs import NotificationSettings
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.types import Notification
 

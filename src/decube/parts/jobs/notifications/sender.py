@@ -26,8 +26,8 @@ from decube.store.types import Delete, KeyRange, KeyValue, Txn
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
-    from decube.config.sections.notifications import NotificationSettings
-    from decube.objects.cache_entries import Entry
+    from decube.config.sections.jobs import NotificationSettings
+    from decube.objects.cache_storage import Entry
     from decube.parts.jobs.notifications.delivery import NotificationDelivery, SecretOf
     from decube.parts.jobs.runs.types import Run
     from decube.parts.jobs.types import Notification

@@ -19,9 +19,9 @@ from aiodns.error import DNSError
 
 from decube.kit.errors import Denied, Unavailable, system_reason
 from decube.kit.http.messages import MalformedMessage, encode_request_head, read_response_head
-from decube.kit.net.denied_addresses import read_address, refusal_of
+from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.kit.version import product_version
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
 
 if TYPE_CHECKING:
@@ -101,7 +101,7 @@ class WebhookClient:
         """Connect to the host's first address that is allowed and reachable."""
         blocked, failure = [], OSError("it has no address")
         for address in await self._resolve(url.host, url.port):
-            if reason := refusal_of(read_address(address), self._allowed):
+            if reason := denial_reason(read_address(address), self._allowed):
                 blocked.append(f"{address} is {reason}")
                 continue
             tls_options: dict[str, Any] = {}
@@ -161,7 +161,7 @@ def _origin_of(location: str) -> str:
         parts = urlsplit(location)
     except ValueError:
         return "another host"
-    return shown(f"{parts.scheme}://{parts.hostname}") if parts.hostname else "another path"
+    return quoted(f"{parts.scheme}://{parts.hostname}") if parts.hostname else "another path"
 
 
 @cache

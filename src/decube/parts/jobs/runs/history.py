@@ -8,22 +8,22 @@ from typing import TYPE_CHECKING, Final, Protocol, get_args
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.model.timestamps import rfc3339_micro
 from decube.objects.codec import Codec
 from decube.parts.jobs.runs.ids import lowest_id_at, validate_run_id
 from decube.parts.jobs.runs.states import awaits_decision
 from decube.parts.jobs.runs.storage import FINISHED_RUNS, RUNS, idempotency_key
 from decube.parts.jobs.runs.types import Run, State
-from decube.store.backwards import last_page
+from decube.store.pages import last_page
 from decube.store.types import Delete, KeyRange, KeyValue, RangeRequest, RangeResult, Revision, Txn
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
     from datetime import datetime
 
+    from decube.objects.codec import UnreadableRows
     from decube.objects.kind import Kind
-    from decube.objects.unreadable import UnreadableRows
     from decube.store.protocol import Store
 
 PAGE_DEFAULT: Final = 100
@@ -98,7 +98,7 @@ class RunHistory:
         """
         if query.state and query.state not in _STATES:
             raise Invalid(
-                f"state {shown(query.state)} does not exist: use {', '.join(_STATES)}",
+                f"state {quoted(query.state)} does not exist: use {', '.join(_STATES)}",
                 field="state",
             )
         before = validate_run_id(query.before) if query.before else ""

@@ -13,7 +13,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Invalid
-from decube.model.names import Name, shown
+from decube.model.names import Name, quoted
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -46,7 +46,7 @@ class RunIdGenerator:
 def validate_run_id(run_id: str) -> Name:
     """Return `run_id` if it is a well-formed run id, or raise `Invalid`."""
     if not _RUN_ID.fullmatch(run_id):
-        raise Invalid(f"{shown(run_id)} is not the id of a run: it has 19 digits", field="run")
+        raise Invalid(f"{quoted(run_id)} is not the id of a run: it has 19 digits", field="run")
     return Name(run_id)
 
 

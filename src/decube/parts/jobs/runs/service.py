@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Conflict, Corrupt, Invalid, NotFound, require
-from decube.kit.tasks import in_portions
+from decube.kit.tasks import cooperative_batches
 from decube.model.metadata import ObjectMeta, ResourceVersion
 from decube.model.timestamps import rfc3339
 from decube.objects.codec import stamped
-from decube.objects.companions import NO_COMPANIONS, Companions
+from decube.objects.objects import NO_COMPANIONS, Companions
 from decube.parts.jobs.definitions.validation import RECEIVERS_MAX
 from decube.parts.jobs.definitions.webhook_urls import parse_webhook_url
 from decube.parts.jobs.runs.ids import RunIdGenerator
@@ -35,6 +35,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.model.names import Name
+    from decube.objects.objects import Companions
     from decube.parts.jobs.definitions.catalog import JobCatalog
     from decube.parts.jobs.runs.storage import RunStorage
     from decube.store.protocol import Store
@@ -96,7 +97,7 @@ class RunService:
             raise Invalid("two runs have the same idempotency_key", field="idempotency_key")
         jobs: dict[str, Job] = {}
         drafts: list[Run] = []
-        async for chunk in in_portions(requests, _RUNS_PER_YIELD):
+        async for chunk in cooperative_batches(requests, _RUNS_PER_YIELD):
             drafts += [await self._build_run(user, request, jobs) for request in chunk]
         await self._validate_idempotency_keys([run for run in drafts if run.spec.idempotency_key])
         return await self._store_runs(drafts)

@@ -24,8 +24,8 @@ from decube.parts.jobs.runs.ids import validate_run_id
 from decube.parts.jobs.runs.outbox import outbox_writes
 from decube.parts.jobs.runs.states import is_finished
 from decube.parts.jobs.runs.types import Run, RunSpec
-from decube.store.limits import REQUEST_BYTES_MAX
 from decube.store.types import (
+    REQUEST_BYTES_MAX,
     Compare,
     CompareOperator,
     CompareTarget,
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from decube.model.names import Name
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
     from decube.store.types import KeyValue, Operation
 

@@ -31,9 +31,9 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.model.names import Name
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
+    from decube.objects.codec import UnreadableRows
     from decube.objects.objects import Objects
-    from decube.objects.unreadable import UnreadableRows
     from decube.parts.jobs.schedules.types import Schedule
     from decube.store.protocol import Store
 

@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from decube.kit.cron import EXPRESSION_LENGTH_MAX, MACROS, CronSchedule, ever_fires, syntax_error
 from decube.kit.errors import Invalid
-from decube.model.names import shown
+from decube.model.names import quoted
 
 _FIELDS: Final = {
     "minute": "0-59",
@@ -41,16 +41,16 @@ def parse_date(text: str, zone: str) -> datetime:
         date = datetime.fromisoformat(text.strip())
     except ValueError as error:
         example = "write it like 2026-12-01T08:00 or 2026-12-01T08:00:00Z"
-        raise Invalid(f"at {shown(text)} is not a date and time: {example}", field="at") from error
+        raise Invalid(f"at {quoted(text)} is not a date and time: {example}", field="at") from error
     if date.tzinfo is None:
         date = date.replace(tzinfo=parse_zone(zone))
         if date.astimezone(UTC).astimezone(date.tzinfo) != date:
             reason = f"the clocks of {zone} skip it on this day"
-            raise Invalid(f"at {shown(text)} does not exist: {reason}", field="at")
+            raise Invalid(f"at {quoted(text)} does not exist: {reason}", field="at")
     try:
         return date.astimezone(UTC).replace(microsecond=0)
     except OverflowError as error:
-        raise Invalid(f"at {shown(text)} is out of range", field="at") from error
+        raise Invalid(f"at {quoted(text)} is out of range", field="at") from error
 
 
 def parse_zone(name: str) -> tzinfo:
@@ -61,7 +61,7 @@ def parse_zone(name: str) -> tzinfo:
         return ZoneInfo(name)
     except (ValueError, OSError, KeyError) as error:
         raise Invalid(
-            f"time_zone {shown(name)} is unknown: {_zone_hint(name)}", field="time_zone"
+            f"time_zone {quoted(name)} is unknown: {_zone_hint(name)}", field="time_zone"
         ) from error
 
 
@@ -71,11 +71,11 @@ def _normalize_cron(cron: str) -> str:
     expression = " ".join(cron.split())
     if expression.startswith("@"):
         if (expanded := MACROS.get(expression.lower())) is None:
-            raise _invalid_cron(f"{shown(expression)} is none of {', '.join(MACROS)}")
+            raise _invalid_cron(f"{quoted(expression)} is none of {', '.join(MACROS)}")
         return expanded
     fields = expression.split()
     if len(fields) != len(_FIELDS):
-        raise _invalid_cron(f"{shown(cron)} does not have the 5 fields {' '.join(_FIELDS)}")
+        raise _invalid_cron(f"{quoted(cron)} does not have the 5 fields {' '.join(_FIELDS)}")
     if len(expression) > EXPRESSION_LENGTH_MAX:
         limit = f"at most {EXPRESSION_LENGTH_MAX} are allowed"
         raise _invalid_cron(f"it has {len(expression)} characters, {limit}")
@@ -90,8 +90,10 @@ def _diagnose(fields: list[str]) -> str:
         isolated = ["*"] * len(_FIELDS)
         isolated[index] = fields[index]
         if syntax_error(" ".join(isolated)):
-            return f"the {name} {shown(fields[index])} is wrong: use {values}, *, lists, a-b or */n"
-    return f"{shown(' '.join(fields))} never comes: no month has this day"
+            return (
+                f"the {name} {quoted(fields[index])} is wrong: use {values}, *, lists, a-b or */n"
+            )
+    return f"{quoted(' '.join(fields))} never comes: no month has this day"
 
 
 def _invalid_cron(reason: str) -> Invalid:

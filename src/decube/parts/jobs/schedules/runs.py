@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from decube.access.users import User
     from decube.model.metadata import ResourceVersion
-    from decube.objects.companions import Companions
+    from decube.objects.objects import Companions
     from decube.parts.jobs.definitions.catalog import JobCatalog
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
     from decube.parts.jobs.runs.service import RunService

@@ -11,9 +11,9 @@ from msgspec.structs import replace
 
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta, ResourceVersion
-from decube.model.names import Name, check_name
+from decube.model.names import Name, validate_name
 from decube.model.timestamps import rfc3339
-from decube.objects.listing import ListQuery, Page
+from decube.objects.pagination import ListQuery, Page
 from decube.parts.jobs.schedules.recurrence import parse_date, parse_zone
 from decube.parts.jobs.schedules.types import (
     SCHEDULES,
@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from decube.access.users import User
     from decube.kit.clock import Clock
     from decube.objects.objects import Objects
+    from decube.objects.pagination import Page
     from decube.parts.jobs.schedules.launcher import ScheduleLauncher
     from decube.parts.jobs.schedules.runs import RunSubmitter
     from decube.parts.jobs.types import Notification
@@ -89,7 +90,7 @@ class ScheduleService:
         notify: tuple[Notification, ...] = (),
     ) -> Schedule:
         """Create a schedule. Raises `Invalid`, `AlreadyExists`, `NotFound` and `Denied`."""
-        metadata = ObjectMeta(name=check_name(name), annotations=dict(annotations or {}))
+        metadata = ObjectMeta(name=validate_name(name), annotations=dict(annotations or {}))
         draft = Schedule(metadata, ScheduleSpec(notify=notify))
         return await self._objects.create((await self._prepare_update(draft, change, user))(draft))
 

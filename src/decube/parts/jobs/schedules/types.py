@@ -11,7 +11,7 @@ import msgspec
 from decube.access.users import User
 from decube.kit.errors import Invalid
 from decube.model.metadata import Resource
-from decube.model.names import check_name
+from decube.model.names import validate_name
 from decube.objects.kind import Kind
 from decube.parts.jobs.schedules.recurrence import parse_cron, parse_zone
 from decube.parts.jobs.types import Notification
@@ -88,7 +88,7 @@ class Schedule(Resource, frozen=True, rename="camel", omit_defaults=True):
 
 def validate_schedule(schedule: Schedule) -> None:
     """Validate a schedule's name, timing and catch-up window. Raises `Invalid`."""
-    check_name(schedule.metadata.name)
+    validate_name(schedule.metadata.name)
     spec = schedule.spec
     if not spec.job:
         raise Invalid("job is required", field="job")
@@ -107,7 +107,12 @@ def validate_schedule(schedule: Schedule) -> None:
 
 
 SCHEDULES: Final = Kind(
-    "schedules", "schedule", Schedule, validate_schedule, is_namespaced=False, check_name=check_name
+    "schedules",
+    "schedule",
+    Schedule,
+    validate_schedule,
+    is_namespaced=False,
+    check_name=validate_name,
 )
 
 

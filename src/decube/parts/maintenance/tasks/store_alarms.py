@@ -15,7 +15,7 @@ import structlog
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError
 from decube.kit.exit_codes import ExitCode, StartFailure
-from decube.store.limits import QUOTA_HINT
+from decube.store.types import QUOTA_HINT
 
 if TYPE_CHECKING:
     from collections.abc import Callable

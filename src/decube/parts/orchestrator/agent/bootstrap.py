@@ -18,9 +18,9 @@ from decube.client.kubernetes.kubeconfig import ClientConfig, read_client_certif
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
 from decube.client.rest import RestClient
 from decube.client.tls import insecure_tls_context
-from decube.kit.crypto.ca import Issued, key_pem
+from decube.kit.crypto.ca import PemKeyPair, key_pem
 from decube.kit.crypto.certificates import (
-    facts_of,
+    certificate_info,
     fingerprint_of,
     read_certificates,
     read_private_key,
@@ -56,7 +56,7 @@ class _NodeKubeconfig(NamedTuple):
 
     server: str
     ca: bytes
-    client: Issued
+    client: PemKeyPair
 
 
 def _key_with_request(private: bytes = b"") -> _KeyAndRequest:
@@ -83,7 +83,7 @@ async def join_cluster(server: str, token: str, name: str, file: Path, now: date
     previous = (
         existing.client if existing and _ca_fingerprint(existing.ca) == ca_fingerprint else None
     )
-    if previous and facts_of(read_certificates(previous.certificate)[0]).is_valid(now):
+    if previous and certificate_info(read_certificates(previous.certificate)[0]).is_valid(now):
         return
     server = server or (existing.server if existing else "")
     if not server:
@@ -130,7 +130,7 @@ async def _fetch_ca(destination: Destination, ca_fingerprint: str) -> bytes:
 
 
 async def _request_certificate(
-    config: ClientConfig, ca: bytes, name: str, file: Path, previous: Issued | None
+    config: ClientConfig, ca: bytes, name: str, file: Path, previous: PemKeyPair | None
 ) -> None:
     """Write a kubeconfig with a new certificate. The `previous` key proves the node's identity."""
     key = _key_with_request(previous.private_key if previous else b"")
@@ -142,7 +142,7 @@ async def _request_certificate(
         response = await api.call("POST", _CERTIFICATES_PATH, body)
     finally:
         api.close()
-    client = Issued(response["certificate"].encode(), key.private)
+    client = PemKeyPair(response["certificate"].encode(), key.private)
     _write(file, kubeconfig(_address_of(config.destination), ca, client, user=name))
 
 
@@ -176,7 +176,7 @@ def _ca_fingerprint(ca: bytes) -> str:
 def _read_kubeconfig(file: Path) -> _NodeKubeconfig:
     """Read a kubeconfig that `join_cluster` wrote. Raises `Invalid`."""
     try:
-        client = Issued(*read_client_certificate(file))
+        client = PemKeyPair(*read_client_certificate(file))
         read_certificates(client.certificate)
         return _NodeKubeconfig(*read_cluster(file), client)
     except (Invalid, ValueError) as error:

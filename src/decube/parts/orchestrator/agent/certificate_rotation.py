@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.client.kubernetes.kubeconfig import load_client_certificate, read_client_certificate
-from decube.kit.crypto.certificates import CertificateFacts, facts_of, read_certificates
+from decube.kit.crypto.certificates import certificate_info, read_certificates
 from decube.kit.errors import DecubeError, Unauthenticated
+from decube.kit.files import file_signature
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.bootstrap import REJOIN_HINT, renew_certificate
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
     from decube.client.kubernetes.kubeconfig import ClientConfig
     from decube.kit.clock import Clock
+    from decube.kit.crypto.certificates import CertificateInfo
 
 _CHECK_INTERVAL_S: Final = 5.0
 _RENEWAL_INTERVAL_S_MIN: Final = 60.0
@@ -38,7 +40,7 @@ class ClientCertificateManager:
         self._file = file
         self._clock = clock
         self._node = node
-        self._file_version = self._stat_version()
+        self._file_version = file_signature(self._file)
         self._certificate = self._load()
 
     async def run(self) -> None:
@@ -56,7 +58,9 @@ class ClientCertificateManager:
 
     async def renew_if_due(self) -> bool:
         """Renew a node's certificate in the last third of its lifetime. Raises `DecubeError`."""
-        if not (self._node and self._certificate and self._certificate.is_due(self._clock.now())):
+        if not (
+            self._node and self._certificate and self._certificate.needs_renewal(self._clock.now())
+        ):
             return False
         await renew_certificate(self._config, self._node, self._file)
         self.reload()
@@ -64,7 +68,7 @@ class ClientCertificateManager:
 
     def reload(self) -> None:
         """Reload the kubeconfig if it has changed. Raises `Invalid`."""
-        if (version := self._stat_version()) != self._file_version:
+        if (version := file_signature(self._file)) != self._file_version:
             self._certificate, self._file_version = self._load(), version
 
     def explain(self, error: DecubeError) -> DecubeError:
@@ -86,18 +90,11 @@ class ClientCertificateManager:
         expiry_s = self._certificate.not_after.timestamp()
         return f"# TYPE {_EXPIRY_METRIC} gauge\n{_EXPIRY_METRIC} {expiry_s:.0f}\n"
 
-    def _load(self) -> CertificateFacts | None:
+    def _load(self) -> CertificateInfo | None:
         """Load the kubeconfig's certificate into the TLS context, for new connections."""
         certificate, key = read_client_certificate(self._file)
         context = self._config.destination.context
         if context is None or not (certificate and key):
             return None
         load_client_certificate(context, certificate, key)
-        return facts_of(read_certificates(certificate)[0])
-
-    def _stat_version(self) -> tuple[int, int] | None:
-        try:
-            stat = self._file.stat()
-        except OSError:
-            return None
-        return stat.st_ino, stat.st_mtime_ns
+        return certificate_info(read_certificates(certificate)[0])

@@ -16,8 +16,8 @@ from decube.containers.managed_containerd import ManagedContainerd
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Unauthenticated, Unavailable
 from decube.kit.imports import import_dnspython
-from decube.kit.process.directory_lock import reserved
-from decube.kit.process.memory import settle, share_one_heap
+from decube.kit.process.directory_lock import lock_directory
+from decube.kit.process.memory import freeze_startup_objects, share_one_heap
 from decube.kit.process.signals import run_until_signal
 from decube.kit.supervision import run_supervised
 from decube.parts.orchestrator.agent.api_servers import ApiServers
@@ -70,7 +70,7 @@ def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[], 
     gc.set_threshold(*GC_THRESHOLDS)
     share_one_heap()
     import_dnspython()
-    with reserved(options.data, "an agent"):
+    with lock_directory(options.data, "an agent"):
         run_until_signal(_run(client_config, options, ready))
     return 0
 
@@ -191,7 +191,7 @@ async def _register(
 
 async def _run_supervised(loops: Mapping[str, Loop]) -> None:
     """Run tasks concurrently, and restart each after an unexpected error."""
-    settle()
+    freeze_startup_objects()
     async with asyncio.TaskGroup() as tasks:
         for name, run in loops.items():
             task = _SupervisedTask(f"agent-{name}", run)

@@ -27,7 +27,7 @@ from decube.serving.rest.transport.connection import (
     is_disconnected,
     respond_in_one_write,
 )
-from decube.store.limits import QUOTA
+from decube.store.types import QUOTA
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable

@@ -22,7 +22,7 @@ from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.controllers.runtime.snapshot import Snapshot
     from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
     from decube.parts.orchestrator.registry.service import Registry

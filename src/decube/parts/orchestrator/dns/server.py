@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeVar
 import structlog
 
 from decube.kit.errors import Invalid, system_reason
-from decube.kit.tasks import in_portions
+from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.dns.forwarder import Forwarder
 from decube.parts.orchestrator.dns.listeners import TcpListener, UdpListener, listening_sockets
 from decube.parts.orchestrator.dns.resolver import Resolver
@@ -126,7 +126,7 @@ class _ZoneUpdater:
         affected_services: Callable[[ObjectKey, ObjectT | None], Iterable[ObjectKey]],
     ) -> None:
         async for changes in informer.changes():
-            async for batch in in_portions(changes, _BATCH_SIZE):
+            async for batch in cooperative_batches(changes, _BATCH_SIZE):
                 for change in batch:
                     for service in affected_services(change.key, change.object):
                         self._update_service(service)

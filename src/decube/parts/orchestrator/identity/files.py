@@ -15,16 +15,17 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.access.users import ADMINISTRATORS
 from decube.client.kubernetes.kubeconfig_file import kubeconfig
-from decube.config.listener_tls import ListenerTls, NamedFile
-from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, derive_authority, issue
-from decube.kit.crypto.certificates import CertificateFacts, facts_of, read_certificates
+from decube.config.listeners import ListenerTls, NamedFile
+from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, derive_root_ca, issue
+from decube.kit.crypto.certificates import certificate_info, read_certificates
 from decube.kit.files import replace_file
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from pathlib import Path
 
-    from decube.kit.crypto.ca import Issued
+    from decube.kit.crypto.ca import PemKeyPair
+    from decube.kit.crypto.certificates import CertificateInfo
 
 DIRECTORY: Final = "kubernetes"
 
@@ -67,26 +68,26 @@ class IdentityFiles:
         return ListenerTls(
             certificate=NamedFile(certificate, "orchestrator"),
             private_key=NamedFile(key, "orchestrator"),
-            authorities=NamedFile(self._directory / "ca.crt", "orchestrator"),
+            ca=NamedFile(self._directory / "ca.crt", "orchestrator"),
             client_auth="request",
         )
 
-    def write_kubeconfig(self, address: str, now: datetime) -> CertificateFacts:
+    def write_kubeconfig(self, address: str, now: datetime) -> CertificateInfo:
         """Write the admin kubeconfig with a new client certificate, and return its details."""
         request = LeafRequest(
             _ADMINISTRATOR, (), server=False, client=True, groups=(ADMINISTRATORS,)
         )
         issued, ca_pem = self._issue(request, now), derive_ca(self.secret).certificate
         replace_file(self.kubeconfig, kubeconfig(address, ca_pem, issued, user=_ADMINISTRATOR))
-        return facts_of(read_certificates(issued.certificate)[0])
+        return certificate_info(read_certificates(issued.certificate)[0])
 
-    def _issue(self, request: LeafRequest, now: datetime) -> Issued:
+    def _issue(self, request: LeafRequest, now: datetime) -> PemKeyPair:
         return issue(
             derive_ca(self.secret).signer(), request, Validity(now, _VALIDITY, WRONG_TIME_ZONE)
         )
 
 
 @cache
-def derive_ca(secret: str) -> Issued:
+def derive_ca(secret: str) -> PemKeyPair:
     """Derive the cluster's CA from the identity secret. Cached, because it is expensive."""
-    return derive_authority(_CA_NAME, secret)
+    return derive_root_ca(_CA_NAME, secret)

@@ -19,7 +19,13 @@ import msgspec
 
 from decube.access.recovery import RBAC, describe
 from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
-from decube.model.recovery import RecoveryPlan, Rollback, below, decode_object, name_in
+from decube.model.recovery import (
+    RecoveryPlan,
+    Rollback,
+    decode_object,
+    key_suffix,
+    rows_with_prefix,
+)
 from decube.objects.kind import ROOT
 from decube.parts.orchestrator.identity.revocations import REVOCATIONS, revocation_key
 from decube.parts.orchestrator.model.namespaces import SYSTEM_NAMESPACES
@@ -101,11 +107,11 @@ def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
         SYSTEM_NAMESPACE
     )
     _plan_earlier_revocations(rollback, plan)
-    for key in below(_JOIN_TOKENS, restored):
+    for key in rows_with_prefix(_JOIN_TOKENS, restored):
         if not (is_related and rollback.is_complete and key in later):
             plan.writes[key] = None
             message = "is deleted: `decube nodes token create` creates a new one"
-            plan.report("join-token", name_in(key, _JOIN_TOKENS), "revoked", message)
+            plan.report("join-token", key_suffix(key, _JOIN_TOKENS), "revoked", message)
     if is_related:
         _plan_nodes(restored, later, plan)
         _plan_revocations(rollback, later, plan)
@@ -113,7 +119,7 @@ def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
         _plan_bindings(restored, later, plan)
         return
     for prefix, kind in ((_NODES, "node"), (_SECRETS, "secret")):
-        for key, value in below(prefix, restored).items():
+        for key, value in rows_with_prefix(prefix, restored).items():
             is_credential = prefix == _NODES or _SUMMARIES.decode(value).is_token
             if (
                 is_credential
@@ -121,12 +127,12 @@ def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
                 and not plan.writes.get(revocation_key(key))
             ):
                 credential = "certificate" if prefix == _NODES else "token"
-                plan.report(kind, name_in(key, prefix), "valid", f"its {credential} is valid")
+                plan.report(kind, key_suffix(key, prefix), "valid", f"its {credential} is valid")
 
 
 def revoke_account_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Plan the revocation of all service account tokens."""
-    for key in below(_ACCOUNTS, rollback.restored):
+    for key in rows_with_prefix(_ACCOUNTS, rollback.restored):
         _revoke(key, rollback, plan)
     plan.consequences = [
         consequence
@@ -137,7 +143,9 @@ def revoke_account_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
 
 def _plan_earlier_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Keep the revocation records of earlier restores for the objects that still exist."""
-    records = below(REVOCATIONS, rollback.restored) | below(REVOCATIONS, rollback.later)
+    records = rows_with_prefix(REVOCATIONS, rollback.restored) | rows_with_prefix(
+        REVOCATIONS, rollback.later
+    )
     for key, value in records.items():
         exists = ROOT.encode() + key.removeprefix(REVOCATIONS) in rollback.restored
         plan.writes[key] = value if exists else None
@@ -146,24 +154,26 @@ def _plan_earlier_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
 def _plan_nodes(
     restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
-    deleted = {name_in(key, _NODES) for key in below(_NODES, restored) if key not in later}
+    deleted = {
+        key_suffix(key, _NODES) for key in rows_with_prefix(_NODES, restored) if key not in later
+    }
     for name in sorted(deleted):
         plan.writes[_NODES + name.encode()] = None
         plan.report("node", name, "revoked", "was deleted since, and stays deleted with its pods")
-    for key, value in below(PODS, restored if deleted else None).items():
+    for key, value in rows_with_prefix(PODS, restored if deleted else None).items():
         if _SUMMARIES.decode(value).node in deleted:
             plan.writes[key] = None
-    for key, holder in below(_POD_RANGES, restored).items():
+    for key, holder in rows_with_prefix(_POD_RANGES, restored).items():
         if holder.decode(errors="replace") in deleted:
             plan.writes[key] = None
-    for key in sorted(below(_NODES, later).keys() - restored.keys()):
+    for key in sorted(rows_with_prefix(_NODES, later).keys() - restored.keys()):
         message = "has joined since the snapshot: restart its agent, which registers it again"
-        plan.report("node", name_in(key, _NODES), "removed", message)
+        plan.report("node", key_suffix(key, _NODES), "removed", message)
 
 
 def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: RecoveryPlan) -> None:
     for prefix in (_ACCOUNTS, _SECRETS, PODS, _NODES):
-        for key, value in below(prefix, rollback.restored).items():
+        for key, value in rows_with_prefix(prefix, rollback.restored).items():
             restored = _SUMMARIES.decode(value)
             is_same = key in later and _SUMMARIES.decode(later[key]).identity == restored.identity
             if is_same or key in plan.writes:
@@ -171,10 +181,10 @@ def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: Re
             _revoke(key, rollback, plan)
             if prefix == _ACCOUNTS:
                 message = "is back, but its earlier tokens stay revoked"
-                plan.report("serviceaccount", name_in(key, prefix), "revoked", message)
+                plan.report("serviceaccount", key_suffix(key, prefix), "revoked", message)
             elif restored.is_token:
                 message = "its token stays revoked: create the Secret again for a new one"
-                plan.report("secret", name_in(key, prefix), "revoked", message)
+                plan.report("secret", key_suffix(key, prefix), "revoked", message)
 
 
 def _revoke(key: bytes, rollback: Rollback, plan: RecoveryPlan) -> None:
@@ -188,12 +198,12 @@ def _plan_bindings(
 ) -> None:
     """Remove the roles, bindings and subjects of namespaces that are gone or replaced."""
     removed = {
-        name_in(key, _NAMESPACES)
-        for key, value in below(_NAMESPACES, later).items()
+        key_suffix(key, _NAMESPACES)
+        for key, value in rows_with_prefix(_NAMESPACES, later).items()
         # An unreadable row is not another namespace: the restore repairs it.
         if key not in restored or (restored[key] != value and _SUMMARIES.decode(value).is_readable)
     }.difference(SYSTEM_NAMESPACES)
-    for key, value in below(RBAC, later if removed else None).items():
+    for key, value in rows_with_prefix(RBAC, later if removed else None).items():
         kind, name = describe(key)
         namespace = name.partition("/")[0] if kind in ("role", "rolebinding") else ""
         if namespace in removed:

@@ -14,7 +14,7 @@ import structlog
 from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
-from decube.kit.crypto.certificates import CertificateFacts, facts_of, read_certificates
+from decube.kit.crypto.certificates import certificate_info, read_certificates
 from decube.kit.net.local_addresses import own_addresses, own_host_names
 from decube.parts.orchestrator.model.networks import API_ADDRESS
 from decube.serving.certificate import ServerCertificate
@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from prometheus_client.metrics_core import Metric
 
     from decube.kit.clock import Clock
+    from decube.kit.crypto.certificates import CertificateInfo
     from decube.parts.orchestrator.identity.files import IdentityFiles
 
 _CHECK_S: Final = 5.0
@@ -48,8 +49,8 @@ class CertificateRenewal(Collector):
         self._names = names
         self._clock = clock
         self._address = ""
-        self._administrator: CertificateFacts | None = None
-        self._ca = facts_of(read_certificates(files.identity().ca_pem.encode())[0])
+        self._administrator: CertificateInfo | None = None
+        self._ca = certificate_info(read_certificates(files.identity().ca_pem.encode())[0])
         self._hosts, now = self._desired_hosts(), clock.now()
         self.serving = ServerCertificate(files.write_tls(self._hosts, now), now)
 
@@ -67,13 +68,15 @@ class CertificateRenewal(Collector):
     def renew_if_due(self) -> None:
         """Reissue a certificate that expires soon, is not valid yet, or lacks a host. Blocks."""
         hosts, now = self._desired_hosts(), self._clock.now()
-        if self.serving.material.leaf.is_due(now) or not set(hosts) <= set(self._hosts):
+        if self.serving.material.leaf.needs_renewal(now) or not set(hosts) <= set(self._hosts):
             self._files.write_tls(hosts, now)
             self.serving.reload(now)
             self._hosts = hosts
             _log.info("the certificate of the Kubernetes API is renewed", hosts=hosts)
         administrator = self._administrator
-        if administrator and (administrator.is_due(now) or not self._files.kubeconfig.exists()):
+        if administrator and (
+            administrator.needs_renewal(now) or not self._files.kubeconfig.exists()
+        ):
             self.write_kubeconfig(self._address)
             _log.info("the kubeconfig is renewed", kubeconfig=str(self._files.kubeconfig))
 

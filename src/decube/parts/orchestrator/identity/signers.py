@@ -11,8 +11,8 @@ from cryptography.exceptions import InvalidSignature
 from cryptography.hazmat.primitives import serialization
 from cryptography.x509.oid import NameOID
 
-from decube.kit.crypto.ca import WRONG_TIME_ZONE, Authority, LeafRequest, Validity, certify
-from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_request
+from decube.kit.crypto.ca import WRONG_TIME_ZONE, LeafRequest, Validity, sign_public_key
+from decube.kit.crypto.certificates import fingerprint_of, read_certificates, read_csr
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.model.errors import bad_request
@@ -25,6 +25,7 @@ from decube.parts.orchestrator.validation.certificate_requests import (
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
+    from decube.kit.crypto.ca import CertificateAuthority
     from decube.parts.orchestrator.model.api import CertificateSigningRequestSpec
 
 _NODE_VALIDITY: Final = timedelta(days=90)
@@ -53,21 +54,21 @@ class NodeCertificateSigner:
     def sign(self, node: str, request: str, now: datetime) -> str:
         """Sign the key of a CSR as a node, ignoring the CSR's subject. Raises `StatusError`."""
         try:
-            csr = read_request(request.encode())
+            csr = read_csr(request.encode())
         except ValueError as error:
             raise bad_request(str(error)) from error
         leaf = LeafRequest(
             f"{NODE_USER_PREFIX}{node}", (), server=False, client=True, groups=(NODES_GROUP,)
         )
         validity = Validity(now, _NODE_VALIDITY, WRONG_TIME_ZONE)
-        return certify(self._ca, leaf, validity, csr.public_key()).decode()
+        return sign_public_key(self._ca, leaf, validity, csr.public_key()).decode()
 
     def is_same_node(self, node: str, request: str, previous: str) -> bool:
         """Return whether a CSR has the same key as `previous`, an earlier certificate of a node."""
         try:
             certificate = read_certificates(previous.encode())[0]
             certificate.verify_directly_issued_by(self._ca.certificate)
-            key = read_request(request.encode()).public_key()
+            key = read_csr(request.encode()).public_key()
         except (InvalidSignature, ValueError, TypeError):
             return False
         names = certificate.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
@@ -75,7 +76,7 @@ class NodeCertificateSigner:
         return is_node and key == certificate.public_key()
 
     @cached_property
-    def _ca(self) -> Authority:
+    def _ca(self) -> CertificateAuthority:
         return derive_ca(self._secret).signer()
 
 
@@ -86,7 +87,7 @@ class UserCertificateSigner:
     could not restrict such a certificate.
     """
 
-    def __init__(self, load_ca: Callable[[], Authority]) -> None:
+    def __init__(self, load_ca: Callable[[], CertificateAuthority]) -> None:
         self._load_ca = load_ca
 
     def sign(self, spec: CertificateSigningRequestSpec, now: datetime) -> str:
@@ -102,7 +103,7 @@ class UserCertificateSigner:
         seconds = spec.get("expirationSeconds")
         requested = _USER_VALIDITY_MAX if seconds is None else timedelta(seconds=seconds)
         validity = Validity(now, min(max(requested, _USER_VALIDITY_MIN), _USER_VALIDITY_MAX))
-        signed = certify(self._load_ca(), leaf, validity, csr.public_key())
+        signed = sign_public_key(self._load_ca(), leaf, validity, csr.public_key())
         return base64.b64encode(signed).decode()
 
 

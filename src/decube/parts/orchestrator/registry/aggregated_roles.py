@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from decube.model.label_selector import read_selector
+from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.metadata import labels_of, name_of
 
 if TYPE_CHECKING:

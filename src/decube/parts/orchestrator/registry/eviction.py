@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.model.label_selector import LabelSelector
+from decube.model.selector import LabelSelector
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model import conditions
 from decube.parts.orchestrator.model.errors import StatusError

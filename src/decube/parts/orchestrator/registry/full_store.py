@@ -20,8 +20,7 @@ from decube.parts.orchestrator.model.local_volumes import (
 )
 from decube.parts.orchestrator.model.metadata import Object, annotations_of
 from decube.parts.orchestrator.model.workloads import TRACKING_FINALIZER
-from decube.store.limits import QUOTA
-from decube.store.types import KeyRange, RangeRequest
+from decube.store.types import QUOTA, KeyRange, RangeRequest
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.model.label_selector import LabelSelector
+from decube.model.selector import LabelSelector
 from decube.parts.orchestrator.registry.custom.json_path import find_values
 
 if TYPE_CHECKING:

@@ -35,7 +35,7 @@ from decube.parts.orchestrator.scheduler.structs import TopologySpreadConstraint
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-    from decube.model.label_selector import LabelSelector
+    from decube.model.selector import LabelSelector
     from decube.parts.orchestrator.model import api
     from decube.parts.orchestrator.scheduler.structs import (
         ContainerPort,

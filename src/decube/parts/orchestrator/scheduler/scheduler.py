@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import Compacted
-from decube.kit.tasks import in_portions
+from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
@@ -78,7 +78,7 @@ class Scheduler:
         for kind in WATCHED_KINDS:
             watch_cache = self._watch_caches.of(kind).cache
             revisions[kind] = watch_cache.revision
-            async for entries in in_portions(watch_cache.entries(), _BATCH_SIZE):
+            async for entries in cooperative_batches(watch_cache.entries(), _BATCH_SIZE):
                 for entry in entries:
                     self._handlers.handle(kind, entry.row.key, entry.row)
         async with asyncio.TaskGroup() as tasks:

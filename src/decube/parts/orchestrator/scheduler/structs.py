@@ -11,7 +11,7 @@ from typing import Literal
 
 import msgspec
 
-from decube.model.label_selector import LabelSelector
+from decube.model.selector import LabelSelector
 from decube.parts.orchestrator.model.api import NodeAffinity, NodeSelector, Taint, Toleration
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
 

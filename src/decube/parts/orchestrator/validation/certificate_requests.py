@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 from cryptography.x509.oid import NameOID
 
 from decube.access.users import ADMINISTRATORS
-from decube.kit.crypto.certificates import read_request
+from decube.kit.crypto.certificates import read_csr
 from decube.kit.errors import Invalid
 
 if TYPE_CHECKING:
@@ -20,7 +20,7 @@ CLIENT_SIGNER: Final = "kubernetes.io/kube-apiserver-client"
 def parse_client_csr(encoded: str) -> CertificateSigningRequest:
     """Parse a `spec.request`. Raises `Invalid`, also if it asks for `system:masters`."""
     try:
-        request = read_request(base64.b64decode(encoded))
+        request = read_csr(base64.b64decode(encoded))
     except ValueError as error:
         raise Invalid(str(error)) from error
     if ADMINISTRATORS in requested_groups(request):

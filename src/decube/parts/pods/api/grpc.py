@@ -8,10 +8,9 @@ from msgspec import UNSET
 
 from decube.kit.errors import Invalid
 from decube.kit.offload import offload
-from decube.model.labels import check_labels
-from decube.model.names import shown
-from decube.model.selector import EVERYTHING, Selector
-from decube.model.selector_text import parse_selector
+from decube.model.labels import validate_labels
+from decube.model.names import quoted
+from decube.model.selector import EVERYTHING, Selector, parse_selector
 from decube.parts.pods.service import PodChange, PodDraft, Pods
 from decube.parts.pods.types import Pod, updated_at
 from decube.pb.decube import decube_pb2 as pb
@@ -154,7 +153,8 @@ def _change_of(request: pb.UpdatePodRequest) -> PodChange:
         for path in paths:
             if path not in MUTABLE_FIELDS:
                 raise Invalid(
-                    f"update_mask names {shown(path)}: known are {', '.join(MUTABLE_FIELDS)}, or *",
+                    f"update_mask names {quoted(path)}: known are "
+                    f"{', '.join(MUTABLE_FIELDS)}, or *",
                     field="update_mask",
                 )
     return PodChange(
@@ -169,6 +169,6 @@ def _selector_of(request: pb.ListPodsRequest) -> Selector:
     """Return the selector that combines `labels` and `label_selector`."""
     if not request.labels and not request.label_selector:
         return EVERYTHING
-    check_labels(request.labels)
+    validate_labels(request.labels)
     equality = Selector.equal_to(request.labels)
     return Selector(equality.requirements + parse_selector(request.label_selector).requirements)

@@ -10,8 +10,8 @@ from msgspec import UNSET, UnsetType
 
 from decube.kit.errors import Invalid
 from decube.model import labels, names
-from decube.model.names import NAMESPACE_DEFAULT, shown
-from decube.model.selector_text import parse_selector
+from decube.model.names import NAMESPACE_DEFAULT, quoted
+from decube.model.selector import parse_selector
 from decube.parts.pods.api.bodies import (
     BookmarkLine,
     PodChangeLine,
@@ -49,7 +49,7 @@ def _parse_consistency(name: str, value: str) -> bool:
     """Return whether the server may read from its own copy."""
     value = value.lower()
     if value not in ("strong", "local"):
-        raise Invalid(f"{name} {shown(value)} is neither strong nor local", field=name)
+        raise Invalid(f"{name} {quoted(value)} is neither strong nor local", field=name)
     return value == "local"
 
 
@@ -285,7 +285,7 @@ class PodRoutes:
 def _validate_matches_url(field: str, in_body: str | UnsetType, in_url: str) -> None:
     if in_body is not UNSET and in_body != in_url:
         raise Invalid(
-            f"{field} {shown(in_body)} differs from {shown(in_url)} in the URL: it cannot change",
+            f"{field} {quoted(in_body)} differs from {quoted(in_url)} in the URL: it cannot change",
             field=field,
         )
 

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from litestar.types import Receive, Scope, Send
 
-    from decube.objects.watching import Change, Changes
+    from decube.objects.watch import ObjectEvent, ObjectEventBatch
     from decube.serving.rest.routing import RestStreams
 
 _log = structlog.get_logger("decube.api.rest")
@@ -55,7 +55,7 @@ class WatchStream:
 
     def __init__(
         self,
-        watch: AbstractAsyncContextManager[AsyncIterator[Changes[Pod]]],
+        watch: AbstractAsyncContextManager[AsyncIterator[ObjectEventBatch[Pod]]],
         start_version: str | None,
         streams: RestStreams,
     ) -> None:
@@ -87,7 +87,10 @@ class WatchStream:
             await send({"type": "http.response.body", "body": b"", "more_body": False})
 
     async def _stream(
-        self, changes: AsyncIterator[Changes[Pod]], interrupts: set[asyncio.Future[Any]], send: Send
+        self,
+        changes: AsyncIterator[ObjectEventBatch[Pod]],
+        interrupts: set[asyncio.Future[Any]],
+        send: Send,
     ) -> None:
         """Send lines until one of `interrupts` is done.
 
@@ -119,7 +122,7 @@ class WatchStream:
         finally:
             await _cancel({next_batch})
 
-    def _lines(self, batch: Changes[Pod]) -> list[msgspec.Struct]:
+    def _lines(self, batch: ObjectEventBatch[Pod]) -> list[msgspec.Struct]:
         lines: list[msgspec.Struct] = [_line(change) for change in batch.changes]
         if batch.resource_version is None:
             return lines
@@ -140,7 +143,7 @@ class WatchStream:
         await send({"type": "http.response.body", "body": body, "more_body": True})
 
 
-def _line(change: Change[Pod]) -> PodChangeLine:
+def _line(change: ObjectEvent[Pod]) -> PodChangeLine:
     view = view_of(change.item)
     return PodChangeLine(change.type.value, view.resource_version, view)
 

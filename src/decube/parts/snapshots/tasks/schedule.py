@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
-from decube.archives.unfinished import UnfinishedChunks
+from decube.archives.index import UnfinishedChunks
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import Closed, Conflict, DecubeError, NotLeader, require

@@ -63,13 +63,13 @@ def test_a_space_without_keys_names_the_variables(tmp_path: Path) -> None:
         BackupSettings(location=f"{SPACES}/b"), tmp_path, environment
     ).location
     assert isinstance(location, BucketLocation)
-    assert location.refusal is not None
-    assert "set SPACES_ACCESS_KEY and SPACES_SECRET_KEY" in location.refusal.message
+    assert location.auth_error is not None
+    assert "set SPACES_ACCESS_KEY and SPACES_SECRET_KEY" in location.auth_error.message
 
 
 def test_missing_credentials_name_the_setting_of_clusters(tmp_path: Path) -> None:
     settings = BackupSettings(location="s3://bucket")
     location = open_locations(settings, tmp_path, {"HOME": str(tmp_path)}).location
     assert isinstance(location, BucketLocation)
-    assert location.refusal is not None
-    assert "snapshot.metadataCredentials" in location.refusal.message
+    assert location.auth_error is not None
+    assert "snapshot.metadataCredentials" in location.auth_error.message

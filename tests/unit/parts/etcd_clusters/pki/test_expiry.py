@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from decube.kit.crypto.ca import Validity, make_authority
+from decube.kit.crypto.ca import Validity, create_root_ca
 from decube.parts.etcd_clusters.pki.expiry import expiry_of
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ def test_both_forms_of_times_are_read(tmp_path: Path, year: int) -> None:
     """Since 2050 the year has four digits."""
     expiry = datetime(year, 2, 3, 4, 5, 6, tzinfo=UTC)
     start = datetime(2026, 1, 1, tzinfo=UTC)
-    issued = make_authority("a CA with a long name" * 3, Validity(start, expiry - start))
+    issued = create_root_ca("a CA with a long name" * 3, Validity(start, expiry - start))
     (tmp_path / "ca.crt").write_bytes(issued.certificate)
     found = expiry_of(tmp_path / "ca.crt")
     assert found is not None

@@ -16,8 +16,8 @@ from decube.kit.errors import Corrupt, Invalid
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
+from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
-from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.compat.octavius.registrations import (
     OCTAVIUS_EXECUTORS,
     OctaviusExecutor,

@@ -9,13 +9,12 @@ from tests.support.jobs.queued_runs import IDS
 from tests.support.store.backends import embedded
 
 from decube.model.metadata import ObjectMeta
-from decube.objects.codec import Codec
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import Codec, UnreadableRows
 from decube.parts.jobs.runs.history import RunHistory, RunQuery
 from decube.parts.jobs.runs.storage import BATCH_MAX, FINISHED_RUNS
 from decube.parts.jobs.runs.types import Run, RunSpec
-from decube.store.delegating import DelegatingStore
 from decube.store.types import Put, Txn
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

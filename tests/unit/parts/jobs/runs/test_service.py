@@ -16,7 +16,7 @@ from decube.access.users import OWNER
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict
 from decube.model.names import Namespace
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.definitions.catalog import JobCatalog
 from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
 from decube.parts.jobs.definitions.service import DefinitionService

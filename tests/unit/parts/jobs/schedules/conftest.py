@@ -18,8 +18,8 @@ from decube.kit.clock import ManualClock
 from decube.kit.errors import Conflict, NotFound
 from decube.kit.ids import SequentialIds
 from decube.model.names import Name
+from decube.objects.codec import UnreadableRows
 from decube.objects.objects import Objects
-from decube.objects.unreadable import UnreadableRows
 from decube.parts.jobs.schedules.launcher import ScheduleLauncher, ScheduleTimer
 from decube.parts.jobs.schedules.service import ScheduleService
 from decube.parts.jobs.schedules.types import SCHEDULES, StoredArguments
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.kit.errors import DecubeError
     from decube.model.metadata import ResourceVersion
-    from decube.objects.companions import Companions
+    from decube.objects.objects import Companions
     from decube.parts.jobs.schedules.runs import ScheduledRun
     from decube.store.protocol import Store
 

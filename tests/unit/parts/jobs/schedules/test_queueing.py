@@ -13,7 +13,7 @@ from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 from decube.access.users import User
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Conflict, Denied
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.definitions.catalog import JobCatalog
 from decube.parts.jobs.definitions.secrets import SecretCipher, SecretService
 from decube.parts.jobs.definitions.service import DefinitionService

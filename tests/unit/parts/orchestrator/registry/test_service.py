@@ -14,8 +14,8 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import CONFIG_MAPS, NAMESPACES, REPLICA_SETS
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 from decube.parts.orchestrator.registry.service import Registry
-from decube.store.delegating import DelegatingStore
 from decube.store.types import Put, Txn
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable

@@ -15,8 +15,8 @@ from msgspec import UNSET, UnsetType
 
 from decube.kit.errors import Invalid
 from decube.model import labels
-from decube.model.names import shown
-from decube.model.selector_text import parse_selector
+from decube.model.names import quoted
+from decube.model.selector import parse_selector
 from decube.parts.jobs.definitions.validation import VARIABLE_LENGTH_MAX
 from decube.parts.jobs.types import (
     EnvVars,
@@ -249,7 +249,8 @@ class JobRoutes:
         """
         if body.name not in ("", name):
             raise Invalid(
-                f"name {shown(body.name)} differs from {shown(name)} in the URL: it cannot change",
+                f"name {quoted(body.name)} differs from {quoted(name)} in the URL: "
+                "it cannot change",
                 field="name",
             )
         condition = read_condition(scope, version, body.resource_version)

@@ -12,7 +12,7 @@ from litestar.types import ASGIApp, Scope
 
 from decube.access.users import EXECUTORS
 from decube.kit.errors import DecubeError, Invalid
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.parts.jobs.api.rest.executors import EXECUTOR_WORK, ExecutorName
 from decube.parts.jobs.api.rest.log_responses import (
     AsgiExchange,
@@ -52,7 +52,7 @@ _EVENT_ID: Final = re.compile(rb"([0-9]{1,7}):([0-9]{1,16})")
 
 def _parse_integer(name: str, value: str, *, minimum: int = 0, maximum: int = OFFSET_MAX) -> int:
     if not (value.isascii() and value.isdigit() and len(value) < _DIGITS_MAX):
-        raise Invalid(f"{name} {shown(value)} is not a number", field=name)
+        raise Invalid(f"{name} {quoted(value)} is not a number", field=name)
     _validate_range(name, int(value), minimum, maximum)
     return int(value)
 

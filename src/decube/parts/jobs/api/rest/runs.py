@@ -8,7 +8,7 @@ import msgspec
 from litestar.types import Scope
 
 from decube.kit.errors import Invalid
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.parts.jobs.runs.history import RunQuery
 from decube.parts.jobs.runs.types import Attempt, Run, RunRequest, State
 from decube.serving.rest.access import set_object, user_of
@@ -213,7 +213,7 @@ class RunRoutes:
         """Read a run."""
         if wait > WAIT_S_MAX:
             raise Invalid(
-                f"wait {shown(str(wait))} is longer than {WAIT_S_MAX} seconds", field="wait"
+                f"wait {quoted(str(wait))} is longer than {WAIT_S_MAX} seconds", field="wait"
             )
         if wait:
             await self._dispatcher.wait_until_finished(run_id, wait)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import AlreadyExists, Invalid, NotFound
-from decube.model.names import shown
+from decube.model.names import quoted
 from decube.parts.jobs.runs.types import RunRequest
 from decube.parts.jobs.types import EnvVars, Job, JobSpec, Parameter, SecretName
 from decube.pb.octavius import octavius_pb2 as pb
@@ -92,7 +92,7 @@ class OctaviusClientCalls:
         try:
             return await self._jobs.get(name)
         except (NotFound, Invalid) as error:
-            raise NotFound(f"job with {shown(name)[1:-1]} name not found") from error
+            raise NotFound(f"job with {quoted(name)[1:-1]} name not found") from error
 
 
 def _spec_of(metadata: pb.Metadata) -> JobSpec:

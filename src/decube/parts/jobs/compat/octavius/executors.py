@@ -38,7 +38,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.model.names import Name
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.parts.jobs.protocol import Assignment
     from decube.parts.jobs.runs.dispatch.dispatcher import Dispatcher
 

@@ -15,12 +15,12 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Denied, Invalid, NotFound
 from decube.kit.ids import RandomIds
 from decube.model.metadata import ObjectMeta, Resource
-from decube.model.names import Name, check_name
+from decube.model.names import Name, validate_name
 from decube.objects.kind import Kind
 from decube.objects.objects import Objects
 
 if TYPE_CHECKING:
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.parts.jobs.definitions.secrets import SecretService
     from decube.store.protocol import Store
 
@@ -51,7 +51,7 @@ OCTAVIUS_EXECUTORS: Final = Kind(
 
 def executor_name(executor_id: str) -> Name:
     """Return the name for an Octavius executor id: the id in lower case. Raises `Invalid`."""
-    return check_name(executor_id.lower())
+    return validate_name(executor_id.lower())
 
 
 class OctaviusRegistrations:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.jobs.runs.dispatch.queue import RunClaim, RunQueue, RunSummary
     from decube.store.types import KeyValue
 

@@ -48,7 +48,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.model.metadata import ResourceVersion
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.jobs.protocol import (
         AttemptId,
         Registration,

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.objects.cache import Cache
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.store.types import KeyValue
 
 _SLOT_CONFLICT_DELAY: Final = timedelta(seconds=0.1)

@@ -16,13 +16,12 @@ import structlog
 from msgspec.structs import replace
 
 from decube.kit.errors import AlreadyExists, Conflict, Corrupt, Invalid, NotFound
-from decube.model.labels import check_labels
+from decube.model.labels import validate_labels
 from decube.model.metadata import ObjectMeta, Resource
 from decube.objects.cache import Cache
 from decube.objects.codec import Codec
-from decube.objects.companions import Companions
 from decube.objects.kind import Kind
-from decube.objects.objects import Objects
+from decube.objects.objects import Companions, Objects
 from decube.parts.jobs.protocol import SESSION_OVER, Registration, Runtime
 from decube.store.types import Compare, CompareOperator, CompareTarget, KeyRange, LeaseId
 
@@ -31,7 +30,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
-    from decube.objects.unreadable import UnreadableRows
+    from decube.objects.codec import UnreadableRows
     from decube.store.protocol import Store
 
 CAPACITY_MAX: Final = 10_000
@@ -69,7 +68,7 @@ class Executor(Resource, frozen=True, rename="camel", omit_defaults=True):
 
 def validate_executor(executor: Executor) -> None:
     """Validate an executor's labels, capacity and instance id. Raises `Invalid`."""
-    check_labels(executor.metadata.labels)
+    validate_labels(executor.metadata.labels)
     if not 1 <= executor.spec.capacity <= CAPACITY_MAX:
         raise Invalid(
             f"capacity {executor.spec.capacity} is not between 1 and {CAPACITY_MAX}",

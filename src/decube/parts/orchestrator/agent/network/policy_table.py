@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import Invalid, Unavailable
-from decube.model.label_selector import read_selector
+from decube.model.selector import read_selector
 from decube.parts.orchestrator.agent.network.setup import BRIDGE
 from decube.parts.orchestrator.policies.rules import AllowRule, allow_rules
 from decube.parts.orchestrator.service_proxy.nft import commit, find_rejected, has_rules

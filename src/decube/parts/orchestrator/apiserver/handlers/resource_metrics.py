@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.kit.clock import Clock
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import Query, Target
     from decube.parts.orchestrator.apiserver.tables.columns import Cell

@@ -13,8 +13,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.model.label_selector import LabelSelector
-from decube.model.selector import Operator, Requirement, Selector
+from decube.model.selector import LabelSelector, Operator, Requirement, Selector
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.policies.protocol import PodGroup, PodGroupUpdate
 

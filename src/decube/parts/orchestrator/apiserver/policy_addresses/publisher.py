@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.kit.errors import Compacted, Invalid
-from decube.kit.tasks import in_portions
-from decube.model.label_selector import read_selector
-from decube.model.selector import EVERYTHING, Selector
+from decube.kit.tasks import cooperative_batches
+from decube.model.selector import EVERYTHING, Selector, read_selector
 from decube.parts.orchestrator.apiserver.policy_addresses.groups import (
     PeerPod,
     PodGroupIndex,
@@ -27,7 +26,7 @@ from decube.parts.orchestrator.policies.rules import groups_of
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Iterable
 
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.metadata import ObjectKey
     from decube.parts.orchestrator.policies.protocol import PodGroup
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
@@ -150,7 +149,7 @@ class PolicyAddressPublisher:
     async def _process(self, kind: ResourceKind, store_keys: Iterable[bytes]) -> None:
         """Process the cached state of objects, which can be newer than their watch event."""
         cache = self._caches.of(kind).cache
-        async for batch in in_portions(dict.fromkeys(store_keys), _BATCH_SIZE):
+        async for batch in cooperative_batches(dict.fromkeys(store_keys), _BATCH_SIZE):
             for key in batch:
                 self._process_object(kind, kind.parse_key(key), cache.get(key))
 

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.model.label_selector import LabelSelector
+from decube.model.selector import LabelSelector
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from typing_extensions import override
 
-from decube.model.selector_text import parse_selector
+from decube.model.selector import parse_selector
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.controllers.autoscaler.behavior import (
     ConditionReason,

@@ -22,7 +22,7 @@ from decube.store.types import Revision
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
     from decube.reconcile.queue import WorkQueue
 

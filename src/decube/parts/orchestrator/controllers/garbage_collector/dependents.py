@@ -31,7 +31,7 @@ from decube.parts.orchestrator.model.metadata import (
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.api import OwnerReference
     from decube.parts.orchestrator.registry.cache.owner_graph import GraphNode, OwnerGraph
 

@@ -20,7 +20,7 @@ import msgspec
 from typing_extensions import override
 
 from decube.kit.errors import DecubeError
-from decube.kit.tasks import in_portions
+from decube.kit.tasks import cooperative_batches
 from decube.parts.orchestrator.controllers.runtime.controller import (
     AnyController,
     ControllerContext,
@@ -151,7 +151,7 @@ class ObjectReconciler(RawController[ObjectKey]):
             await self._needs_resync.wait()
             self._needs_resync.clear()
             cache = context.cache_of(kind)
-            async for entries in in_portions(cache.entries(), LIST_BATCH_SIZE):
+            async for entries in cooperative_batches(cache.entries(), LIST_BATCH_SIZE):
                 for entry in entries:
                     queue.add(kind.parse_key(entry.row.key))
             await context.clock.sleep(_RESYNC_PAUSE_S + len(cache) * _RESYNC_PAUSE_S_PER_OBJECT)

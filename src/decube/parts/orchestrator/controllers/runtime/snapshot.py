@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from datetime import datetime
 
     from decube.model.selector import Selector
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.api import Pod
     from decube.parts.orchestrator.registry.storage.selection import ObjectView, OwnerView
 

@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final
 
 from typing_extensions import override
 
-from decube.model.label_selector import read_selector
+from decube.model.selector import read_selector
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
 from decube.parts.orchestrator.controllers.runtime.plan import (
     Plan,

@@ -10,8 +10,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 import msgspec
 
-from decube.model.label_selector import LabelSelector, read_selector
-from decube.model.selector import EVERYTHING, Selector
+from decube.model.selector import EVERYTHING, LabelSelector, Selector, read_selector
 from decube.parts.orchestrator.controllers.runtime.plan import Step, update
 from decube.parts.orchestrator.controllers.runtime.snapshot import partial_decoder
 from decube.parts.orchestrator.controllers.runtime.watches import Watch

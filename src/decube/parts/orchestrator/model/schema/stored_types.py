@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final
 import msgspec
 
 from decube.kit.errors import Invalid
-from decube.model.label_selector import read_selector
+from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.schema.types import Field, fields_of
 
 

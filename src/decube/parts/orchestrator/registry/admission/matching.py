@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import chain, product
 from typing import TYPE_CHECKING, Any
 
-from decube.model.label_selector import read_selector
+from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.errors import not_found
 from decube.parts.orchestrator.model.kinds import NAMESPACES, ResourceKind
 from decube.parts.orchestrator.model.metadata import AnyObject, labels_of

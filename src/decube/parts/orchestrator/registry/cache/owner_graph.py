@@ -21,7 +21,7 @@ from decube.store.types import KeyRange, KeyValue, Revision
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-    from decube.objects.cache_entries import Entry
+    from decube.objects.cache_storage import Entry
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.protocol import Store
 

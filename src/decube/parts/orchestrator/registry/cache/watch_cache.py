@@ -29,8 +29,7 @@ from decube.store.types import KeyRange, KeyValue, Revision
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from decube.objects.cache_entries import Entry
-    from decube.objects.cache_history import CacheEvent
+    from decube.objects.cache_storage import CacheEvent, Entry
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.store.protocol import Store
 

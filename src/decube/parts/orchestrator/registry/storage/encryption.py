@@ -13,8 +13,8 @@ import msgspec
 
 from decube.kit.crypto.encryption import Encryption, UnknownSecret, UnreadableValue
 from decube.parts.orchestrator.model.kinds import SECRETS
-from decube.store.delegating import DelegatingStore
 from decube.store.types import Delete, Put, RangeRequest, RangeResult, Txn, TxnResult
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

@@ -8,7 +8,7 @@ import msgspec
 
 from decube.kit.errors import Compacted, Invalid
 from decube.model.metadata import ResourceVersion
-from decube.objects.continue_token import Position, listing_digest, read_token, write_token
+from decube.objects.continue_token import ListCursor, listing_digest, read_token, write_token
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate, view_of
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
@@ -87,7 +87,7 @@ class ListIterator:
         self.is_complete = False
         self.token = ""
         self.remaining = 0
-        self._continue_from: Position | None = None
+        self._continue_from: ListCursor | None = None
         if query.token:
             self._continue_from = _parse_continue_token(query.token, self._digest)
             self.revision = self._continue_from.resource_version
@@ -119,7 +119,7 @@ class ListIterator:
                 self.is_complete = True
                 if result.more or index + 1 < len(result.kvs):
                     last = row.key.decode(errors="surrogateescape")
-                    position = Position(ResourceVersion(self.revision), last)
+                    position = ListCursor(ResourceVersion(self.revision), last)
                     self.token = write_token(position, self._digest)
                     if selection.is_everything:
                         self.remaining = result.count - index - 1
@@ -170,7 +170,7 @@ class ListIterator:
         if self._continue_from is None:
             return StatusError("Expired", _REVISION_EXPIRED)
         error = StatusError("Expired", _CONTINUE_EXPIRED)
-        latest = Position(ResourceVersion(LATEST), self._continue_from.last_key)
+        latest = ListCursor(ResourceVersion(LATEST), self._continue_from.last_key)
         error.metadata["continue"] = write_token(latest, self._digest)
         return error
 
@@ -184,7 +184,7 @@ async def read_page(store: Store, kind: ResourceKind, query: ListParameters) -> 
     return ListResult(rows, listing.revision, listing.unreadable)
 
 
-def _parse_continue_token(token: str, digest: str) -> Position:
+def _parse_continue_token(token: str, digest: str) -> ListCursor:
     try:
         return read_token(token, digest)
     except Invalid as error:

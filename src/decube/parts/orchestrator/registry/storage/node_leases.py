@@ -20,8 +20,8 @@ from decube.parts.orchestrator.model.kinds import LEASES
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.schema.values import SCALAR_READERS, WrongType
 from decube.parts.orchestrator.registry.storage.rows import decode
-from decube.store.delegating import DelegatingStore
 from decube.store.types import KeyRange, KeyValue, RangeRequest, RangeResult
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import Callable

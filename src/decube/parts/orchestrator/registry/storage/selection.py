@@ -13,8 +13,7 @@ import msgspec
 
 from decube.kit.errors import Corrupt, Invalid
 from decube.kit.text import escaped
-from decube.model.selector import EVERYTHING, Selector
-from decube.model.selector_text import parse_selector
+from decube.model.selector import EVERYTHING, Selector, parse_selector
 from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.storage import records, versions

@@ -14,8 +14,8 @@ import msgspec
 
 from decube.parts.orchestrator.registry.storage.rows import encode, is_in_version
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
-from decube.store.delegating import DelegatingStore
 from decube.store.types import Put, RangeResult, Txn, TxnResult
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -28,7 +28,7 @@ import msgspec
 from decube.client.destination import Destination
 from decube.client.http_client import HttpClient, Request, Response
 from decube.kit.errors import DecubeError, system_reason
-from decube.kit.net.denied_addresses import read_address, refusal_of
+from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.parts.orchestrator.model.kinds import (
     ENDPOINT_SLICES,
     NODES,
@@ -191,7 +191,7 @@ def first_allowed_address(addresses: Iterable[str | int], url: str, *, is_url: b
     rejections = []
     for address in map(str, addresses):
         allowed = _LOOPBACK if is_url else ()
-        reason = refusal_of(read_address(address), allowed)
+        reason = denial_reason(read_address(address), allowed)
         if not reason:
             return address
         rejections.append(f"{address} is {reason}, to which this server sends nothing")

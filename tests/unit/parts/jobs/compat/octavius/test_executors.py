@@ -12,7 +12,7 @@ from decube.kit.clock import ManualClock, SystemClock
 from decube.kit.errors import Invalid
 from decube.model.metadata import ObjectMeta
 from decube.model.names import Name
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.compat.octavius.executors import OctaviusExecutors, job_id_of, parse_job_id
 from decube.parts.jobs.protocol import Assignment, AttemptId
 from decube.parts.jobs.runs.ids import RunIdGenerator

@@ -10,7 +10,7 @@ from tests.support.jobs.executors import FakeExecutor, dispatching
 from tests.support.jobs.queued_runs import queue
 
 from decube.kit.clock import SystemClock
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.runs.states import cancel
 from decube.parts.jobs.runs.storage import RunStorage, RunUpdate
 from decube.parts.jobs.types import Retries, Task

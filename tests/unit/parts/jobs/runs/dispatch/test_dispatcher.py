@@ -12,7 +12,7 @@ from tests.support.jobs.queued_runs import queue
 
 from decube.kit.clock import SystemClock
 from decube.kit.errors import AlreadyExists, Conflict
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.protocol import AttemptId, Work
 from decube.parts.jobs.runs.states import cancel
 from decube.parts.jobs.runs.storage import RunStorage, RunUpdate

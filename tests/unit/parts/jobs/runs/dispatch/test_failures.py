@@ -11,15 +11,15 @@ from tests.support.jobs.queued_runs import queue, queue_each
 
 from decube.kit.errors import Conflict, Unavailable
 from decube.model.metadata import NOT_STORED
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.protocol import AttemptId, Registration
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll
 from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.runs.types import Run, RunSpec, RunStatus
 from decube.parts.jobs.types import Task
-from decube.store.delegating import DelegatingStore
 from decube.store.embedded import EmbeddedOptions, EmbeddedStore
 from decube.store.types import Delete, KeyRange, Put, RangeRequest, Txn
+from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator

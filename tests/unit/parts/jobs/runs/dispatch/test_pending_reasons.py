@@ -9,7 +9,7 @@ from tests.support.jobs.executors import FakeExecutor, dispatching
 from tests.support.jobs.queued_runs import queue
 from tests.support.store.backends import embedded
 
-from decube.objects.unreadable import UnreadableRows
+from decube.objects.codec import UnreadableRows
 from decube.parts.jobs.runs.storage import RunStorage
 from decube.parts.jobs.types import Retries, Task
 

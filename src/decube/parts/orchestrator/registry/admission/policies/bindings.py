@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final, Generic, TypeAlias, TypeVar
 
-from decube.model.label_selector import read_selector
+from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.api import (
     MutatingAdmissionPolicy,
     MutatingAdmissionPolicyBinding,

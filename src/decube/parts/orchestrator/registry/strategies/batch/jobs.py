@@ -5,7 +5,7 @@ from __future__ import annotations
 import copy
 from typing import TYPE_CHECKING, Final
 
-from decube.model.label_selector import read_selector
+from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.api import Job
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrors
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_field

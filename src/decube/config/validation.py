@@ -1,0 +1,105 @@
+"""Validates settings against each other. Larger sections have their rules in own modules."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.config import clusters, listeners, replication
+from decube.config.keys import keys, value_of
+from decube.kit.durations import Duration
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterator
+
+    from decube.config.settings import Settings
+
+_POSITIVE_DURATIONS: Final = frozenset(
+    {
+        "access.max_staleness",
+        "api.rest.timeout",
+        "cluster.replace_after",
+        "etcd.auth_token_ttl",
+        "etcd.watch_progress_notify_interval",
+        "node.shutdown_timeout",
+        "replication.peer_timeout",
+        "replication.retry_interval",
+        "security.handshake_timeout",
+        "security.reload_interval",
+        "snapshot.interval",
+        "store.connect_timeout",
+        "store.leader_ttl",
+        "store.request_timeout",
+    }
+)
+
+_EXECUTOR_TTL_MIN: Final = Duration.of_seconds(5)
+_NODE_TIMEOUT_MIN: Final = Duration.of_seconds(15)
+
+
+def validate_settings(
+    settings: Settings, given: Collection[str], origin_of: Callable[[str], str]
+) -> list[str]:
+    """Return an error for each conflict. `origin_of` tells where a key in `given` was set."""
+    errors = [
+        *listeners.validate_tls(settings),
+        *replication.validate(settings),
+        *clusters.validate(settings),
+        *listeners.validate_addresses(settings),
+        *_validate_durations(settings, given),
+        *_validate_timeouts(settings),
+    ]
+    return [line + origin_of(line.partition(":")[0]) for line in errors] + list(
+        _validate_store(settings, origin_of)
+    )
+
+
+def _validate_store(settings: Settings, origin_of: Callable[[str], str]) -> Iterator[str]:
+    store = settings.store
+    if store.backend in ("etcd", "tikv") and not store.endpoints:
+        example = "127.0.0.1:2379"
+        yield (
+            f"store.endpoints: the backend {store.backend} needs at least one, like {example}"
+            + origin_of("store.backend")
+        )
+    if store.backend == "tikv":
+        yield from _validate_tikv(settings)
+    if settings.cluster.secret and settings.cluster.secret_file:
+        yield "cluster.secret and cluster.secret_file exclude each other: set one of them"
+    if bool(store.cert_file) != bool(store.key_file):
+        yield "store.cert_file and store.key_file go together: set both or none"
+    if bool(store.username) != bool(store.password):
+        yield "store.username and store.password go together: set both or none"
+
+
+def _validate_tikv(settings: Settings) -> Iterator[str]:
+    if bool(settings.store.cert_file) != bool(settings.store.ca_file):
+        yield "store.ca_file and store.cert_file go together on the backend tikv: set both or none"
+    if not settings.store.cert_file and any(
+        endpoint.startswith("https:") for endpoint in settings.store.endpoints
+    ):
+        yield "store.cert_file: a TiKV cluster with TLS needs a certificate, a key and a CA"
+    tls = listeners.tls_of(settings, "etcd")
+    if tls is not None and tls.ca is None:
+        yield (
+            "security.ca_file: with the backend tikv, servers are clients of each other's etcd port"
+            " and need the CA of its certificates; set client_auth to request if other clients have"
+            " none"
+        )
+
+
+def _validate_timeouts(settings: Settings) -> Iterator[str]:
+    if settings.orchestrator.node_timeout < _NODE_TIMEOUT_MIN:
+        yield f"orchestrator.node_timeout: must be at least {_NODE_TIMEOUT_MIN}"
+    if settings.jobs.executor_ttl < _EXECUTOR_TTL_MIN:
+        yield f"jobs.executor_ttl: must be at least {_EXECUTOR_TTL_MIN}"
+
+
+def _validate_durations(settings: Settings, given: Collection[str]) -> Iterator[str]:
+    for path in keys():
+        value = value_of(settings, path)
+        if path not in given or not isinstance(value, Duration):
+            continue
+        if value < Duration(0):
+            yield f"{path}: must not be negative"
+        elif value == Duration(0) and path in _POSITIVE_DURATIONS:
+            yield f"{path}: must be longer than 0"

@@ -1,0 +1,185 @@
+"""Preflight checks of source and target, and the search for an interrupted migration."""
+
+from __future__ import annotations
+
+from itertools import groupby
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from decube.kit.errors import Compacted, Conflict, Invalid
+from decube.migration.change_stream import ChangeStream
+from decube.migration.comparison import DIFFERENT_KEYS_MAX, format_keys
+from decube.migration.fence import ALARM, is_incomplete
+from decube.migration.record import FILLER_KEY, OWN_KEYS, RECORD_KEY, MigrationRecord, Stage
+from decube.migration.source import PageReader
+from decube.migration.users import check_target, read_known_users
+from decube.store.remote.member import progress_is_in_order
+from decube.store.types import KeyRange, RangeRequest
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from decube.migration.options import MigrationContext
+    from decube.store.remote import RemoteStore
+    from decube.store.types import Event
+
+
+class MigrationPlan(msgspec.Struct, frozen=True):
+    """The record to resume from, or a new one, and the number of keys at the source."""
+
+    record: MigrationRecord
+    keys: int
+
+
+async def preflight(context: MigrationContext) -> MigrationPlan:
+    """Check both stores without changing them. `Conflict`: the target has other data."""
+    prefixes = context.prefixes
+    source, target = await context.source.status(), await context.target.store.status()
+    if source.cluster_id == target.cluster_id:
+        raise Invalid("--from and --to are the same cluster", field="to")
+    if prefixes.prefix and not progress_is_in_order(source.version):
+        # Without it, a quiet prefix does not show whether all of its changes have arrived.
+        raise Invalid(
+            f"--prefix needs etcd 3.4.25, 3.5.8 or later as the source, not {source.program}",
+            field="prefix",
+        )
+    users = await read_known_users(context.source, context.options.passwords)
+    await check_target(users, context.target.store)
+    stored = await context.target.find_record()
+    if stored is None:
+        await _check_empty(context)
+        record = MigrationRecord(
+            source=source.cluster_id,
+            prefix=prefixes.prefix,
+            to_prefix=prefixes.to_prefix,
+            cursor=prefixes.source.key,
+        )
+    elif not stored.is_of(source.cluster_id, prefixes.prefix, prefixes.to_prefix):
+        raise Conflict(
+            "the target has a part of another migration",
+            hint="continue that one with its --from and prefixes, or empty the target",
+        )
+    else:
+        record = await _resume_record(context, stored)
+    keys = await count_keys(context.source, prefixes.source)
+    context.observer.reached(
+        "checked",
+        source_program=source.program,
+        source_revision=source.revision,
+        target_program=target.program,
+        target_revision=target.revision,
+        below=max(0, source.revision - target.revision),
+        keys=keys,
+        users=len(users.users),
+        continues=stored is not None,
+    )
+    return MigrationPlan(record, keys)
+
+
+async def _check_empty(context: MigrationContext) -> None:
+    prefix = context.prefixes.to_prefix
+    if keys := await count_keys(context.target.store, context.prefixes.target):
+        where = f" below {prefix.decode(errors='backslashreplace')}" if prefix else ""
+        raise Conflict(
+            f"the target is not empty: it has {keys} keys{where}",
+            hint="migrate to an empty one, or give a --to-prefix without keys",
+        )
+
+
+async def _resume_record(context: MigrationContext, record: MigrationRecord) -> MigrationRecord:
+    """Return the record to resume from, treating an incomplete cutover as not done.
+
+    Raises `Conflict` if clients use the target, or if it is unknown which side they use.
+    """
+    if record.stage is not Stage.SWITCHED or await is_incomplete(context.source):
+        await check_unused(context)
+        return msgspec.structs.replace(record, stage=Stage.COPYING)
+    if context.options.makes_read_only and ALARM not in await context.source.alarms():
+        raise Conflict(
+            "the source is writable again after the switch",
+            hint="if clients use the source, empty the target and start again. If they use the"
+            " target, add --writers-stopped to finish",
+        )
+    return record
+
+
+async def count_keys(store: RemoteStore, keys: KeyRange) -> int:
+    """Count the keys in a range, without the migration's own keys."""
+    count = (await store.range(RangeRequest(range=keys, count_only=True))).count
+    if not 0 < count <= len(OWN_KEYS):
+        return count
+    kvs = (await store.range(RangeRequest(range=keys, keys_only=True))).kvs
+    return sum(kv.key not in OWN_KEYS for kv in kvs)
+
+
+async def current_revision(store: RemoteStore, keys: KeyRange) -> int:
+    """Return the current revision. Reads a key of the range, because a user may see no others."""
+    return (await store.range(RangeRequest(range=KeyRange(keys.key)))).revision
+
+
+async def check_unused(context: MigrationContext) -> None:
+    """Raise `Conflict` if clients have written to the target since the last record.
+
+    Every transaction of a migration also puts the record or the filler key, so all others, except
+    lease expiries, are from clients.
+    """
+    if context.target.revision <= context.target.written_at:
+        return
+    try:
+        written = await _in_history(context)
+    except Compacted:
+        written = await _in_present_keys(context)
+    if written:
+        raise Conflict(
+            f"clients have written to the target: {format_keys(written[:DIFFERENT_KEYS_MAX])}",
+            hint="if they use it now, the migration is over: delete its keys that begin with"
+            f" {RECORD_KEY.decode()}. Otherwise empty the target and start again",
+        )
+
+
+async def _in_history(context: MigrationContext) -> list[bytes]:
+    """Find clients' writes in the target's history since the record. Raises `Compacted`."""
+    target, prefix = context.target, context.prefixes.to_prefix
+    everything = KeyRange(b"\0", b"\0")
+    foreign, alone = dict[bytes, None](), set[bytes]()
+    async with ChangeStream.after(
+        target.store, everything, target.written_at, with_previous=True
+    ) as changes:
+        while changes.position < target.revision:
+            for event in _foreign(await changes.take_until(target.revision), alone):
+                key = event.kv.key
+                if key.startswith(prefix) and key not in OWN_KEYS:
+                    foreign[key] = None
+    return list(foreign)
+
+
+def _foreign(events: Iterable[Event], alone: set[bytes]) -> Iterator[Event]:
+    """Yield the events of clients. `alone` collects large keys that were put separately."""
+    for _, group in groupby(events, key=lambda event: event.kv.mod_revision):
+        together = {event.kv.key: event for event in group}
+        if filler := together.get(FILLER_KEY):
+            alone.add(filler.kv.value)
+        if together.keys() & {RECORD_KEY, FILLER_KEY} or together.keys() <= alone:
+            continue
+        for event in together.values():
+            lease = event.previous.lease if event.deleted and event.previous else 0
+            if not lease:
+                yield event
+
+
+async def _in_present_keys(context: MigrationContext) -> list[bytes]:
+    """Find clients' writes without history: newer keys that differ from the source."""
+    keys, written = context.prefixes.target, list[bytes]()
+    pages, start = PageReader(context.target.store, keys), keys.key
+    while start and len(written) < DIFFERENT_KEYS_MAX:
+        page = await pages.read(start)
+        start = page.end
+        for kv in page.kvs:
+            if kv.mod_revision <= context.target.written_at or kv.key in OWN_KEYS:
+                continue
+            request = RangeRequest(range=KeyRange(context.prefixes.original(kv.key)))
+            kvs = (await context.source.range(request)).kvs
+            if not kvs or kvs[0].value != kv.value:
+                written.append(kv.key)
+    return written

@@ -1,0 +1,55 @@
+"""DeCube's reserved keys in the store, and the credentials of servers and of their owner.
+
+Copies of a store omit the server secrets and the leader key, because each store has its own.
+"""
+
+from __future__ import annotations
+
+import hmac
+from typing import TYPE_CHECKING, Final, NamedTuple
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+SECRET_KEY: Final = b"/decube/access/server-secret"
+"""Protects all objects on the etcd port. It exists while access control is on."""
+KUBERNETES_SECRET_KEY: Final = b"/decube/kubernetes/server-secret"
+"""Guards the store, also while access control is off. It exists once the orchestrator has run."""
+JOBS_SECRET_KEY: Final = b"/decube/jobs-server-secret"
+"""Guards the store while it has jobs, their runs or executors."""
+SECRETS_BY_STRENGTH: Final = (SECRET_KEY, KUBERNETES_SECRET_KEY, JOBS_SECRET_KEY)
+"""The etcd port accepts only the first one that exists."""
+SERVER_SECRETS: Final = frozenset(SECRETS_BY_STRENGTH)
+SIGNING_KEYS_PREFIX: Final = b"/decube/access/signing-keys/"
+"""The public keys that verify signed tokens."""
+SECRET_HEADER: Final = "decube-server-secret"  # noqa: S105 - a name
+"""The gRPC metadata key with which a server presents the secret to an etcd port."""
+OWNER_HEADER: Final = "decube-owner-token"
+"""The gRPC metadata key with which a server's owner presents the token in `OWNER_TOKEN_FILE`."""
+OWNER_TOKEN_FILE: Final = "etcd-token"  # noqa: S105 - a name
+"""The file name in the data directory. Each start writes a new token."""
+JOB_PREFIXES: Final = tuple(
+    b"/decube/%s/" % kind for kind in (b"jobs", b"executors", b"runs", b"schedules", b"job-secrets")
+)
+"""Without access control, the etcd port lets only administrators put keys with these prefixes."""
+FINISHED_RUNS_PREFIX: Final = b"/decube/finished-runs/"
+NAMESPACES_PREFIX: Final = b"/decube/kubernetes/core/namespaces/"
+"""The orchestrator's namespaces: if such keys exist, the store is guarded."""
+LEADER_KEY: Final = b"/decube/leader"
+"""The leader election key of a store that several servers share."""
+
+
+class OwnerToken(NamedTuple):
+    """The token that only the owner of the data directory can read, and its file."""
+
+    file: Path
+    token: str
+
+    def __repr__(self) -> str:
+        return f"OwnerToken({self.file})"
+
+    def is_in(self, authorization: str) -> bool:
+        """Return whether a header has this token, with or without `Bearer`."""
+        scheme, _, token = authorization.strip().rpartition(" ")
+        is_equal = hmac.compare_digest(token.encode(), self.token.encode())
+        return is_equal and scheme.strip().lower() in ("", "bearer")

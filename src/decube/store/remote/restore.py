@@ -1,0 +1,336 @@
+"""Restores a dump into an empty etcd, in resumable batches.
+
+etcd cannot replace its contents in one step as our engine can. The keys are put in their order,
+several in each transaction. The same transaction writes the position into a key of ours. A later
+fill with the same dump continues after that position, and a second one at the same time fails a
+compare on that key. The last transaction deletes the key: a store that has it is incomplete.
+
+Leases are granted under their own ids and with their full TTL before the keys that use them, and
+kept alive while the fill runs. Revisions are those of the new store.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import base64
+from contextlib import aclosing
+from typing import TYPE_CHECKING, Any, Final
+
+import msgspec
+
+from decube.kit.backoff import Backoff, BackoffPolicy
+from decube.kit.clock import SystemClock
+from decube.kit.errors import (
+    AlreadyExists,
+    Conflict,
+    DecubeError,
+    Denied,
+    Invalid,
+    TooLarge,
+    Unavailable,
+)
+from decube.model.reserved_keys import JOB_PREFIXES, SERVER_SECRETS
+from decube.store.dumps import dump_items
+from decube.store.remote.codec import encode_put, encode_txn
+from decube.store.remote.errors import TOO_MANY_OPERATIONS
+from decube.store.types import (
+    Compare,
+    CompareOperator,
+    CompareTarget,
+    Delete,
+    KeyRange,
+    LeaseId,
+    Put,
+    RangeRequest,
+    Txn,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import AsyncIterable, Collection, Mapping
+
+    from decube.kit.clock import Clock
+    from decube.store.remote.store import RemoteStore
+    from decube.store.types import KeyValue, Revision
+
+PROGRESS_KEY: Final = b"/decube/restore-in-progress"
+# One of etcd's 128 operations writes the position.
+BATCH_KEYS_MAX: Final = 127
+BATCH_BYTES_MAX: Final = 1 << 20
+TRIES_MAX: Final = 8
+KEEP_ALIVES_PER_TTL: Final = 3
+LEASES_AT_ONCE: Final = 32
+
+_POSITION: Final = KeyRange(PROGRESS_KEY)
+_EVERYTHING: Final = KeyRange(b"\0", b"\0")
+_ABSENT: Final = 0
+_NEVER: Final = Compare(_POSITION, CompareTarget.VERSION, CompareOperator.LESS, 0)
+# The lease and the lengths in a put's message take less than this.
+_PUT_OVERHEAD_BYTES_MAX: Final = 32
+_BACKOFF: Final = BackoffPolicy(initial_s=0.2, max_s=5.0)
+_SYSTEM_CLOCK: Final = SystemClock()
+
+
+class RestoreProgress(msgspec.Struct, frozen=True):
+    """The progress of a restore: all keys of the dump up to `last_key` (base64) are written."""
+
+    image_sha256: str
+    last_key: str = ""
+    keys: int = 0
+
+
+async def check_sizes(store: RemoteStore, pieces: AsyncIterable[bytes]) -> None:
+    """Check that etcd accepts the largest key of a dump. Writes nothing.
+
+    Raises `TooLarge` with the key, and `Corrupt` for a damaged dump.
+    """
+    largest, largest_bytes = None, 0
+    async with aclosing(dump_items(pieces)) as items:
+        async for item in items:
+            match item:
+                case ("put", (key, value, _, _, _, lease)) if (
+                    len(key) + len(value) + _PUT_OVERHEAD_BYTES_MAX > largest_bytes
+                ):
+                    put = Put(key, value, LeaseId(lease))
+                    if (size := encode_put(put).ByteSize()) > largest_bytes:
+                        largest, largest_bytes = put, size
+    if largest is None:
+        return
+    probe = Txn(compares=(_NEVER,), success=(largest,))
+    # As large as the put alone, whose conditions and operations take no space.
+    excess = encode_txn(probe).ByteSize() - largest_bytes
+    shorter = msgspec.structs.replace(largest, value=largest.value[: -excess or None])
+    try:
+        await store.txn(Txn(compares=(_NEVER,), success=(shorter,)))
+    except Denied:
+        pass  # A key of jobs, which is left out.
+    except TooLarge as error:
+        name = largest.key.decode(errors="backslashreplace")
+        raise TooLarge(
+            f"the snapshot has a key that etcd does not accept: {name} with"
+            f" {len(largest.value)} bytes; start etcd with a larger --max-request-bytes",
+            limit_bytes=error.limit_bytes,
+        ) from error
+
+
+class RemoteRestore:
+    """Restores one dump, identified by `image_sha256`, into an empty etcd.
+
+    Keys in `omitted` and the servers' secrets are skipped. Keys in `replaced` get the given value,
+    even if the dump lacks them; None skips one.
+    """
+
+    def __init__(
+        self,
+        store: RemoteStore,
+        image_sha256: str,
+        clock: Clock = _SYSTEM_CLOCK,
+        *,
+        omitted: Collection[bytes] = (),
+        replaced: Mapping[bytes, bytes | None] | None = None,
+    ) -> None:
+        self.left_out = 0
+        """The number of keys of jobs that the store denied."""
+        self.omitted: dict[bytes, bytes] = {}
+        """The values of the omitted keys."""
+        self._omitted = omitted
+        self._replaced = replaced or {}
+        self._store = store
+        self._clock = clock
+        self._position = RestoreProgress(image_sha256)
+        self._progress_revision: Revision | int = _ABSENT
+        self._resumed_after = b""
+        self._batch: list[Put] = []
+        self._batch_bytes = 0
+        # Reduced when etcd has lower limits.
+        self._keys_max = BATCH_KEYS_MAX
+        self._bytes_max = BATCH_BYTES_MAX
+        self._ttls: dict[LeaseId, int] = {}
+
+    async def run(self, pieces: AsyncIterable[bytes]) -> int:
+        """Fill the store, and return the number of keys in the dump.
+
+        Raises `Conflict` for a store with other data or another fill, and `Corrupt` for a damaged
+        dump: the store then has a part of it, and can be emptied.
+        """
+        await self._begin()
+        keep_alive_task = asyncio.create_task(self._keep_leases(), name="fill-leases")
+        try:
+            async with aclosing(dump_items(pieces)) as items:
+                async for item in items:
+                    await self._accept(item)
+            await self._flush()
+            # Last, so that an interrupted fill writes all of them again.
+            for key, value in sorted(self._replaced.items()):
+                if value is not None:
+                    await self._add(Put(key, value))
+            await self._flush()
+            await self._write((), None)
+        finally:
+            keep_alive_task.cancel()
+            await asyncio.gather(keep_alive_task, return_exceptions=True)
+        return self._position.keys
+
+    async def _begin(self) -> None:
+        """Resume an interrupted restore, or write the initial position to an empty store."""
+        kv = await self._read_position()
+        if kv is None:
+            request = RangeRequest(range=_EVERYTHING, count_only=True)
+            if count := (await self._store.range(request)).count:
+                raise Conflict(
+                    f"the store is not empty: it has {count} keys",
+                    hint="fill a new one; existing data is never replaced",
+                )
+            await self._write((), self._position)
+            return
+        position = _decode(kv)
+        if position is None or position.image_sha256 != self._position.image_sha256:
+            raise Conflict(
+                "the store has a part of another snapshot",
+                hint="restore that snapshot to complete it, or empty the store, including"
+                f" {PROGRESS_KEY.decode()}",
+            )
+        self._progress_revision, self._position = kv.mod_revision, position
+        self._resumed_after = base64.b64decode(position.last_key)
+
+    async def _accept(self, item: Any) -> None:  # noqa: ANN401 - an item of the extension module
+        match item:
+            case ("lease", lease_id, ttl_s, _):
+                await self._grant(LeaseId(lease_id), ttl_s)
+            case ("put", (key, value, *_)) if key in self._omitted:
+                self.omitted[key] = value
+            case ("put", (key, value, _, _, _, lease)) if key > self._resumed_after:
+                # The first one is in the dump of a store that was being filled.
+                if key == PROGRESS_KEY or key in SERVER_SECRETS or key in self._replaced:
+                    return
+                await self._add(Put(key, value, LeaseId(lease)))
+
+    async def _add(self, put: Put) -> None:
+        size = len(put.key) + len(put.value)
+        full = len(self._batch) >= self._keys_max
+        if self._batch and (full or self._batch_bytes + size > self._bytes_max):
+            await self._flush()
+        self._batch.append(put)
+        self._batch_bytes += size
+
+    async def _flush(self) -> None:
+        puts = tuple(self._batch)
+        self._batch, self._batch_bytes = [], 0
+        if puts:
+            await self._put(puts)
+
+    async def _put(self, puts: tuple[Put, ...]) -> None:
+        """Write keys and the position, in smaller transactions where etcd has lower limits."""
+        last_key = base64.b64encode(max(puts[-1].key, self._last_key)).decode()
+        keys = self._position.keys + len(puts)
+        position = RestoreProgress(self._position.image_sha256, last_key, keys)
+        try:
+            await self._write(puts, position)
+        except TooLarge:
+            self._bytes_max = max(1, self._bytes_max // 2)
+        except Denied:
+            kept = tuple(put for put in puts if not put.key.startswith(JOB_PREFIXES))
+            if len(kept) == len(puts):
+                raise
+            self.left_out += len(puts) - len(kept)
+            await self._write(kept, position)
+            return
+        except Invalid as error:
+            if error.details.get("reason") != TOO_MANY_OPERATIONS:
+                raise
+            self._keys_max = max(1, self._keys_max // 2)
+        else:
+            return
+        if len(puts) == 1:
+            # The key fits only without the position. An interrupted fill writes it twice.
+            await self._put_alone(puts[0])
+            await self._write((), position)
+            return
+        middle = len(puts) // 2
+        await self._put(puts[:middle])
+        await self._put(puts[middle:])
+
+    @property
+    def _last_key(self) -> bytes:
+        return base64.b64decode(self._position.last_key)
+
+    async def _put_alone(self, put: Put) -> None:
+        backoff = Backoff(_BACKOFF, clock=self._clock)
+        while True:
+            try:
+                await self._store.put(put)
+            except Unavailable:
+                if backoff.failures + 1 >= TRIES_MAX:
+                    raise
+                await backoff.pause()
+            else:
+                return
+
+    async def _write(self, puts: tuple[Put, ...], position: RestoreProgress | None) -> None:
+        """Write a batch exactly once: if the response is lost, the position shows the outcome."""
+        operation = (
+            Delete(_POSITION)
+            if position is None
+            else Put(PROGRESS_KEY, msgspec.json.encode(position))
+        )
+        unchanged = Compare(
+            _POSITION,
+            CompareTarget.MOD_REVISION,
+            CompareOperator.EQUAL,
+            int(self._progress_revision),
+        )
+        request = Txn(compares=(unchanged,), success=(*puts, operation))
+        backoff = Backoff(_BACKOFF, clock=self._clock)
+        while True:
+            try:
+                result = await self._store.txn(request)
+            except Unavailable:
+                if backoff.failures + 1 >= TRIES_MAX:
+                    raise
+                await backoff.pause()
+                continue
+            if result.succeeded:
+                self._progress_revision = result.revision
+            elif not backoff.failures or not await self._is_written(position):
+                raise Conflict("another process fills or changes the store at the same time")
+            self._position = position or self._position
+            return
+
+    async def _is_written(self, position: RestoreProgress | None) -> bool:
+        """Return whether an attempt whose response was lost was executed."""
+        kv = await self._read_position()
+        self._progress_revision = _ABSENT if kv is None else kv.mod_revision
+        return (kv and _decode(kv)) == position
+
+    async def _grant(self, lease_id: LeaseId, ttl_s: int) -> None:
+        try:
+            await self._store.lease_grant(ttl_s, lease_id)
+        except AlreadyExists:
+            await self._store.lease_keep_alive(lease_id)
+        self._ttls[lease_id] = ttl_s
+
+    async def _keep_leases(self) -> None:
+        """Keep the granted leases alive until their keys are written."""
+        while True:
+            shortest_s = min(self._ttls.values(), default=1)
+            await self._clock.sleep(max(shortest_s / KEEP_ALIVES_PER_TTL, 0.5))
+            semaphore = asyncio.Semaphore(LEASES_AT_ONCE)
+
+            async def keep(lease_id: LeaseId, semaphore: asyncio.Semaphore = semaphore) -> None:
+                async with semaphore:
+                    try:
+                        await self._store.lease_keep_alive(lease_id)
+                    except DecubeError:
+                        return  # The next round tries again; a put reports a lease that has ended.
+
+            await asyncio.gather(*map(keep, tuple(self._ttls)))
+
+    async def _read_position(self) -> KeyValue | None:
+        kvs = (await self._store.range(RangeRequest(range=_POSITION))).kvs
+        return kvs[0] if kvs else None
+
+
+def _decode(kv: KeyValue) -> RestoreProgress | None:
+    try:
+        return msgspec.json.decode(kv.value, type=RestoreProgress)
+    except msgspec.DecodeError:
+        return None

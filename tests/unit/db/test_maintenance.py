@@ -1,0 +1,75 @@
+"""Leases of locks are renewed, and the history of an own store is removed."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, TypeVar
+
+import pytest
+from tests.support.store.backends import embedded
+from tests.support.waiting import WAIT_S_MAX, wait_until_asleep
+
+from decube.db.database import HISTORY_S, compact_regularly
+from decube.db.locks import Lock, locked
+from decube.kit.clock import ManualClock
+from decube.kit.errors import Compacted
+from decube.store.types import KeyRange, Put, RangeRequest, Txn
+from decube.store.wrappers import DelegatingStore
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from decube.store.protocol import Store
+
+T = TypeVar("T")
+TTL_S = 60
+
+
+class RenewalsStore(DelegatingStore):
+    """Reports each renewal."""
+
+    def __init__(self, store: Store) -> None:
+        super().__init__(store)
+        self.renewals: asyncio.Queue[str] = asyncio.Queue()
+
+    async def _call(self, operation: str, call: Callable[[Store], Awaitable[T]]) -> T:
+        try:
+            return await call(self._store)
+        finally:
+            if operation == "lease_keep_alive":
+                self.renewals.put_nowait(operation)
+
+
+async def test_a_lock_is_renewed_until_its_lease_ends() -> None:
+    clock = ManualClock()
+    async with embedded() as inner:
+        store = RenewalsStore(inner)
+        async with locked(store, Lock("default", "report"), None, TTL_S, clock) as lock:
+            for _ in range(4):
+                await wait_until_asleep(clock)
+                await clock.advance(TTL_S / 3)
+                async with asyncio.timeout(WAIT_S_MAX):
+                    await store.renewals.get()
+            assert not lock.is_lost
+            for lease in await store.leases():
+                await store.lease_revoke(lease)
+            await wait_until_asleep(clock)
+            await clock.advance(TTL_S / 3)
+            async with asyncio.timeout(WAIT_S_MAX):
+                while not lock.is_lost:  # noqa: ASYNC110 - the task has no event for it
+                    await asyncio.sleep(0)
+
+
+async def test_history_is_removed_after_a_while() -> None:
+    clock = ManualClock()
+    async with embedded() as store:
+        compacting = asyncio.create_task(compact_regularly(store, clock))
+        await wait_until_asleep(clock)
+        first = (await store.txn(Txn(success=(Put(b"a", b"1"),)))).revision
+        for _ in range(2):
+            await store.txn(Txn(success=(Put(b"a", b"2"),)))
+            await clock.advance(HISTORY_S)
+            await wait_until_asleep(clock)
+        with pytest.raises(Compacted):
+            await store.range(RangeRequest(range=KeyRange(b"a"), revision=first))
+        compacting.cancel()
