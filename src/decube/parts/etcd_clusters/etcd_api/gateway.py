@@ -28,6 +28,7 @@ from decube.kit.errors import (
     Unavailable,
     system_reason,
 )
+from decube.kit.files import FileSignature, file_signature
 from decube.kit.http.connections import new_connection
 from decube.parts.etcd_clusters.etcd_api.messages import GatewayError, SnapshotLine
 
@@ -218,16 +219,16 @@ class ClientTls:
     def __init__(self, ca_file: Path | None, cert_file: Path | None, key_file: Path | None) -> None:
         self.ca_file = ca_file
         self.cert_file, self.key_file = cert_file, key_file
-        self._mtimes: tuple[int, ...] = ()
+        self._signatures: tuple[FileSignature, ...] = ()
         self._context: ssl.SSLContext | None = None
 
     def context(self) -> ssl.SSLContext:
         """Return the TLS context for a new connection. Raises `Invalid` without usable files."""
         try:
             files = (self.ca_file, self.cert_file, self.key_file)
-            mtimes = tuple(path.stat().st_mtime_ns for path in files if path is not None)
-            if self._context is None or mtimes != self._mtimes:
-                self._context, self._mtimes = self._read(), mtimes
+            signatures = tuple(file_signature(path) for path in files if path is not None)
+            if self._context is None or signatures != self._signatures:
+                self._context, self._signatures = self._read(), signatures
         except (OSError, ssl.SSLError) as error:
             if self._context is None:
                 reason = system_reason(error)

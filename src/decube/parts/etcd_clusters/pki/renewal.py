@@ -15,6 +15,7 @@ import msgspec
 import structlog
 
 from decube.kit.errors import Invalid
+from decube.kit.files import FileSignature, file_signature
 from decube.parts.etcd_clusters.pki.certificates import ROLES, files_of
 from decube.parts.etcd_clusters.pki.expiry import expiry_of
 from decube.parts.etcd_clusters.pki.issuer import IssueRequest, IssueResponse
@@ -39,7 +40,7 @@ class CertificateRenewer:
     def __init__(self, ca: CaOptions | None, clock: Clock) -> None:
         self._ca = ca
         self._clock = clock
-        self._last_mtimes: tuple[int, ...] = ()
+        self._last_signatures: tuple[FileSignature, ...] = ()
         self._renewed_at = clock.now()
         self.problem = ""
 
@@ -63,7 +64,7 @@ class CertificateRenewer:
         while self._ca is not None:
             await self._clock.sleep(_POLL_S)
             is_due = not timedelta(0) <= self._clock.now() - self._renewed_at <= _RENEWAL_INTERVAL
-            if is_due or self._mtimes(self._ca) != self._last_mtimes:
+            if is_due or self._signatures(self._ca) != self._last_signatures:
                 await self._renew(self._ca)
 
     def _missing_files(self, ca: CaOptions) -> list[Path]:
@@ -72,7 +73,7 @@ class CertificateRenewer:
     async def _renew(self, ca: CaOptions) -> None:
         problem, self._renewed_at = "", self._clock.now()
         # Record it first, so that files that change during the renewal are checked again.
-        self._last_mtimes = self._mtimes(ca)
+        self._last_signatures = self._signatures(ca)
         if ca.key is not None:
             request = IssueRequest(
                 certificate=str(ca.certificate),
@@ -117,8 +118,8 @@ class CertificateRenewer:
         directory = ca.certificate.parent
         return [path for role in ROLES for path in files_of(directory, role)]
 
-    def _mtimes(self, ca: CaOptions) -> tuple[int, ...]:
+    def _signatures(self, ca: CaOptions) -> tuple[FileSignature, ...]:
         paths = [ca.certificate, *self._files(ca)]
         if ca.key is not None:
             paths.append(ca.key)
-        return tuple(path.stat().st_mtime_ns if path.exists() else 0 for path in paths)
+        return tuple(map(file_signature, paths))
