@@ -1,7 +1,7 @@
 """The access control of one server: watches whether it is on, and runs what it then needs.
 
 While it is off, there are neither caches nor an audit log, and their modules are not imported. When
-it is turned on, requests are refused until this server has loaded the tokens and roles.
+it is turned on, requests are rejected until this server has loaded the tokens and roles.
 """
 
 from __future__ import annotations
@@ -144,7 +144,7 @@ class AccessControl:
             yield authorizer
 
     def pause(self) -> None:
-        """Refuse requests and ignore changes of the state, while a snapshot replaces the data."""
+        """Reject requests and ignore changes of the state, while a snapshot replaces the data."""
         self._watcher.pause()
 
     def resume(self) -> None:
@@ -163,7 +163,7 @@ class AccessControl:
     def _apply(self, state: AccessState) -> None:
         """Create or drop the authenticator, authorizer and audit log for a new state.
 
-        Raises `Invalid` for wrong settings of this server. If access control is on, it then refuses
+        Raises `Invalid` for wrong settings of this server. If access control is on, it then rejects
         all requests but those of its owner.
         """
         if state is DAMAGED and self.state is not DAMAGED:
@@ -356,7 +356,7 @@ class _StateWatcher:
         try:
             self.use(state, revision)
         except DecubeError as error:
-            _log.error("access control cannot start: requests are refused", error=error.message)
+            _log.error("access control cannot start: requests are rejected", error=error.message)
 
 
 class AlwaysOnGuard:

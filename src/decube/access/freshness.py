@@ -5,8 +5,8 @@ revision, and that as many keys are left as the cache knows. On a standby, the p
 also before each request of a user: so the state of the primary decides.
 
 A server that lost the store does not see revoked tokens and bindings. It uses its last state for a
-limited time and then refuses. If the store responds, but the caches do not receive its changes, the
-server refuses at once: the copy of a standby can be old, and a watch can be silent.
+limited time and then rejects. If the store responds, but the caches do not receive its changes, the
+server rejects at once: the copy of a standby can be old, and a watch can be silent.
 """
 
 from __future__ import annotations

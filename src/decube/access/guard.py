@@ -1,7 +1,7 @@
 """The interface through which the API servers authenticate and authorize each request.
 
 `is_on` is false until an administrator turns access control on. Until then, only `guarded_mode`
-refuses requests.
+rejects requests.
 """
 
 from __future__ import annotations

@@ -172,7 +172,7 @@ class GuardedMode:
             raise
 
     async def _is_active_on_primary(self) -> bool:
-        """Ask the primary, whose first job the copy may lack. Without one, the copy counts."""
+        """Ask the primary, because the local copy may lag. False if there is no primary."""
         try:
             async with asyncio.timeout(_READ_S_MAX):
                 return await has_rows(self._store, *_TRUSTED_KEYS, serializable=False)

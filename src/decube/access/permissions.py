@@ -1,6 +1,6 @@
 """Permissions and request attributes: a verb on a resource, as in Kubernetes' RBAC.
 
-Every route and every RPC declares its permission; a test refuses one without. The attributes of a
+Every route and every RPC declares its permission; a test rejects one without. The attributes of a
 request add the namespace and the name.
 """
 

@@ -3,7 +3,7 @@
 A snapshot contains the tokens, roles and state of its time. So a restore would bring revoked tokens
 back, or turn access control off. Just before the store replaces its data, this module reads the
 current rows and writes them to a file. After that it puts them back. In between, this server
-refuses requests. If the server is killed in between, the next start uses the file before it opens a
+rejects requests. If the server is killed in between, the next start uses the file before it opens a
 port.
 
 The etcd port follows the restored data, which may have no protection. So the first write restores
@@ -102,7 +102,7 @@ class AccessPreserver:
         return rows
 
     async def _put_back(self, saved: _Rows) -> None:
-        """Put the rows back, however long it takes: until then the server refuses requests."""
+        """Put the rows back, however long it takes: until then the server rejects requests."""
         backoff = Backoff(_RETRIES)
         while True:
             try:

@@ -6,7 +6,7 @@
 While the second key exists, the etcd port of an embedded store protects all keys below `/decube/`.
 Only the process of the primary writes it (`server_secrets`). Servers of the same store know it from
 their copy, and show it to the primary. A standby whose copy is older than the state has another
-value or none, so the primary refuses what it forwards.
+value or none, so the primary rejects what it forwards.
 """
 
 from __future__ import annotations

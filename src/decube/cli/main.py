@@ -13,7 +13,7 @@ from decube.kit.imports import absent
 from decube.kit.text import escape_unencodable_output
 
 _OUTPUT_FULL: Final = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO)
-# Commands that users of kubectl try, with the one to use instead if there is one.
+# kubectl commands that DeCube lacks, each with a hint; "" recommends kubectl itself.
 _KUBECTL_COMMANDS: Final = {
     **dict.fromkeys(("logs", "exec", "port-forward", "cp", "expose", "edit", "patch", "label"), ""),
     "uncordon": "use `decube drain --undo NODE`",

@@ -1,4 +1,4 @@
-"""The keys that encrypt values in the store, and the error for one that is missing."""
+"""The keys that encrypt values in the store, and the error for a missing key."""
 
 from __future__ import annotations
 

@@ -55,7 +55,7 @@ class KeyringRow(msgspec.Struct, frozen=True):
 
 
 def encode(keys: Keys, secret: str) -> bytes:
-    """Return the value of the row."""
+    """Encrypt the keys with the cluster secret, and encode them as the row's value."""
     encrypted = _encryption(secret).encrypt(msgspec.json.encode(keys), _FIELD, KEY)
     return msgspec.json.encode(KeyringRow(secret_id(secret), keys.ids(), encrypted))
 
@@ -80,7 +80,7 @@ def ids_of(value: bytes | None) -> KeyringIds | None:
 async def read_row(
     store: Store, *, serializable: bool = False, revision: Revision = LATEST
 ) -> KeyValue | None:
-    """Return the row, if the store has one."""
+    """Read the keyring's row, or None."""
     request = RangeRequest(range=KeyRange(KEY), serializable=serializable, revision=revision)
     result = await store.range(request)
     return result.kvs[0] if result.kvs else None

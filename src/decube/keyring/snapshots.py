@@ -75,7 +75,7 @@ class SnapshotKeys:
         return keys
 
     def earlier_secret(self, ids: rows.KeyringIds | None) -> str:
-        """Return the id of a snapshot's secret if it is not this server's current one, else ""."""
+        """Return the id of a snapshot's secret if it is not the current secret, else ""."""
         current = self._keyring.sources.read().secrets[:1]
         needed = ids.secret_id if ids else ""
         return "" if not needed or needed in map(rows.secret_id, current) else needed

@@ -103,7 +103,7 @@ def test_a_service_asks_about_the_tokens_that_it_receives(
     for token, audience in ((short, "decube"), (long["token"], "registry"), ("a.b.c", "registry")):
         answer = verified(token, audience)
         assert (answer["valid"], answer["user"]) == (False, "")
-        assert "refused" in answer["reason"]
+        assert "rejected" in answer["reason"]
     assert admin("access", "tokens", "revoke", long["id"]).returncode == 0
     assert "revoked" in verified(short)["reason"]
 

@@ -156,7 +156,7 @@ def test_a_refused_pod_of_a_file_is_named(cli: Cli) -> None:
         ("{name: [x]}", "name is a list"),
         ("{name: bad, label: {}}", 'unknown field "label"'),
         ("{name: bad, labels: [x]}", "labels: write KEY: VALUE"),
-        ("{name: bad, labels: {a: 2026-01-31}}", "labels.a is a date, not text"),
+        ("{name: bad, labels: {a: 2026-01-31}}", "labels.a is a date, not a string"),
         ("{name: bad, node_name: A B}", "node_name 'A B' is not"),
         ("{labels: {}}", "name is empty"),
     ],

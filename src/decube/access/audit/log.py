@@ -5,7 +5,7 @@ for each entry would cost the requests more than the entry itself:
 
     record, record, record ...  ->  queue  ->  thread: wait a moment, encode, one write
 
-If the queue is full, entries are lost; if the disk refuses a write, the thread repeats it until it
+If the queue is full, entries are lost; if the disk rejects a write, the thread repeats it until it
 succeeds, and the queue fills. The audit log itself, the normal log and a metric have the number of
 lost entries.
 """

@@ -2,7 +2,7 @@
 
 A token in `authorization` takes precedence over a client certificate, because it is more specific:
 many clients of one machine can share its certificate. Without either, the user is anonymous. A
-credential that is wrong is refused, never ignored.
+credential that is wrong is rejected, never ignored.
 
 The user of a cached credential is returned synchronously. Only a token that is newer than this
 server's caches has to wait for a read.
@@ -178,7 +178,7 @@ class Authenticator:
         if user.method == "token":
             if not self._trusts_all_tokens() and self.tokens.has_anonymous_creator(user.credential):
                 raise Unauthenticated(
-                    "the token is refused: an anonymous client created it, so it counts only with "
+                    "the token is rejected: an anonymous client created it, so it counts only with "
                     "access control"
                 )
             self._last_use.record(user.credential)
@@ -187,7 +187,7 @@ class Authenticator:
     def _throttle_reads(self, address: str) -> None:
         """Keep an address with many failures from causing reads of the store."""
         if self._limiter.wait_s(address):
-            raise Unauthenticated("the token is refused: it is wrong or was revoked")
+            raise Unauthenticated("the token is rejected: it is wrong or was revoked")
 
     def _record_failure(self, error: Unauthenticated, address: str) -> None:
         """Count a failed authentication. Raises `Exhausted` if the address had too many."""
@@ -195,7 +195,7 @@ class Authenticator:
         self._limiter.count(address)
         if wait_s := math.ceil(self._limiter.wait_s(address)):
             raise Exhausted(
-                f"{error.message}; this address had too many refusals: wait {wait_s} s",
+                f"{error.message}; this address had too many failures: wait {wait_s} s",
                 retry_after_s=wait_s,
                 reason="credentials",
             ) from error
@@ -207,7 +207,7 @@ def _bearer_token(authorization: str) -> str:
     if scheme.lower() != _SCHEME or not token:
         raise Unauthenticated("authorization has another form than `Bearer TOKEN`")
     if len(token) > TOKEN_LENGTH_MAX:
-        raise Unauthenticated(f"the token is refused: it has more than {TOKEN_LENGTH_MAX} bytes")
+        raise Unauthenticated(f"the token is rejected: it has more than {TOKEN_LENGTH_MAX} bytes")
     if not token.isascii():
-        raise Unauthenticated("the token is refused: it has characters that no token has")
+        raise Unauthenticated("the token is rejected: it has characters that no token has")
     return token

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from joserfc.jwk import Key
 
 TOKEN_LENGTH_MAX: Final = 16 * 1024
-"""Longer tokens of any kind are refused before anything reads them."""
+"""Longer tokens of any kind are rejected before anything reads them."""
 ALGORITHMS: Final = frozenset(
     {"RS256", "RS384", "RS512", "ES256", "ES384", "ES512", "PS256", "PS384", "PS512"}
 )
@@ -55,7 +55,7 @@ class Jwt(NamedTuple):
         """Return a string claim, or "" if it is missing. Raises `Unauthenticated`."""
         value = self.claims.get(claim, "")
         if not isinstance(value, str):
-            raise token_error(f"its claim {claim} is not a text")
+            raise token_error(f"its claim {claim} is not a string")
         return value
 
     def texts_of(self, claim: str) -> list[str]:
@@ -63,7 +63,7 @@ class Jwt(NamedTuple):
         value = self.claims.get(claim, [])
         texts = [value] if isinstance(value, str) else value
         if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
-            raise token_error(f"its claim {claim} is not a list of texts")
+            raise token_error(f"its claim {claim} is not a list of strings")
         return texts
 
     def end_s(self, now_s: float, leeway_s: float) -> float:
@@ -100,7 +100,7 @@ def parse_jwt(text: str) -> Jwt:
     if not isinstance(algorithm, str) or algorithm not in ALGORITHMS:
         raise token_error(f"its algorithm is not one of {', '.join(sorted(ALGORITHMS))}")
     if not isinstance(key_id, str):
-        raise token_error("its key id is not a text")
+        raise token_error("its key id is not a string")
     if any(name in header for name in _EXTENSIONS):
         raise token_error("its header has extensions that are not supported")
     return Jwt(text, key_id, claims)
@@ -141,4 +141,4 @@ def _finite(text: str) -> float:
 
 def token_error(reason: str) -> Unauthenticated:
     """Return the error for a rejected token."""
-    return Unauthenticated(f"the token is refused: {reason}")
+    return Unauthenticated(f"the token is rejected: {reason}")

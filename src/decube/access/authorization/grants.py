@@ -68,7 +68,7 @@ class Grants:
         validate_binding(binding)
         if self._authorizer.policies.role(binding.role_ref, namespace) is None:
             raise NotFound(
-                f"cluster role {role} not found", hint=f"the usual ones are {_STANDARD_ROLES}"
+                f"cluster role {role} not found", hint=f"the built-in roles are {_STANDARD_ROLES}"
             )
         self._authorizer.check_write(user, binding)
 

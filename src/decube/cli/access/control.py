@@ -35,7 +35,7 @@ def init(
 ) -> None:
     """Turn access control on, and become the first administrator.
 
-    The server then refuses everybody without a token or certificate, on REST and
+    The server then rejects everybody without a token or certificate, on REST and
     gRPC, and writes an audit log. First a token for you is created and checked, so
     that you are not locked out. It is kept as by `decube login`, and printed once.
     `decube access off` goes back.
@@ -55,7 +55,7 @@ def init(
     client.use_local_token()  # so the first token has a known creator
     _report_existing_access(client)
     _report_executors(client)
-    confirm(f"refuse all clients of {client.address} without a token or certificate", yes=yes)
+    confirm(f"reject all clients of {client.address} without a token or certificate", yes=yes)
     created = client.call("POST", f"{ACCESS}/init", body={"user": user})
     client.token = created["token"]
     # From here on the token is safe, whatever happens next.

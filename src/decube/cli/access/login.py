@@ -19,8 +19,8 @@ from decube.kit.errors import Invalid, Unauthenticated
 Web = Annotated[bool, Parameter(negative="", help="Print a code for the web page.")]
 login_app = App(name="login", version_flags=[])
 logout_app = App(name="logout", version_flags=[])
-_GUARDED = "you are anonymous: the Kubernetes API, jobs, tokens and snapshots need `decube login`"
 whoami_app = App(name="whoami", version_flags=[])
+_GUARDED = "you are anonymous: the Kubernetes API, jobs, tokens and snapshots need `decube login`"
 
 
 @login_app.default
@@ -28,8 +28,8 @@ def login(*, web: Web = False, server: Server = Server(), output: Output = "tabl
     """Verify a token and save it for this server. All commands then use it.
 
     The token is read from a hidden prompt, standard input or --token-file. It is
-    saved in ~/.config/decube/tokens.json, which only you can
-    read. Exit code 10 if the server refuses it.
+    saved in ~/.config/decube/tokens.json, which only you can read. Exit code 10
+    if the server rejects it.
 
     With --web, it prints a code instead. Type it into the server's web page, which
     then acts for you. The code is valid once, and for two minutes.
@@ -51,7 +51,7 @@ def login(*, web: Web = False, server: Server = Server(), output: Output = "tabl
     user = client.call("GET", USER)
     if user["method"] == "anonymous" and client.call("GET", ACCESS).get("is_guarded"):
         raise Unauthenticated(
-            "the token is refused: it is wrong, expired or revoked, or an anonymous client made it",
+            "the token is rejected: it is wrong, expired or revoked, or was created anonymously",
             hint="the owner of the server creates one with `decube access tokens create`",
         )
     if not user["is_on"] and user["method"] in ("anonymous", "socket"):

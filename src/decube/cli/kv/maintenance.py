@@ -1,6 +1,6 @@
 """`decube kv compact` and `decube kv alarm`: free space in a full store.
 
-At its quota, a store raises the alarm NOSPACE. It then refuses writes that need space until the
+At its quota, a store raises the alarm NOSPACE. It then rejects writes that need space until the
 alarm is disarmed.
 """
 

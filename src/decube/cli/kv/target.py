@@ -136,7 +136,7 @@ def _diagnose_connection(endpoint: str, target: EtcdTarget, hint: str) -> None:
                 context = target.context()
                 context.set_alpn_protocols(["h2"])
                 with context.wrap_socket(plain, server_hostname=address[0]) as connection:
-                    connection.recv(1)  # in TLS 1.3 the server refuses a client after the handshake
+                    connection.recv(1)  # in TLS 1.3 the server rejects a client after the handshake
     except ssl.SSLError as error:
         raise handshake_error(parsed.target, error) from error
     except TimeoutError:

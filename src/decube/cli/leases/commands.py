@@ -88,7 +88,7 @@ def renew(
     lease: str,
     /,
     *,
-    ttl: Annotated[str, Parameter(help="A new TTL; by default the present one.")] = "",
+    ttl: Annotated[str, Parameter(help="A new TTL; by default the current one.")] = "",
     server: Server = Server(),
     output: Output = "table",
 ) -> None:

@@ -6,7 +6,6 @@ time to stop the command. Time counts on this machine's monotonic clock, from be
 successful request, so the lease never expires first on the server.
 """
 
-import contextlib
 import dataclasses
 import os
 import queue
@@ -262,7 +261,7 @@ def _forward_signals(events: _Events) -> None:
 def _wait_for_grace(events: _Events, timeout_s: float) -> None:
     """Wait until the command exits or the timeout passes, ignoring signals."""
     deadline_s = _CLOCK.monotonic_s() + timeout_s
-    with contextlib.suppress(queue.Empty):
+    with suppress(queue.Empty):
         while not isinstance(events.get(timeout=_remaining_s(deadline_s)), _Exited):
             pass
 

@@ -98,7 +98,7 @@ def connect(server: ServerSelector) -> Connection:
         method = identity["method"]
         if method == "anonymous" and client.is_token_given:
             raise Unauthenticated(
-                f"{client.address} refuses the token: it is wrong, expired or revoked",
+                f"{client.address} rejects the token: it is wrong, expired or revoked",
                 hint="an administrator creates a new one with `decube access tokens create`",
             )
         # Without access control, a certificate may only be there because the listener needs one.
@@ -148,7 +148,7 @@ def _discover(client: "RestClient") -> tuple[Connection, Path | None]:
     """Discover a server's Kubernetes API, and its admin kubeconfig if this user is the owner."""
     from decube.client.kubernetes.kubeconfig import has_ca
 
-    token, client.token = client.token, ""  # the route is public, but would refuse an old token
+    token, client.token = client.token, ""  # the route is public, but would reject an old token
     try:
         details = client.call("GET", KUBERNETES)
     except Unimplemented as error:

@@ -73,7 +73,7 @@ def drain(
         await session.api.call("GET", path)
         evicted: list[str] = []
         if not undo:
-            # A refusal must leave the node as it was.
+            # A rejection must leave the node as it was.
             query = {"fieldSelector": f"spec.nodeName={name}"}
             on_node, _ = await session.api.list(pods.resource, query)
             to_evict = plan_drain(cast("list[Pod]", on_node), options)

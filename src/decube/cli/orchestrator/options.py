@@ -5,7 +5,7 @@ Targets are written as in kubectl: `pods`, `pods web db`, `deploy/web svc/web`, 
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import dataclass, fields, replace
+from dataclasses import dataclass, fields
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Literal, NamedTuple, TypeVar
 
@@ -73,7 +73,7 @@ class _ClusterOptions(Credentials):
     kubeconfig: Annotated[
         Path | None,
         Parameter(
-            help="The file of a cluster; by default $KUBECONFIG, else the DeCube server.",
+            help="A kubeconfig; by default $KUBECONFIG, else the DeCube server.",
             group="Connection",
         ),
     ] = None
@@ -83,13 +83,13 @@ class _ClusterOptions(Credentials):
         """Run a coroutine with a session, and return its result."""
         from decube.client.kubernetes.client import KubernetesClient
 
-        server = Server(**{field.name: getattr(self, field.name) for field in fields(Credentials)})
-        access = find_client_config(replace(server, address=self.address), self.kubeconfig)
+        credentials = {field.name: getattr(self, field.name) for field in fields(Credentials)}
+        config = find_client_config(Server(**credentials, address=self.address), self.kubeconfig)
 
         async def main() -> T:
-            api = KubernetesClient(access, timeout_s=request_timeout_s)
+            api = KubernetesClient(config, timeout_s=request_timeout_s)
             try:
-                return await work(Session(api, self.namespace or access.namespace))
+                return await work(Session(api, self.namespace or config.namespace))
             finally:
                 api.close()
 
@@ -138,12 +138,7 @@ def parse_targets(kinds: "ResourceMapper", arguments: Sequence[str]) -> list[Tar
             "name a resource type, like pods or deploy/web", hint="`all` shows the usual ones"
         )
     if not any("/" in argument for argument in arguments):
-        matched = [
-            kind
-            for argument in arguments[0].split(",")
-            if argument
-            for kind in kinds.named(argument)
-        ]
+        matched = [kind for name in arguments[0].split(",") if name for kind in kinds.named(name)]
         return [Target(kind, list(arguments[1:])) for kind in dict.fromkeys(matched)]
     targets: dict[ApiResource, Target] = {}
     for argument in arguments:

@@ -116,7 +116,7 @@ async def _read_usages(  # noqa: PLR0917 - the options of both commands
         (kind,) = (await session.kinds()).named(f"{plural}.metrics.k8s.io")
     except NotFound as error:
         raise Unimplemented(
-            "the nodes of this cluster do not report what they use",
+            "the nodes of this cluster do not report resource metrics",
             hint="`decube describe node NAME` shows what its pods reserve",
         ) from error
     query = {"labelSelector": selector} if selector else {}
@@ -131,7 +131,7 @@ async def _read_usages(  # noqa: PLR0917 - the options of both commands
             print_line(f"{plural.removesuffix('s')}/{usage.name}")
         return []
     if not usages:
-        report(f"no {plural} report what they use yet")
+        report(f"no {plural} report metrics yet")
     return usages
 
 

@@ -72,7 +72,7 @@ async def read_inventory(api: KubernetesClient) -> list[LocalVolume]:
         LocalVolume(name_of(volume), node_of_volume(volume), record_of(volume), volume)
         for volume in filter(is_local, volumes)
     ]
-    # An agent reports an adoption a moment later, and not at all one by a hand-written volume.
+    # A node's list of orphans lags after an adoption, and ignores hand-written volumes.
     used = {(node_of_volume(volume), _directory_name(volume)) for volume in volumes}
     for node in nodes:
         node_name = name_of(node)

@@ -112,7 +112,7 @@ def _validate_string(field: str, value: object) -> None:
     if not isinstance(value, str):
         # YAML reads 1, true and 2026-01-31 as other types.
         kind = _YAML_TYPES.get(type(value), "a mapping" if isinstance(value, dict) else "a date")
-        raise Invalid(f"{field} is {kind}, not text: write it in quotes", field=field)
+        raise Invalid(f"{field} is {kind}, not a string: write it in quotes", field=field)
 
 
 def _pods_of(documents: Iterable[Any]) -> Iterator[Any]:

@@ -204,5 +204,5 @@ def _render(overview: dict[str, Any], writes: deque[float]) -> "RenderableType":
         Text(head, style="bold green" if head.endswith(": healthy") else "bold red"),
         Text(f"writes: {bars} {writes[-1]:.0f}/s"),
         *(Text(line, style="red" if line.startswith("  ") else "") for line in lines),
-        Text("\nCtrl-C ends. `decube top nodes` and `decube top pods` show what they use."),
+        Text("\nCtrl-C ends. `decube top nodes` and `decube top pods` show resource usage."),
     )

@@ -68,7 +68,7 @@ async def fill_endpoint(
     async def fill(store: RemoteStore) -> dict[str, Any]:
         await store.status()
         await secret.check_snapshot(manifest, opened)
-        # Reads the snapshot twice: a key that etcd refuses must not end the fill halfway.
+        # Reads the snapshot twice: a key that etcd rejects must not end the fill halfway.
         async with opened() as snapshot:
             await check_sizes(store, snapshot.dump)
         async with opened() as snapshot:
@@ -78,7 +78,7 @@ async def fill_endpoint(
             return consequences_of(plan)
         state = plan.writes.pop(KEY, None)
         async with opened() as snapshot:
-            # With this key, a server turns access control on, and refuses the keys after it.
+            # With this key, a server turns access control on, and rejects the keys after it.
             filling = RemoteRestore(store, manifest.checksum, omitted={KEY}, replaced=plan.writes)
             keys = await filling.run(snapshot.dump)
         if filling.left_out:

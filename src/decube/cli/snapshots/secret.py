@@ -59,7 +59,7 @@ class RestoreSecret:
         self._supplied = self._read(list(options.secret_file or _nearby_key_files(options)))
 
     def check_manifest(self, manifest: Manifest) -> None:
-        """Check the secret that a manifest names, if it names one."""
+        """Check that the cluster secret named in a snapshot's manifest was supplied."""
         needed = manifest.keyring.secret_id if manifest.keyring else ""
         if needed and needed not in self._lost_ids:
             find_secret(needed, self._supplied, _error_hints(manifest))

@@ -45,7 +45,7 @@ async def test_a_wrong_secret_is_refused_like_an_unknown_token(server: Server) -
         with pytest.raises(Unauthenticated) as refused:
             await server.user(text)
         reasons.add(refused.value.message)
-    assert reasons == {"the token is refused: it is wrong or was revoked"}
+    assert reasons == {"the token is rejected: it is wrong or was revoked"}
 
 
 async def test_a_token_expires(server: Server) -> None:

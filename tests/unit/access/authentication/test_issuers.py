@@ -109,7 +109,7 @@ async def test_claims_describe_the_user(issuer: OidcIssuer) -> None:
         ({"tenant": "two"}, "tenant has not the required value"),
         ({"tenant": None}, "tenant has not the required value"),
         ({"sub": None}, "sub is missing"),
-        ({"sub": ["ada"]}, "sub is not a text"),
+        ({"sub": ["ada"]}, "sub is not a string"),
         ({"sub": "a\nb"}, "cannot be seen"),
         ({"groups": ["a", "system:masters"]}, "group begins with system:"),
         ({"groups": ["system:authenticated", "system:masters"]}, "group begins with system:"),

@@ -44,8 +44,8 @@ def test_a_file_is_read_in_every_encoding_that_it_declares(tmp_path: Path, conte
     [
         ("name: a\nname: b\n", r'the key "name" is there twice \(line 2, column 1\)'),
         ("{name: a, labels: {x: 1, x: 2}}", 'the key "x" is there twice'),
-        ("name: a\nlabels: {x: yes}\n", "labels.x is a boolean, not text: write it in quotes"),
-        ("name: a\nlabels: {x: 1:30}\n", "labels.x is a number, not text: write it in quotes"),
+        ("name: a\nlabels: {x: yes}\n", "labels.x is a boolean, not a string: write it in quotes"),
+        ("name: a\nlabels: {x: 1:30}\n", "labels.x is a number, not a string: write it in quotes"),
         ("name: a\nstatus:\n", 'status is empty: write a value, or ""'),
         ("name: caf\xe9\n", "line 1 is not valid UTF-8: save the file as UTF-8"),
         ("just text", "does not contain pods"),

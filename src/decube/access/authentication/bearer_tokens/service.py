@@ -1,4 +1,4 @@
-"""Creates, lists and revokes bearer tokens, and finds the user of one.
+"""Creates, lists and revokes bearer tokens, and authenticates them.
 
 Each server looks tokens up in a watch cache, so it sees a change within milliseconds. A token that
 the cache lacks may be newer than the cache, and is read from the store.
@@ -51,7 +51,7 @@ _PATTERN: Final = re.compile(rf"{PREFIX}([0-9a-f]{{{ID_LENGTH}}})_[A-Za-z0-9_-]+
 _ROOT: Final = TOKENS.root.encode()
 _SETTLE_S_MAX: Final = 1.0
 _DECODER: Final = msgspec.json.Decoder(Token)
-_UNKNOWN: Final = "the token is refused: it is wrong or was revoked"
+_UNKNOWN: Final = "the token is rejected: it is wrong or was revoked"
 PRECISION: Final = timedelta(hours=1)
 _INTERVAL_S: Final = 60.0
 _log = structlog.get_logger("decube.access")
@@ -110,7 +110,7 @@ class BearerTokens:
         return await self.objects.list(query)
 
     async def revoke(self, token_id: str) -> bool:
-        """Delete a token; return whether there was one. Raises `Invalid`."""
+        """Delete a token; return whether it existed. Raises `Invalid`."""
         existed = await self.objects.delete("", token_id)
         with suppress(DecubeError):  # the token is deleted, whatever happens now
             after = await self._store.range(RangeRequest(range=TOKENS.scope(), limit=1))
@@ -162,7 +162,7 @@ class BearerTokens:
 def _key_of(text: str) -> bytes:
     match = _PATTERN.fullmatch(text)
     if match is None:
-        raise Unauthenticated("the token is refused: it is incomplete or has other characters")
+        raise Unauthenticated("the token is rejected: it is incomplete or has other characters")
     return _ROOT + match[1].encode()
 
 

@@ -14,8 +14,8 @@ https://kubernetes.io/docs/reference/access-authn-authz/authentication/#using-au
 
 Beyond Kubernetes, an issuer can have `keysURL`, `keysFile`, `clockLeeway` and `webClient`. Not
 supported: CEL expressions, `extra`, `anonymous`, `egressSelectorType` and distributed claims. Names
-and groups that begin with `system:` are always refused, so both rules of Kubernetes' documentation
-for that are accepted. An unsupported field is refused by name.
+and groups that begin with `system:` are always rejected, so both rules of Kubernetes' documentation
+for that are accepted. An unsupported field is rejected by name.
 """
 
 from __future__ import annotations

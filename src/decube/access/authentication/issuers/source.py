@@ -1,7 +1,7 @@
 """Reads the key set of an issuer: from a file, from a URL, or by OpenID Connect discovery.
 
 Requests go only to the hosts that the configuration names. Redirects are not followed, and a
-discovery document that names another host is refused. `HTTPS_PROXY` is respected.
+discovery document that names another host is rejected. `HTTPS_PROXY` is respected.
 """
 
 from __future__ import annotations
@@ -115,7 +115,7 @@ def _get(tls: ssl.SSLContext, url: str) -> KeyDocument:
     try:
         with open_url(url, headers=headers, tls=tls, timeout_s=REQUEST_S_MAX) as response:
             if not is_success(response.status):
-                raise Unavailable(f"{url} answers {response.status}")
+                raise Unavailable(f"{url} responds with {response.status}")
             return KeyDocument(_body(response, deadline_s), _fresh_s(response))
     except (OSError, ValueError) as error:
         raise Unavailable(f"cannot read {url}: {error}") from error

@@ -3,8 +3,8 @@
 They are JWT (ES256) of the issuer `decube`, which any server of the store can verify. A token names
 its audience, so that a service that receives one cannot use it elsewhere.
 
-A token is tied to the credential that was exchanged for it: it never lives longer, and a token that
-came from a bearer token names it in `parent` and is refused when that one is revoked. Signed tokens
+A token is tied to the credential that was exchanged for it: it never lives longer, and one that
+came from a bearer token names it in `parent` and is rejected when that one is revoked. Signed tokens
 cannot be exchanged again, so no chain of them survives a revocation. One that came from a client
 certificate, or from the owner's socket, lasts until it expires; `end_all_tokens` ends all of them.
 """
