@@ -57,9 +57,9 @@ step.
 def exit_codes() -> str:
     """Return the page of exit codes."""
     rows: dict[int, list[str]] = {}
-    for kind, answer in ERROR_MAPPINGS.items():
+    for kind, response in ERROR_MAPPINGS.items():
         meaning = (kind.__doc__ or "").partition("\n")[0]
-        rows.setdefault(answer.exit_code, []).append(f"`{kind.code}`: {meaning}")
+        rows.setdefault(response.exit_code, []).append(f"`{kind.code}`: {meaning}")
     rows[2].append("The command line or the configuration is wrong.")
     for code, meaning in MEANINGS.items():
         rows[int(code)] = [f"`decube up`: {meaning}"]

@@ -47,7 +47,7 @@ def in_openapi(value: Any) -> Any:  # noqa: ANN401 - any part of a schema
     found = {name: in_openapi(item) for name, item in value.items()}
     kind = found.get("type")
     if isinstance(kind, list) and "null" in kind:
-        others = [one for one in kind if one != "null"]
+        others = [name for name in kind if name != "null"]
         found["type"] = others[0] if len(others) == 1 else others
     if isinstance(reference := found.pop("$ref", None), str):
         target = {"$ref": REFERENCE + reference.rpartition("/")[2]}
@@ -128,9 +128,9 @@ def documents() -> dict[str, dict[str, Any]]:
     """Return the document of each version of a group by its path, such as `apis/apps/v1`."""
     schemas = {name: schema_of(found) for name, found in definitions().items()}
     by_kind = {
-        (one["group"], one["version"], one["kind"]): name
+        (gvk["group"], gvk["version"], gvk["kind"]): name
         for name, found in schemas.items()
-        for one in found.get("x-kubernetes-group-version-kind", [])
+        for gvk in found.get("x-kubernetes-group-version-kind", [])
     }
     made = {}
     for group in json.loads((SCHEMA / "resources.json").read_text())["groups"]:

@@ -54,13 +54,13 @@ def _outcome(spec: dict[str, Any]) -> Outcome:
 
 def summary(outcomes: Sequence[Outcome]) -> str:
     """Return how many passed."""
-    ran = [one for one in outcomes if one.is_run]
-    return f"{sum(one.is_passed for one in ran)} of {len(ran)} specs passed"
+    ran = [spec for spec in outcomes if spec.is_run]
+    return f"{sum(spec.is_passed for spec in ran)} of {len(ran)} specs passed"
 
 
 def focus_on(outcomes: Sequence[Outcome]) -> str:
     """Return a regular expression for the specs that passed."""
-    return "|".join(f"{re.escape(one.name)}$" for one in outcomes if one.is_passed) or "^$"
+    return "|".join(f"{re.escape(spec.name)}$" for spec in outcomes if spec.is_passed) or "^$"
 
 
 class Comparison(NamedTuple):
@@ -78,15 +78,17 @@ def compare(real: Sequence[Sequence[Outcome]], own: Sequence[Outcome]) -> Compar
 
     A spec counts if it passes in every round on the real one.
     """
-    passed = set.intersection(*({one.name for one in round_ if one.is_passed} for round_ in real))
-    reasons = {one.name: one.reason for one in own if one.is_run}
-    others = {one.name for one in real[0] if one.is_run} - passed
+    passed = set.intersection(
+        *({spec.name for spec in round_ if spec.is_passed} for round_ in real)
+    )
+    reasons = {spec.name: spec.reason for spec in own if spec.is_run}
+    others = {spec.name for spec in real[0] if spec.is_run} - passed
     return Comparison(
         sorted(name for name in passed if reasons.get(name) == ""),
         sorted((name, reasons.get(name, "not run")) for name in passed if reasons.get(name) != ""),
         sorted(name for name in others if reasons.get(name) == ""),
         sorted(name for name in others if reasons.get(name) != ""),
-        sorted(one.name for one in real[0] if not one.is_run),
+        sorted(spec.name for spec in real[0] if not spec.is_run),
     )
 
 

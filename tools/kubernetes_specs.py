@@ -132,9 +132,9 @@ def main() -> int:
             found.setdefault(name, []).append(outcomes)
             print(f"{name}: {summary(outcomes)} ({directory})", flush=True)
     if set(found) != set(CLUSTERS):
-        for one in outcomes:
-            if one.is_run and one.reason:
-                print(f"{one.name}\n    {one.reason}")
+        for outcome in outcomes:
+            if outcome.is_run and outcome.reason:
+                print(f"{outcome.name}\n    {outcome.reason}")
         return 0
     result = compare(found["real"], found["decube"][0])
     options.page.write_text(page(result, _head(len(found["real"]))))

@@ -70,7 +70,7 @@ def field_line(field: dict[str, Any], properties: dict[str, Any]) -> list[Any]:
 
 
 def go(*arguments: str) -> Any:  # noqa: ANN401 - any JSON
-    """Run a command of Go and return its answer."""
+    """Run a command of Go and return its output."""
     command = ["go", *arguments]
     return json.loads(subprocess.run(command, cwd=PROGRAM, check=True, capture_output=True).stdout)
 
@@ -84,7 +84,7 @@ def resources() -> list[dict[str, Any]]:
     found = [{"group": "", "versions": {"v1": _from_list(core["resources"])}}]
     for group in groups:
         versions = {
-            version["version"]: [_resource(one) for one in version["resources"]]
+            version["version"]: [_resource(resource) for resource in version["resources"]]
             for version in group["versions"]
             if re.fullmatch(r"v[0-9]+", version["version"])
         }
@@ -104,13 +104,16 @@ def _resource(found: dict[str, Any]) -> dict[str, Any]:
     line |= {name: found[name] for name in ("shortNames", "categories") if found.get(name)}
     if subresources := found.get("subresources"):
         line["subresources"] = {
-            one["subresource"]: {"kind": one["responseKind"]["kind"], "verbs": one["verbs"]}
-            | {
-                name: one["responseKind"][name]
-                for name in ("group", "version")
-                if one["responseKind"][name]
+            subresource["subresource"]: {
+                "kind": subresource["responseKind"]["kind"],
+                "verbs": subresource["verbs"],
             }
-            for one in subresources
+            | {
+                name: subresource["responseKind"][name]
+                for name in ("group", "version")
+                if subresource["responseKind"][name]
+            }
+            for subresource in subresources
         }
     return line
 
@@ -118,19 +121,19 @@ def _resource(found: dict[str, Any]) -> dict[str, Any]:
 def _from_list(found: list[dict[str, Any]]) -> list[dict[str, Any]]:
     """Return the resources of a group's own document in the same form."""
     lines: dict[str, dict[str, Any]] = {}
-    for one in found:
-        kind = {name: one.get(name, "") for name in ("kind", "group", "version")}
-        resource, _, subresource = one["name"].partition("/")
+    for entry in found:
+        kind = {name: entry.get(name, "") for name in ("kind", "group", "version")}
+        resource, _, subresource = entry["name"].partition("/")
         if subresource:
             subresources = lines[resource].setdefault("subresources", {})
             subresources[subresource] = {
-                "verbs": one["verbs"],
+                "verbs": entry["verbs"],
                 **{name: value for name, value in kind.items() if value},
             }
             continue
-        scope = "Namespaced" if one["namespaced"] else "Cluster"
+        scope = "Namespaced" if entry["namespaced"] else "Cluster"
         lines[resource] = _resource(
-            {**one, "resource": resource, "responseKind": kind, "scope": scope}
+            {**entry, "resource": resource, "responseKind": kind, "scope": scope}
         )
     return list(lines.values())
 

@@ -40,7 +40,7 @@ def _web(port: int) -> dict[str, object]:
     return {"Cmd": ["/bin/nginx", "master process"], "Env": ["PATH=/bin", f"PORT={port}"]}
 
 
-_WANTED: Final[dict[str, dict[str, object]]] = {
+_REQUIRED: Final[dict[str, dict[str, object]]] = {
     f"{_TESTED}/busybox:1.29-2": {},
     f"{_TESTED}/nginx:1.14-2": _web(80),
     f"{_TESTED}/httpd:2.4.39-4": _web(80),
@@ -64,16 +64,16 @@ _WANTED: Final[dict[str, dict[str, object]]] = {
 
 def build() -> dict[str, Image]:
     """Return all images by their names."""
-    return {name: Image(settings=settings, files=_FILES) for name, settings in _WANTED.items()}
+    return {name: Image(settings=settings, files=_FILES) for name, settings in _REQUIRED.items()}
 
 
 def listed(root: Path) -> list[dict[str, Any]]:
     """Return the same images for the simulated runtime, with their files in `root`."""
     Image(files=_FILES).unpack(root)
     found: dict[str, dict[str, Any]] = {}
-    for name, own in _WANTED.items():
+    for name, own in _REQUIRED.items():
         settings = {"Cmd": ["/bin/sleep", "2147483647"], "Env": ["PATH=/bin"], **own}
-        variables = dict(one.split("=") for one in settings["Env"])
+        variables = dict(variable.split("=") for variable in settings["Env"])
         image = {"names": [], "root": str(root), "command": settings["Cmd"]}
         image |= {"environment": variables, "user": settings.get("User", "")}
         found.setdefault(json.dumps(settings), image)["names"].append(name)
@@ -87,7 +87,7 @@ class Mirror(BaseHTTPRequestHandler):
     protocol_version = "HTTP/1.1"
 
     def do_GET(self) -> None:
-        """Answer with a manifest or blob."""
+        """Respond with a manifest or blob."""
         path, _, registry = self.path.partition("?ns=")
         name, kind, reference = _parts(path)
         known = {
@@ -97,7 +97,7 @@ class Mirror(BaseHTTPRequestHandler):
         }
         tagged = known.get(f"{registry}/{name}:{reference}")
         digest = str(tagged.manifest["digest"]) if tagged else reference
-        image = next((one for one in known.values() if digest in one.blobs), None)
+        image = next((candidate for candidate in known.values() if digest in candidate.blobs), None)
         data = b"" if image is None else image.blobs[digest]
         is_manifest = image is not None and digest == image.manifest["digest"]
         mime = (

@@ -118,8 +118,8 @@ def main() -> int:
         found[kind] = run(kind, options.directory / kind, options.focus)
         print(f"{kind}: {summary(found[kind])}", flush=True)
     if set(found) != set(KINDS):
-        failed = [one for one in found[kind] if one.is_run and one.reason]
-        print(*(f"{one.name}\n    {one.reason}" for one in failed), sep="\n")
+        failed = [spec for spec in found[kind] if spec.is_run and spec.reason]
+        print(*(f"{spec.name}\n    {spec.reason}" for spec in failed), sep="\n")
         return 0
     result = compare([found["containerd"]], found["simulated"])
     options.page.write_text(page(result, _HEAD, _TITLES))

@@ -48,7 +48,7 @@ class ServerProcess:
         self.environment: Mapping[str, str] = {}
         self.starts = 0
         self.ready_seconds_max = READY_SECONDS_MAX
-        # For a ready URL with https whose certificate no known authority signed.
+        # For a ready URL with https whose certificate no known CA signed.
         self.tls: ssl.SSLContext | None = None
         self.process: subprocess.Popen[bytes] | None = None
 
@@ -90,7 +90,7 @@ class ServerProcess:
             )
 
     def wait_until_ready(self) -> None:
-        """Wait until the ready URL answers 200."""
+        """Wait until the ready URL returns 200."""
         status = "no request sent"
         deadline = time.monotonic() + self.ready_seconds_max
         while time.monotonic() < deadline:

@@ -82,8 +82,8 @@ def archive_of(library: Library) -> bytes:
     file = f"{library.name.rpartition('/')[2]}-{library.version}.tgz"
     url = f"{registry}/{library.name}/-/{file}"
     try:
-        with urllib.request.urlopen(url, timeout=_TIMEOUT_S) as answer:  # noqa: S310 - checked above
-            content: bytes = answer.read()
+        with urllib.request.urlopen(url, timeout=_TIMEOUT_S) as response:  # noqa: S310 - checked above
+            content: bytes = response.read()
     except OSError as error:
         raise SystemExit(
             f"web-libraries: {url} cannot be read: {error}\n"

@@ -61,7 +61,7 @@ def calls() -> dict[str, list[str]]:
 
 
 def routes(document: Any) -> dict[str, list[str]]:  # noqa: ANN401 - what JSON holds
-    """Return parameters and answers of each REST operation, and the fields of the bodies."""
+    """Return parameters and responses of each REST operation, and the fields of the bodies."""
     found = {}
     for path, item in document["paths"].items():
         for method, operation in item.items():
@@ -118,8 +118,8 @@ def interface() -> Interface:
 
 def fetch(url: str) -> str:
     """Return the body of a page of the server."""
-    with urllib.request.urlopen(url, timeout=30) as answer:  # noqa: S310 - http on loopback
-        return answer.read().decode()
+    with urllib.request.urlopen(url, timeout=30) as response:  # noqa: S310 - http on loopback
+        return response.read().decode()
 
 
 if __name__ == "__main__":

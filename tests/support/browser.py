@@ -49,7 +49,7 @@ def visit(
 
 
 def _keep(message: ConsoleMessage, problems: list[str]) -> None:
-    # The browser also logs that the server refused what a user typed.
+    # The browser also logs that the server rejected what a user typed.
     if "status of 400" not in message.text:
         problems.append(f"{message.type}: {message.text} {message.location['url']}")
 
@@ -64,6 +64,7 @@ def accessibility_problems(page: Page) -> list[str]:
     page.evaluate(require("axe-core").read_text())
     found = page.evaluate("rules => axe.run(document, rules)", _RULES)
     return [
-        f"{one['id']}: {one['nodes'][0]['target']} {one['nodes'][0]['failureSummary']}"
-        for one in found["violations"]
+        f"{violation['id']}: {violation['nodes'][0]['target']} "
+        f"{violation['nodes'][0]['failureSummary']}"
+        for violation in found["violations"]
     ]

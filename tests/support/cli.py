@@ -112,7 +112,7 @@ def _take_terminal() -> None:
 class InnerCli(Cli):
     """Runs commands in the process of the test, for files with many of them.
 
-    A process of its own takes ten times the processor time, most of it for imports. What depends on
+    A process of its own takes ten times the CPU time, most of it for imports. What depends on
     the process, such as signals, terminals and encodings, needs `Cli`.
     """
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _TRIES = 3
 
 
-async def cpu_ratio(small: Work, large: Work, *, wanted_below: float) -> float:
+async def cpu_ratio(small: Work, large: Work, *, expected_below: float) -> float:
     """Return how many times the CPU time of `small` is needed for `large`.
 
     Load only adds time, so the least of a few tries counts.
@@ -25,7 +25,7 @@ async def cpu_ratio(small: Work, large: Work, *, wanted_below: float) -> float:
     for _ in range(_TRIES):
         small_s = min(small_s, await _cpu_s(small), await _cpu_s(small))
         large_s = min(large_s, await _cpu_s(large))
-        if large_s < wanted_below * small_s:
+        if large_s < expected_below * small_s:
             break
     return large_s / small_s
 

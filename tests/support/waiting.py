@@ -41,10 +41,10 @@ async def wait_until_asleep(clock: ManualClock, tasks: int = 1) -> None:
             await asyncio.sleep(0)
 
 
-async def wait_until_refused(
+async def wait_until_rejected(
     kind: type[DecubeError], call: Callable[[], Awaitable[object]]
 ) -> None:
-    """Repeat a request until it is refused in this way; others are accepted until then."""
+    """Repeat a request until it is rejected in this way; others are accepted until then."""
     async with asyncio.timeout(WAIT_S_MAX):
         while True:
             try:

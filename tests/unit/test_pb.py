@@ -16,5 +16,5 @@ def test_another_etcd_client_can_register_the_same_names() -> None:
         theirs.message_type.add(name="RangeRequest")
         descriptor_pool.Default().Add(theirs)  # type: ignore[no-untyped-call]
     kv = kv_pb2.KeyValue(key=b"k", value=b"v", mod_revision=7)
-    answer = rpc_pb2.RangeResponse(kvs=[kv], count=1)
-    assert rpc_pb2.RangeResponse.FromString(answer.SerializeToString()).kvs[0] == kv
+    response = rpc_pb2.RangeResponse(kvs=[kv], count=1)
+    assert rpc_pb2.RangeResponse.FromString(response.SerializeToString()).kvs[0] == kv

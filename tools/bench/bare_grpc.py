@@ -23,13 +23,13 @@ class Constant(grpc.GenericRpcHandler):
         return HANDLER
 
 
-async def answer(request: bytes, context: grpc.aio.ServicerContext[bytes, bytes]) -> bytes:
+async def respond(request: bytes, context: grpc.aio.ServicerContext[bytes, bytes]) -> bytes:
     """Return the constant response."""
     del request, context
     return CONSTANT
 
 
-HANDLER = grpc.unary_unary_rpc_method_handler(answer)
+HANDLER = grpc.unary_unary_rpc_method_handler(respond)
 
 
 async def serve(port: int, ready_port: int) -> None:

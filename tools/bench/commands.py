@@ -54,12 +54,12 @@ def started(command: list[str], log: Path, **environment: str) -> Iterator[subpr
         process.wait()
 
 
-def wait_until(count: Callable[[], int], wanted: int) -> None:
+def wait_until(count: Callable[[], int], expected: int) -> None:
     """Wait until a count is reached."""
     deadline_s = time.monotonic() + _SECONDS_MAX
-    while count() < wanted:
+    while count() < expected:
         if time.monotonic() > deadline_s:
-            raise TimeoutError(f"{count()} of {wanted} commands ended")
+            raise TimeoutError(f"{count()} of {expected} commands ended")
         time.sleep(0.02)  # noqa: TID251 - polls another process
 
 
@@ -92,8 +92,8 @@ def first_output_ms(client: RestClient) -> float:
     """Return the time from the request to the first line of output."""
     begun_s = time.monotonic()
     run = client.call("POST", "/api/v1/runs", body={"job": "echo"})["run"]["id"]
-    with client.read(f"/api/v1/runs/{run}/log", {"follow": "true"}, idle_timeout_s=30) as answer:
-        next(piece for piece in answer[1] if piece)
+    with client.read(f"/api/v1/runs/{run}/log", {"follow": "true"}, idle_timeout_s=30) as response:
+        next(piece for piece in response[1] if piece)
         return 1000 * (time.monotonic() - begun_s)
 
 
@@ -151,13 +151,13 @@ def celery_rate(bench: Bench) -> float | None:
 
         client = redis.Redis.from_url(url)
 
-        def answers() -> bool:
+        def responds() -> bool:
             try:
                 return bool(client.ping())
             except redis.ConnectionError:
                 return False
 
-        wait_until(answers, 1)
+        wait_until(responds, 1)
         first = run.delay(["true"])
         first.get(timeout=60)
         begun_s = time.monotonic()

@@ -77,20 +77,20 @@ class Client:
         self._buffer = bytearray(_BUFFER_BYTES)
 
     def begin(self, method: str, path: str, body: Any = None) -> http.client.HTTPResponse:  # noqa: ANN401 - any JSON
-        """Send a request, and return its answer without the content."""
+        """Send a request, and return its response without the content."""
         content = None if body is None else json.dumps(body)
         patch = "application/merge-patch+json"
         headers = {"Content-Type": patch if method == "PATCH" else "application/json"}
         self._connection.request(method, path, content, headers)
-        answer = self._connection.getresponse()
-        if answer.status not in _OK:
-            raise ConnectionError(f"{path}: {answer.read().decode()}")
-        return answer
+        response = self._connection.getresponse()
+        if response.status not in _OK:
+            raise ConnectionError(f"{path}: {response.read().decode()}")
+        return response
 
     def call(self, method: str, path: str, body: Any = None) -> None:  # noqa: ANN401 - any JSON
-        """Send a request, and read its answer."""
-        answer = self.begin(method, path, body)
-        while answer.readinto(self._buffer):
+        """Send a request, and read its response."""
+        response = self.begin(method, path, body)
+        while response.readinto(self._buffer):
             pass
 
     def close(self) -> None:
@@ -159,12 +159,12 @@ def measure(bench: Bench) -> Section:
         crowd = p99_ms(plane, nodes, requests)
         print(f"  {lists.end()['lists']} lists at the same time", flush=True)
     names = ("p99 of a request", "p99 of the event loop's CPU time")
-    figures = [Figure(names[one], "ms", alone[one], crowd[one], 3.0) for one in range(2)]
+    figures = [Figure(names[index], "ms", alone[index], crowd[index], 3.0) for index in range(2)]
     lines = [
         _limited("a watch", watch_kb, WATCH_KB_MAX),
         _limited("a running list whose client has stopped reading", used_kb, LIST_KB_MAX),
     ]
-    print("  " + "\n  ".join([*(one.line() for one in figures), *lines]), flush=True)
+    print("  " + "\n  ".join([*(figure.line() for figure in figures), *lines]), flush=True)
     return Section("Many watches", ABOUT, PEER, figures=figures, lines=lines)
 
 

@@ -82,10 +82,10 @@ DISTURBANCES = (
 
 
 class Puts(NamedTuple):
-    """Results of the puts. Refusals are counted separately, because they can be very quick."""
+    """Results of the puts. Rejections are counted separately, because they can be very quick."""
 
     p99_ms: float
-    refused: int
+    rejected: int
 
 
 def put(server: Server, disturbance: Disturbance, objects: int) -> Puts:
@@ -108,7 +108,9 @@ def rounds(
         for name, server in servers.items():
             puts[name].append(put(server, disturbance, objects))
     return {
-        name: Puts(statistics.median(one.p99_ms for one in done), sum(one.refused for one in done))
+        name: Puts(
+            statistics.median(puts.p99_ms for puts in done), sum(puts.rejected for puts in done)
+        )
         for name, done in puts.items()
     }
 
@@ -119,9 +121,9 @@ def measure(bench: Bench, servers: dict[str, Server], objects: int) -> list[Figu
     for disturbance in DISTURBANCES:
         puts = rounds(bench, servers, disturbance, objects)
         name = f"p99 of puts while {disturbance.name.format(objects)}"
-        if any(done.refused for done in puts.values()):
-            refusals = (f"{name} {done.refused}" for name, done in puts.items())
-            name += f" (refused, not included: {', '.join(refusals)})"
+        if any(done.rejected for done in puts.values()):
+            rejections = (f"{name} {done.rejected}" for name, done in puts.items())
+            name += f" (refused, not included: {', '.join(rejections)})"
         figures.append(Figure(name, "ms", puts["etcd"].p99_ms, puts["decube"].p99_ms))
         print(f"  {figures[-1].line()}", flush=True)
     return figures

@@ -39,10 +39,10 @@ class Connection:
     async def post(self, path: str, body: object) -> bytes:
         """Send JSON and return the body of the response."""
         request = Request("POST", f"/api/v1/{path}", msgspec.json.encode(body))
-        answer = await self._http.send(request, token=self._token, timeout_s=TIMEOUT_S)
-        if answer.status >= OK_BELOW:
-            raise error_from_response(answer.status, answer.body)
-        return answer.body
+        response = await self._http.send(request, token=self._token, timeout_s=TIMEOUT_S)
+        if response.status >= OK_BELOW:
+            raise error_from_response(response.status, response.body)
+        return response.body
 
     def close(self) -> None:
         """Close the connection."""
@@ -68,8 +68,8 @@ class Executor:
     async def register(self) -> None:
         """Begin its session."""
         registration = Registration(instance=self._name, capacity=self._capacity)
-        answer = await self._call("sessions", registration, Session)
-        self._session = answer.session
+        response = await self._call("sessions", registration, Session)
+        self._session = response.session
 
     async def work(self, has_ended: Callable[[int], bool]) -> None:
         """Run jobs until `has_ended`, which gets the number of each batch."""
@@ -88,5 +88,5 @@ class Executor:
             )
 
     async def _call(self, route: str, body: object, kind: type[Any]) -> Any:  # noqa: ANN401
-        answer = await self._connection.post(f"executors/{self._name}/{route}", body)
-        return msgspec.json.decode(answer, type=kind)
+        response = await self._connection.post(f"executors/{self._name}/{route}", body)
+        return msgspec.json.decode(response, type=kind)

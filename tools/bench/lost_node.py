@@ -31,7 +31,9 @@ _WAIT_S_MAX: Final = 120
 
 def _is_ready(pod: dict[str, Any]) -> bool:
     conditions = pod.get("status", {}).get("conditions", ())
-    return any(one["type"] == "Ready" and one["status"] == "True" for one in conditions)
+    return any(
+        condition["type"] == "Ready" and condition["status"] == "True" for condition in conditions
+    )
 
 
 async def _seconds_until_elsewhere(kubeconfig: Path, lost: str) -> float:

@@ -58,13 +58,13 @@ def deployment(name: str, replicas: int, *, apart: bool = False) -> dict[str, An
     }
 
 
-async def roll_out(api: KubernetesClient, wanted: dict[str, Any]) -> float:
+async def roll_out(api: KubernetesClient, expected: dict[str, Any]) -> float:
     """Create a Deployment; return the seconds until all its pods are available."""
-    begun_s, name = time.monotonic(), wanted["metadata"]["name"]
-    await api.call("POST", DEPLOYMENTS.path("default"), wanted)
+    begun_s, name = time.monotonic(), expected["metadata"]["name"]
+    await api.call("POST", DEPLOYMENTS.path("default"), expected)
     while True:
         status = (await api.call("GET", DEPLOYMENTS.path("default", name))).get("status", {})
-        if status.get("availableReplicas") == wanted["spec"]["replicas"]:
+        if status.get("availableReplicas") == expected["spec"]["replicas"]:
             return time.monotonic() - begun_s
         await asyncio.sleep(0.1)
 
@@ -83,13 +83,13 @@ async def pod_latency_ms(api: KubernetesClient, number: int, image: str = "a") -
 
     found = []
     watching = asyncio.create_task(watch())
-    for one in range(number + 1):
+    for index in range(number + 1):
         container = {"name": "a", "image": image}
-        pod = {"metadata": {"name": f"one-{one}"}, "spec": {"containers": [container]}}
+        pod = {"metadata": {"name": f"one-{index}"}, "spec": {"containers": [container]}}
         begun_s = time.monotonic()
         await api.call("POST", PODS.path("default"), pod)
         async with asyncio.timeout(_START_S_MAX):
-            while await running.get() != f"one-{one}":
+            while await running.get() != f"one-{index}":
                 pass
         found.append(1000 * (time.monotonic() - begun_s))
     watching.cancel()

@@ -107,7 +107,7 @@ def cpu_s(pid: int) -> float:
 
 
 def require_real_disk(path: Path) -> str:
-    """Return the file system of `path`; refuse one in memory, where a sync costs nothing."""
+    """Return the file system of `path`; reject one in memory, where a sync costs nothing."""
     command = ["stat", "-f", "-c", "%T", str(path)]
     kind = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
     if kind in {"tmpfs", "ramfs"}:
@@ -116,7 +116,7 @@ def require_real_disk(path: Path) -> str:
 
 
 def start_and_time(process: ServerProcess) -> float:
-    """Start a server completely; return the seconds until its ready URL answered."""
+    """Start a server completely; return the seconds until its ready URL responded."""
     begun = time.perf_counter()
     process.start()
     ServerProcess.wait_until_ready(process)

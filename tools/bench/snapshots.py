@@ -73,10 +73,10 @@ async def create_snapshot(server: processes.Server, client: httpx2.AsyncClient) 
     """Create a snapshot and measure it."""
     before = server.reset_peak_memory()
     began_s = time.monotonic()
-    answer = await client.post(SNAPSHOTS)
-    answer.raise_for_status()
+    response = await client.post(SNAPSHOTS)
+    response.raise_for_status()
     took_s = time.monotonic() - began_s
-    return SnapshotResult(took_s, answer.json()["snapshot"], server.peak_memory_bytes() - before)
+    return SnapshotResult(took_s, response.json()["snapshot"], server.peak_memory_bytes() - before)
 
 
 async def delete_snapshot(client: httpx2.AsyncClient, result: SnapshotResult) -> None:

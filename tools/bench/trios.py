@@ -48,7 +48,7 @@ class Member:
     def call(
         self, path: str, request: dict[str, Any] | None = None, timeout_s: float = CALL_S_MAX
     ) -> dict[str, Any] | None:
-        """Call etcd. None if it refuses or does not answer."""
+        """Call etcd. None if it rejects the call or does not respond."""
         connection = http.client.HTTPConnection("127.0.0.1", self.client, timeout=timeout_s)
         try:
             connection.request("POST", f"/v3/{path}", json.dumps(request or {}))
@@ -61,7 +61,7 @@ class Member:
         return found if response.status == OK else None
 
     def votes(self) -> bool:
-        """Whether etcd answers, knows the leader and has a vote."""
+        """Whether etcd responds, knows the leader and has a vote."""
         status = self.call("maintenance/status") or {}
         return bool(status.get("leader") and not status.get("isLearner"))
 
@@ -107,7 +107,9 @@ class Trio:
 
     def run(self, member: Member, state: str = "new") -> None:
         """Start a member."""
-        members = ",".join(f"{one.name}=http://127.0.0.1:{one.peer}" for one in self.members)
+        members = ",".join(
+            f"{member.name}=http://127.0.0.1:{member.peer}" for member in self.members
+        )
         client, peer = (f"http://127.0.0.1:{port}" for port in (member.client, member.peer))
         flags = {
             "name": member.name,
@@ -152,7 +154,9 @@ class ManagedTrio(Trio):
             "peerAddr": f"127.0.0.1:{member.peer}",
             "gossipAddr": f"127.0.0.1:{member.gossip}",
             "etcd": {"binary": str(PEERS / "server")},
-            "discovery": {"initialPeers": [f"127.0.0.1:{one.gossip}" for one in self.members]},
+            "discovery": {
+                "initialPeers": [f"127.0.0.1:{member.gossip}" for member in self.members]
+            },
             "healthCheckTimeout": "1s",
         }
         config = member.directory.with_suffix(".yaml")

@@ -53,7 +53,7 @@ class Client:
         self._last = b""
 
     def wait_until_open(self) -> None:
-        """Read the head of the answer."""
+        """Read the head of the response."""
         head = self.socket.recv(_PIECE_BYTES)
         if not head.startswith(b"HTTP/1.1 200"):
             raise ConnectionError(head.decode(errors="replace"))

@@ -178,9 +178,11 @@ def _change(call: Callable[[str, str, object], Any], step: int) -> None:
     """Make the changes of one step."""
     listed = call("GET", _PODS, None)["items"]
     names = [
-        one["metadata"]["name"] for one in listed if "deletionTimestamp" not in one["metadata"]
+        pod["metadata"]["name"] for pod in listed if "deletionTimestamp" not in pod["metadata"]
     ]
-    replaced, *changed = (names[(step + one) % len(names)] for one in range(PATCHES_OF_A_STEP + 1))
+    replaced, *changed = (
+        names[(step + offset) % len(names)] for offset in range(PATCHES_OF_A_STEP + 1)
+    )
     for name in changed:
         call("PATCH", f"{_PODS}/{name}", {"metadata": {"labels": {"step": str(abs(step))}}})
     call("DELETE", f"{_PODS}/{replaced}", None)
@@ -192,5 +194,5 @@ def _call(address: str, token: str, method: str, path: str, body: object) -> Any
     headers = {"Authorization": f"Bearer {token}", "Content-Type": f"application/{kind}"}
     content = None if body is None else json.dumps(body).encode()
     request = Request(f"http://{address}{path}", content, headers, method=method)
-    with urlopen(request, timeout=30) as answer:  # noqa: S310 - http
-        return json.load(answer)
+    with urlopen(request, timeout=30) as response:  # noqa: S310 - http
+        return json.load(response)

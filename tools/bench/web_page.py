@@ -104,8 +104,8 @@ def serving(directory: Path) -> Iterator[tuple[Plane, str]]:
 async def fill(plane: Plane, number: int) -> None:
     """Create pods, and wait until they run."""
     api = KubernetesClient(load_client_config(plane.kubeconfig))
-    for one in range(10):
-        await roll_out(api, deployment(f"web-{one}", number // 10))
+    for index in range(10):
+        await roll_out(api, deployment(f"web-{index}", number // 10))
     api.close()
 
 
@@ -149,7 +149,7 @@ def change_ms(page: Page, address: str) -> float:
     """Return the median time until a change is in the page."""
     page.goto(f"http://{address}/#/kubernetes/core/configmaps")
     page.get_by_role("search").wait_for()
-    return statistics.median(page.evaluate(_CHANGED, f"new-{one}") for one in range(CHANGES))
+    return statistics.median(page.evaluate(_CHANGED, f"new-{index}") for index in range(CHANGES))
 
 
 def day_lines(bench: Bench, chromium: str) -> list[str]:

@@ -1,6 +1,6 @@
 """Random clients get locks and win elections in the order of a real etcd.
 
-Clients lock, wait, release, give up and lose their leases. After each step, the answers of all
+Clients lock, wait, release, give up and lose their leases. After each step, the responses of all
 calls that must end, and the remaining keys with their revisions, are the same.
 """
 
@@ -50,7 +50,7 @@ class Side:
             self._grant(client)
 
     def run(self, action: str, client: int) -> list[str]:
-        """Do a step; return all answers and keys after it."""
+        """Do a step; return all responses and keys after it."""
         if action == "enter" and client not in self.waiting:
             self._enter(client)
         elif action == "leave" and client not in self.waiting:
@@ -85,21 +85,21 @@ class Side:
         self._election.Resign(election_pb2.ResignRequest(leader=leader), timeout=SECONDS_MAX)
 
     def _ended(self) -> list[str]:
-        """Return the answers of the calls that no older key delays."""
-        answers = []
+        """Return the responses of the calls that no older key delays."""
+        responses = []
         for client, (call, created) in sorted(self.waiting.items()):
             if all(other >= created for other in self._keys().values()):
                 del self.waiting[client]
                 error = call.exception(timeout=SECONDS_MAX)
-                answers.append(
+                responses.append(
                     f"{client}: {_shown(call.result()) if error is None else _text(error)}"
                 )
-        return answers
+        return responses
 
     def _keys(self) -> dict[bytes, int]:
         request = pb.RangeRequest(key=PREFIX, range_end=b"n0")
-        answer = self._kv.Range(request, timeout=SECONDS_MAX)
-        return {kv.key: kv.create_revision for kv in answer.kvs}
+        response = self._kv.Range(request, timeout=SECONDS_MAX)
+        return {kv.key: kv.create_revision for kv in response.kvs}
 
     def _grant(self, client: int) -> None:
         self._lease.LeaseGrant(pb.LeaseGrantRequest(ID=client, TTL=600), timeout=SECONDS_MAX)
@@ -114,10 +114,10 @@ def _key(client: int) -> bytes:
     return PREFIX + f"{client:x}".encode()
 
 
-def _shown(answer: lock_pb2.LockResponse | election_pb2.CampaignResponse) -> str:
+def _shown(response: lock_pb2.LockResponse | election_pb2.CampaignResponse) -> str:
     for field in ("cluster_id", "member_id", "raft_term"):
-        answer.header.ClearField(field)
-    return str(answer).replace("\n", " ")
+        response.header.ClearField(field)
+    return str(response).replace("\n", " ")
 
 
 def _text(error: Exception) -> str:

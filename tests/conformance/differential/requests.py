@@ -5,7 +5,7 @@ There are at most twelve keys, because etcd sorts equal sort keys by key only up
 kinds of transactions are omitted because they make a real etcd panic: those that keep a value or
 lease of a key that they also delete, and those that write keys and delete a range to the end of the
 keys, once the store is compacted at their revision (etcd's issue 22376). Range streams with a limit
-and a sort target but no order are omitted too: etcd answers them wrongly, because it counts from
+and a sort target but no order are omitted too: etcd gets them wrong, because it counts from
 the last key in the target's order.
 """
 
@@ -40,8 +40,8 @@ class Step(NamedTuple):
     user: str = ""
 
 
-class Known:
-    """What the generator needs from answers, for edge cases."""
+class ObservedState:
+    """What the generator needs from responses, for edge cases."""
 
     def __init__(self) -> None:
         self.revision = 1
@@ -50,11 +50,11 @@ class Known:
 
 
 class Requests:
-    """An endless sequence that depends only on the seed and the answers."""
+    """An endless sequence that depends only on the seed and the responses."""
 
     def __init__(self, seed: int) -> None:
         self._random = random.Random(seed)  # noqa: S311 - not for secrets
-        self.known = Known()
+        self.observed = ObservedState()
 
     def step(self) -> Step:
         """Create the next request."""
@@ -99,7 +99,7 @@ class Requests:
         return self._random.choice(KEYS) if self._chance(0.97) else b""
 
     def _revision(self) -> int:
-        now, compacted = self.known.revision, self.known.compacted
+        now, compacted = self.observed.revision, self.observed.compacted
         near = (now, now - 1, now - 3, max(1, compacted), compacted - 1, now + 1, -1, -2, now // 2)
         return self._random.choice([0] * 8 + list(near))
 
@@ -204,11 +204,11 @@ class Requests:
         if named == "value":
             compare.value = self._random.choice(VALUES[:3])
         elif named:
-            setattr(compare, named, self._random.choice([0, 0, 1, 2, self.known.revision]))
+            setattr(compare, named, self._random.choice([0, 0, 1, 2, self.observed.revision]))
         return compare
 
     def _compact(self) -> pb.CompactionRequest:
-        now, compacted = self.known.revision, self.known.compacted
+        now, compacted = self.observed.revision, self.observed.compacted
         revision = self._random.choice([now - 2, now - 10, now, compacted, now + 1, 0])
         # Physical, because HashKV of an old revision depends on the progress of the compaction.
         return pb.CompactionRequest(revision=revision, physical=True)
@@ -221,7 +221,7 @@ class Requests:
         return pb.LeaseTimeToLiveRequest(ID=self._any_lease(), keys=self._chance(0.7))
 
     def _hash_kv(self) -> pb.HashKVRequest:
-        now, compacted = self.known.revision, self.known.compacted
+        now, compacted = self.observed.revision, self.observed.compacted
         return pb.HashKVRequest(
             revision=self._random.choice([0, 0, now, now - 1, compacted, now + 1])
         )

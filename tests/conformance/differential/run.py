@@ -26,7 +26,7 @@ Servers = tuple[str, str]
 
 
 class Difference(NamedTuple):
-    """The steps up to the first difference, and both answers."""
+    """The steps up to the first difference, and both responses."""
 
     steps: list[Step]
     ours: str
@@ -51,17 +51,17 @@ def compare(
                 for side in (ours, real):
                     side.watch(step.request, step.user)  # type: ignore[arg-type] # of a watch step
                 continue
-            answer, _ = ours.run(step)
+            reply, _ = ours.run(step)
             expected, response = real.run(step)
-            if answer != expected:
-                return Difference(done, answer, expected)
+            if reply != expected:
+                return Difference(done, reply, expected)
             if response is not None and hasattr(response, "header"):
-                known = requests.known
-                known.revision = max(known.revision, response.header.revision)
+                observed = requests.observed
+                observed.revision = max(observed.revision, response.header.revision)
                 if step.call == "KV.Compact":
-                    known.compacted = step.request.revision  # type: ignore[attr-defined]
+                    observed.compacted = step.request.revision  # type: ignore[attr-defined]
                 elif step.call == "Election.Campaign":
-                    known.leader = response.leader  # type: ignore[attr-defined]
+                    observed.leader = response.leader  # type: ignore[attr-defined]
         return _compare_watches(done, ours, real)
 
 

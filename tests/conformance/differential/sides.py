@@ -1,4 +1,4 @@
-"""Sends requests to one of the two servers, and removes values from its answers that may differ.
+"""Sends requests to one of the two servers, and removes values from its responses that may differ.
 
 These are tokens, ids of cluster and member, raft's term and index, sizes, the remaining time of
 leases, and the order of a lease's keys and of leases.
@@ -39,7 +39,7 @@ _ROOT = pb.AuthenticateRequest(name="root", password="one")  # noqa: S106 - of t
 
 Metadata = tuple[tuple[str, str], ...]
 
-Answer = str
+ResponseText = str
 """A response or an error as text, without values that may differ."""
 
 
@@ -77,17 +77,17 @@ class Side:
             watcher.end()
         self._channel.close()
 
-    def run(self, step: Step) -> tuple[Answer, Message | None]:
-        """Run a step; return the answer, and the response unless it is an error."""
+    def run(self, step: Step) -> tuple[ResponseText, Message | None]:
+        """Run a step; return the response as text, and as a message unless it is an error."""
         if step.call == "KV.Compact":
             for watcher in self.watchers:
                 watcher.catch_up()
-        answer, response = self.call(step)
+        reply, response = self.call(step)
         if step.call == "Auth.Authenticate" and response is not None:
             self._tokens[step.request.name] = response.token  # type: ignore[attr-defined]
-        return answer, response
+        return reply, response
 
-    def call(self, step: Step) -> tuple[Answer, Message | None]:
+    def call(self, step: Step) -> tuple[ResponseText, Message | None]:
         """Send the request of a step."""
         service, _, method = step.call.partition(".")
         call = getattr(self._stubs[service], method)
@@ -214,7 +214,7 @@ class Watcher:
             raise AssertionError(f"{self._create} is silent after {self._responses}")
 
 
-def shown(message: Message) -> Answer:
+def shown(message: Message) -> ResponseText:
     """Write a message without values that may differ."""
     masked = type(message)()
     masked.CopyFrom(message)

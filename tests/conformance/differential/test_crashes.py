@@ -45,7 +45,7 @@ def check_time_left(address: str) -> None:
 @pytest.mark.parametrize(
     "seed", [1, *(pytest.param(n, marks=pytest.mark.slow) for n in range(2, 40))]
 )
-def test_state_and_answers_are_the_same_after_a_crash(
+def test_state_and_responses_are_the_same_after_a_crash(
     seed: int, node: NodeProcess, tmp_path: Path
 ) -> None:
     real = EtcdProcess(tmp_path)

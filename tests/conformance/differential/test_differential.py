@@ -1,4 +1,4 @@
-"""Random operations on DeCube and on a real etcd give the same answers and watch events.
+"""Random operations on DeCube and on a real etcd give the same responses and watch events.
 
 Several users also change users and roles, lock and campaign, by gRPC or through the JSON gateway.
 """
@@ -136,27 +136,27 @@ def described(seed: int, difference: Difference) -> str:
 
 @pytest.mark.timeout(SHRINKING_SECONDS_MAX)
 @pytest.mark.parametrize("seed", SEEDS)
-def test_random_operations_get_the_answers_of_a_real_etcd(seed: int, pair: Pair) -> None:
+def test_random_operations_get_the_responses_of_a_real_etcd(seed: int, pair: Pair) -> None:
     check(seed, pair)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(SHRINKING_SECONDS_MAX)
 @pytest.mark.parametrize("seed", SLOW_SEEDS)
-def test_two_million_operations_get_the_answers_of_a_real_etcd(seed: int, pair: Pair) -> None:
+def test_two_million_operations_get_the_responses_of_a_real_etcd(seed: int, pair: Pair) -> None:
     check(seed, pair)
 
 
 @pytest.mark.timeout(SHRINKING_SECONDS_MAX)
 @pytest.mark.parametrize("seed", USER_SEEDS)
-def test_requests_of_several_users_get_the_answers_of_a_real_etcd(seed: int, pair: Pair) -> None:
+def test_requests_of_several_users_get_the_responses_of_a_real_etcd(seed: int, pair: Pair) -> None:
     check_users(seed, pair)
 
 
 @pytest.mark.slow
 @pytest.mark.timeout(SHRINKING_SECONDS_MAX)
 @pytest.mark.parametrize("seed", USER_SLOW_SEEDS)
-def test_many_requests_of_users_get_the_answers_of_a_real_etcd(seed: int, pair: Pair) -> None:
+def test_many_requests_of_users_get_the_responses_of_a_real_etcd(seed: int, pair: Pair) -> None:
     check_users(seed, pair)
 
 

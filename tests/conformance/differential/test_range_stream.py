@@ -1,4 +1,4 @@
-"""RangeStream of long ranges: the same chunks as a real etcd, and together the answer of Range.
+"""RangeStream of long ranges: the same chunks as a real etcd, and together the response of Range.
 
 The request limit is small, so that chunks grow and shrink over a few thousand short keys.
 """

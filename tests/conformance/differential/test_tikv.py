@@ -1,4 +1,4 @@
-"""Random operations on a store in a TiKV cluster and on a real etcd give the same answers.
+"""Random operations on a store in a TiKV cluster and on a real etcd give the same responses.
 
 `HashKV` is left out: it is not available there.
 """
@@ -32,12 +32,12 @@ def check(seed: int, directory: Path) -> None:
         pytest.fail(f"seed {seed}:\n{written(done[-_SHOWN:])}\nours: {ours}\netcd: {real}")
 
 
-def test_random_operations_get_the_answers_of_a_real_etcd(tmp_path: Path) -> None:
+def test_random_operations_get_the_responses_of_a_real_etcd(tmp_path: Path) -> None:
     """With this seed, a transaction sorted more keys than etcd after a write of its own."""
     check(49, tmp_path)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", SLOW_SEEDS)
-def test_many_operations_get_the_answers_of_a_real_etcd(seed: int, tmp_path: Path) -> None:
+def test_many_operations_get_the_responses_of_a_real_etcd(seed: int, tmp_path: Path) -> None:
     check(seed, tmp_path)

@@ -64,8 +64,8 @@ class TurnRequests(Requests):
     def _leader_key(self) -> election_pb2.LeaderKey | None:
         """Return the last leader, who may have resigned, or one that never led."""
         if self._chance(0.8):
-            return self.known.leader
+            return self.observed.leader
         lease = self._any_lease()
         return election_pb2.LeaderKey(
-            name=ELECTION, key=key_of(ELECTION, lease), rev=self.known.revision, lease=lease
+            name=ELECTION, key=key_of(ELECTION, lease), rev=self.observed.revision, lease=lease
         )

@@ -1,6 +1,6 @@
 """Random requests of several users, who also change users and roles, lock and campaign.
 
-Passwords and roles are few, so that tokens often become invalid and requests are often refused.
+Passwords and roles are few, so that tokens often become invalid and requests are often rejected.
 Only root opens watchers: a real etcd does not end a watcher whose permission is revoked.
 """
 

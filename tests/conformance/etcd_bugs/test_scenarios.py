@@ -194,7 +194,7 @@ def test_a_key_deleted_and_written_in_one_transaction_survives_compaction(
 
 
 def test_a_transaction_cannot_read_compacted_revisions(node: NodeProcess) -> None:
-    """18667: a read inside a transaction at a compacted revision was answered."""
+    """18667: a read inside a transaction at a compacted revision got a response."""
     node.ensure_started()
     with Client(node.etcd_address) as client:
         for value in ("1", "2", "3"):

@@ -20,11 +20,11 @@ PAGE = Path(__file__).resolve().parents[3] / "docs" / "etcdctl.md"
 
 
 class Verdict(enum.StrEnum):
-    """How DeCube's answer compares with a real etcd's."""
+    """How DeCube's response compares with a real etcd's."""
 
     SAME = "as with etcd"
     WORKS = "works"
-    REFUSED = "`Unimplemented`"
+    REJECTED = "`Unimplemented`"
     CLIENT = "asks no server"
 
 
@@ -36,7 +36,7 @@ class Subcommand(NamedTuple):
     remark: str = ""
 
 
-SAME, WORKS, REFUSED, CLIENT = Verdict
+SAME, WORKS, REJECTED, CLIENT = Verdict
 _ONE_MEMBER = "the store has one member"
 
 SUBCOMMANDS: dict[str, Subcommand] = {

@@ -53,10 +53,10 @@ def test_the_page_is_current() -> None:
 def found(subcommand: Subcommand, ours: Typist, real: Typist) -> tuple[Verdict | None, str]:
     """Run a subcommand; return its verdict, and the output."""
     seen = [ours.run(command) for command in subcommand.typed]
-    if subcommand.verdict is Verdict.REFUSED:
+    if subcommand.verdict is Verdict.REJECTED:
         # Not run on the real etcd, which would add a missing member or ask for passwords.
-        refused = "Unimplemented" in seen[-1] and not seen[-1].endswith("-> 0\n")
-        return Verdict.REFUSED if refused else None, seen[-1]
+        rejected = "Unimplemented" in seen[-1] and not seen[-1].endswith("-> 0\n")
+        return Verdict.REJECTED if rejected else None, seen[-1]
     expected = [real.run(command) for command in subcommand.typed]
     both = f"ours: {seen}\netcd: {expected}"
     if seen == expected:

@@ -16,7 +16,7 @@ from decube.pb.etcd import rpc_pb2 as pb
 if TYPE_CHECKING:
     from google.protobuf.message import Message
     from tests.conformance.differential.requests import Step
-    from tests.conformance.differential.sides import Answer
+    from tests.conformance.differential.sides import ResponseText
 
 PATHS: Final = {
     "KV.Range": "kv/range",
@@ -79,7 +79,7 @@ class GatewaySide(Side):
         super().close()
         self.client.close()
 
-    def call(self, step: Step) -> tuple[Answer, Message | None]:
+    def call(self, step: Step) -> tuple[ResponseText, Message | None]:
         """Send a request, with both kinds of field names in turn."""
         self._sent += 1
         body = json_format.MessageToJson(
@@ -96,8 +96,8 @@ class GatewaySide(Side):
         return described(response), message
 
 
-def described(response: httpx2.Response) -> Answer:
-    """Write an answer without values that may differ."""
+def described(response: httpx2.Response) -> ResponseText:
+    """Write a response without values that may differ."""
     headers = {name: response.headers[name] for name in PRINTED if name in response.headers}
     lines = [shown(line) for line in response.text.splitlines()]
     return "\n".join([f"{response.status_code} {headers}", *lines])

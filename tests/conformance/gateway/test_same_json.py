@@ -1,4 +1,4 @@
-"""The JSON gateway answers unusual requests and watches as a real etcd does.
+"""The JSON gateway responds to unusual requests and watches as a real etcd does.
 
 `tests/conformance/differential` also sends random operations through it.
 """
@@ -30,7 +30,7 @@ INVALID = (
     ("GET", "kv/range", ""),
     ("PUT", "kv/put", "{}"),
 )
-REFUSED = ("{", "x", "[]", '{"key":1}', '{"key":"!"}', '{"key":"YQ==","limit":"x"}', '{"key":{}}')
+REJECTED = ("{", "x", "[]", '{"key":1}', '{"key":"!"}', '{"key":"YQ==","limit":"x"}', '{"key":{}}')
 
 Sides = tuple[httpx2.Client, httpx2.Client]
 
@@ -47,19 +47,22 @@ def sides(fresh_decube: Callable[[], str], fresh_etcd: Callable[[], str]) -> Ite
         yield ours, real
 
 
-def answer(client: httpx2.Client, method: str, path: str, body: str) -> str:
-    """Return status, headers and lines of an answer, without values that may differ."""
+def response_text(client: httpx2.Client, method: str, path: str, body: str) -> str:
+    """Return status, headers and lines of a response, without values that may differ."""
     return described(client.request(method, path, content=body))
 
 
-def test_unusual_requests_get_the_same_answers(sides: Sides) -> None:
+def test_unusual_requests_get_the_same_responses(sides: Sides) -> None:
     """For invalid JSON only the texts differ."""
     ours, real = sides
     for method, path, body in INVALID:
-        assert answer(ours, method, path, body) == answer(real, method, path, body), (path, body)
-    for body in REFUSED:
-        answers = [side.post("kv/range", content=body) for side in sides]
-        found, expected = ((given.status_code, given.json()["code"]) for given in answers)
+        assert response_text(ours, method, path, body) == response_text(real, method, path, body), (
+            path,
+            body,
+        )
+    for body in REJECTED:
+        responses = [side.post("kv/range", content=body) for side in sides]
+        found, expected = ((given.status_code, given.json()["code"]) for given in responses)
         assert found == expected, body
 
 

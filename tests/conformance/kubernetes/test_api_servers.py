@@ -1,4 +1,4 @@
-"""Requests of Kubernetes API servers get the answers of a real etcd.
+"""Requests of Kubernetes API servers get the responses of a real etcd.
 
 The requests come from etcd's Go client and its `kubernetes` package, which API servers use.
 """
@@ -70,11 +70,11 @@ def check_pair(pair: tuple[str, str], seed: int, requests: int, timeout_s: float
 
 
 @pytest.mark.parametrize("engine", ENGINES)
-def test_requests_of_api_servers_get_the_answers_of_a_real_etcd(pair: Pair, engine: str) -> None:
+def test_requests_of_api_servers_get_the_responses_of_a_real_etcd(pair: Pair, engine: str) -> None:
     check(pair, engine, seed=1, requests=1_000, timeout_s=100)
 
 
-def test_requests_to_a_tikv_cluster_get_the_answers_of_a_real_etcd(tmp_path: Path) -> None:
+def test_requests_to_a_tikv_cluster_get_the_responses_of_a_real_etcd(tmp_path: Path) -> None:
     peer("kubecheck")
     with (
         EtcdProcess(tmp_path, "--watch-progress-notify-interval=200ms") as etcd,
@@ -87,7 +87,9 @@ def test_requests_to_a_tikv_cluster_get_the_answers_of_a_real_etcd(tmp_path: Pat
 @pytest.mark.slow
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("seed", SLOW_SEEDS)
-def test_many_requests_of_api_servers_get_the_answers_of_a_real_etcd(pair: Pair, seed: int) -> None:
+def test_many_requests_of_api_servers_get_the_responses_of_a_real_etcd(
+    pair: Pair, seed: int
+) -> None:
     check(pair, ENGINES[seed % len(ENGINES)], seed, requests=10_000, timeout_s=500)
 
 

@@ -21,7 +21,8 @@ if TYPE_CHECKING:
 
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize(
-    "engine", [*ENGINES, *(pytest.param(one, marks=pytest.mark.slow) for one in ("memory", "tikv"))]
+    "engine",
+    [*ENGINES, *(pytest.param(engine, marks=pytest.mark.slow) for engine in ("memory", "tikv"))],
 )
 def test_a_deployment_runs_and_survives_a_restart_of_a_durable_store(
     tmp_path: Path, engine: str

@@ -1,6 +1,6 @@
 """Deletes thousands of objects, as a range and as a collection, like API servers.
 
-Users of KubeBrain reported slow deletion, and a delete whose answer was not that of a delete range.
+Users of KubeBrain reported slow deletion, and a delete that returned no `DeleteRangeResponse`.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ def delete(store: str, objects: int, timeout_s: float) -> dict[str, Any]:
     return found
 
 
-def test_every_delete_gets_the_answer_of_a_delete_range(fresh_decube: Callable[[], str]) -> None:
+def test_every_delete_gets_the_response_of_a_delete_range(fresh_decube: Callable[[], str]) -> None:
     found = delete(fresh_decube(), 5_000, timeout_s=100)
     assert found["answers_that_are_no_delete_range"] == 0
 
@@ -36,14 +36,14 @@ def test_every_delete_gets_the_answer_of_a_delete_range(fresh_decube: Callable[[
 def test_deleting_a_hundred_thousand_objects_takes_less_work_than_a_real_etcd(
     fresh_decube: Callable[[], str], fresh_etcd: Callable[[], str], servers: list[ServerProcess]
 ) -> None:
-    """The work is the server's processor time, which hardly depends on other load."""
+    """The work is the server's CPU time, which hardly depends on other load."""
     cpu_s = []
     for start in (fresh_decube, fresh_etcd):
         found = delete(start(), 100_000, timeout_s=600)
         cpu_s.append(ProcessUse(servers[-1].pid).cpu_s())
         print(  # noqa: T201 - the evidence
             f"{servers[-1].command[0]}: a range in {found['range_seconds']:.2f} s, a collection in "
-            f"{found['collection_seconds']:.2f} s, processor time {cpu_s[-1]:.1f} s"
+            f"{found['collection_seconds']:.2f} s, CPU time {cpu_s[-1]:.1f} s"
         )
     ours, theirs = cpu_s
     assert ours < theirs

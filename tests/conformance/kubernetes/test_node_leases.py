@@ -1,4 +1,4 @@
-"""Thousands of nodes renew their leases at the same time, without lost or wrongly refused renewals.
+"""Thousands of nodes renew their leases at once, without lost or wrongly rejected renewals.
 
 Users of KubeBrain reported compare-and-swap failures at that moment without a competing write.
 """

@@ -157,7 +157,7 @@ async def test_renewals_at_the_same_time_all_succeed(leases: Leases, name: str) 
     lease, _ = await leases.create(draft(name=name))
     ttls = (100, 200, 300, 100, 400)
     renewed = await asyncio.gather(*(leases.renew(lease.id, ttl_s) for ttl_s in ttls))
-    assert [one.ttl_seconds for one in renewed] == list(ttls)
+    assert [lease.ttl_seconds for lease in renewed] == list(ttls)
     found = await leases.get(lease.id)
     assert found.ttl_seconds in ttls
     assert found.fencing_token == lease.fencing_token
@@ -166,9 +166,9 @@ async def test_renewals_at_the_same_time_all_succeed(leases: Leases, name: str) 
 async def test_a_name_has_one_holder(leases: Leases, scene: Scene, name: str) -> None:
     held, _ = await leases.create(draft("a", name=name))
     before = len(await scene.store.leases())
-    with pytest.raises(AlreadyExists, match=f"{name} is held by a until") as refused:
+    with pytest.raises(AlreadyExists, match=f"{name} is held by a until") as rejected:
         await leases.create(draft("b", name=name))
-    details = refused.value.details
+    details = rejected.value.details
     assert (details["holder"], details["id"], details["name"]) == ("a", held.id, name)
     expires_at = moment(str(details["expires_at"]))
     assert abs(expires_at - moment(held.expires_at)) <= TIME_ERROR
@@ -184,8 +184,8 @@ async def test_one_of_many_concurrent_calls_gets_the_name(
     before = set(await scene.store.leases())
     calls = (leases.create(draft(f"h{number}", name=name)) for number in range(20))
     results = await asyncio.gather(*calls, return_exceptions=True)
-    (won,) = [one for one in results if not isinstance(one, BaseException)]
-    assert all(isinstance(one, AlreadyExists) for one in results if one is not won)
+    (won,) = [result for result in results if not isinstance(result, BaseException)]
+    assert all(isinstance(result, AlreadyExists) for result in results if result is not won)
     mine = set(await scene.store.leases()) - before
     assert mine == {store_lease(won.lease)}  # the others were revoked
 
@@ -327,7 +327,7 @@ async def test_a_later_page_omits_ended_leases_and_has_changed_ones(
 
 
 @pytest.mark.parametrize(
-    ("wanted", "field"),
+    ("expected", "field"),
     [
         (draft(""), "holder"),
         (draft("x" * 254), "holder"),
@@ -341,12 +341,12 @@ async def test_a_later_page_omits_ended_leases_and_has_changed_ones(
     ],
 )
 async def test_invalid_fields_are_named_and_no_lease_is_granted(
-    leases: Leases, scene: Scene, wanted: LeaseDraft, field: str
+    leases: Leases, scene: Scene, expected: LeaseDraft, field: str
 ) -> None:
     before = await scene.store.leases()
-    with pytest.raises(Invalid) as refused:
-        await leases.create(wanted)
-    assert refused.value.field == field
+    with pytest.raises(Invalid) as rejected:
+        await leases.create(expected)
+    assert rejected.value.field == field
     assert await scene.store.leases() == before
 
 
@@ -355,9 +355,9 @@ async def test_the_longest_and_the_default_ttl_are_granted(leases: Leases) -> No
     assert (await leases.get(longest.id)).ttl_seconds == TTL_S_MAX
     default, _ = await leases.create(draft(ttl_s=0))
     assert default.ttl_seconds == TTL_S_DEFAULT
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         await leases.renew(longest.id, 1)
-    assert refused.value.field == "ttl_seconds"
+    assert rejected.value.field == "ttl_seconds"
     await leases.delete(longest.id)
 
 

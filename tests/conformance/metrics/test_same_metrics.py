@@ -164,13 +164,13 @@ def without_codes_of_streams(calls: Family) -> dict[Labels, float]:
 
 def no_messages(labels: Labels, handled: Family) -> dict[str, float]:
     """Return what etcd counts as messages although there is none: ends of streams, and errors."""
-    refused, ended = 0.0, 0.0
+    rejected, ended = 0.0, 0.0
     for of, count in handled.series.items():
         if of > labels:
             ended += count
-            refused += 0 if ("grpc_code", "OK") in of else count
+            rejected += 0 if ("grpc_code", "OK") in of else count
     is_stream = ("grpc_type", "bidi_stream") in labels
-    received, sent = (ended, 0.0) if is_stream else (0.0, refused)
+    received, sent = (ended, 0.0) if is_stream else (0.0, rejected)
     return {"started": 0, "handled": 0, "msg_received": received, "msg_sent": sent}
 
 

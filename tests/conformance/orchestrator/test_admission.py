@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.orchestrator.api_servers import OwnApi, RealApiServer, Request
 from tests.support.orchestrator.webhook_server import WebhookServer, patch
 from tests.support.store.backends import embedded
@@ -42,7 +42,7 @@ REQUESTS = [
 
 @pytest.fixture(scope="module")
 def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
-    with WebhookServer(TestAuthority(tmp_path_factory.mktemp("authority"))) as server:
+    with WebhookServer(TestCa(tmp_path_factory.mktemp("authority"))) as server:
         yield server
 
 
@@ -57,7 +57,7 @@ def compared(value: Any) -> Any:  # noqa: ANN401 - any JSON
     """Return a value without what always differs."""
     if isinstance(value, dict):
         return {name: compared(one) for name, one in value.items() if name not in SERVERS_OWN}
-    return [compared(one) for one in value] if isinstance(value, list) else value
+    return [compared(element) for element in value] if isinstance(value, list) else value
 
 
 async def test_webhooks_get_the_object_of_a_subresource(
@@ -81,7 +81,7 @@ async def test_webhooks_get_the_object_of_a_subresource(
         )
         for kind, hook in hooks.items()
     ]
-    answers: list[Any] = []
+    responses: list[Any] = []
     reviews: list[Any] = []
     async with embedded() as store:
         own = OwnApi(store, with_admission=True)
@@ -96,7 +96,7 @@ async def test_webhooks_get_the_object_of_a_subresource(
         for send in (real.send, own.send):
             webhooks.received.clear()
             found = [send(request) for request in REQUESTS]
-            answers.append([one if isinstance(one, tuple) else await one for one in found])
+            responses.append([call if isinstance(call, tuple) else await call for call in found])
             reviews.append([(path, compared(one)) for path, one in webhooks.received])
     ignored = ("userInfo", "options")
     first, second = (
@@ -108,6 +108,6 @@ async def test_webhooks_get_the_object_of_a_subresource(
     )
     for expected, review in zip(first, second, strict=True):
         assert review == expected
-    assert [compared(one.item) for one in answers[0][1:4]] == [
-        compared(one.item) for one in answers[1][1:4]
+    assert [compared(response.item) for response in responses[0][1:4]] == [
+        compared(response.item) for response in responses[1][1:4]
     ]

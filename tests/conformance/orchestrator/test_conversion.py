@@ -7,7 +7,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.orchestrator.api_servers import OwnApi, RealApiServer, Request
 from tests.support.orchestrator.webhook_server import WebhookServer
 from tests.support.store.backends import embedded
@@ -27,8 +27,8 @@ NAMES = {"plural": "boxes", "singular": "box", "kind": "Box", "listKind": "BoxLi
 
 @pytest.fixture(scope="module")
 def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
-    with WebhookServer(TestAuthority(tmp_path_factory.mktemp("authority"))) as server:
-        server.answers["/convert"] = answer
+    with WebhookServer(TestCa(tmp_path_factory.mktemp("authority"))) as server:
+        server.responders["/convert"] = convert
         yield server
 
 
@@ -39,7 +39,7 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
         yield server
 
 
-def answer(request: dict[str, Any]) -> dict[str, Any]:
+def convert(request: dict[str, Any]) -> dict[str, Any]:
     """Return the response to a review of conversions."""
     items, version = request["objects"], request["desiredAPIVersion"]
     if any(item["spec"].get("size") == "wrong" for item in items):
@@ -95,13 +95,13 @@ def compared(value: Any) -> Any:  # noqa: ANN401 - any JSON
     """Return a value without what always differs."""
     if isinstance(value, dict):
         return {name: compared(one) for name, one in value.items() if name not in SERVERS_OWN}
-    return [compared(one) for one in value] if isinstance(value, list) else value
+    return [compared(element) for element in value] if isinstance(value, list) else value
 
 
 async def test_objects_are_converted_for_reads_and_writes(
     real: RealApiServer, webhooks: WebhookServer
 ) -> None:
-    """Definitions with such a webhook were refused."""
+    """Definitions with such a webhook were rejected."""
     names = {"acceptedNames": NAMES, "storedVersions": ["v1"]}
     condition = {"type": "Established", "status": "True", "reason": "a", "message": "b"}
     condition["lastTransitionTime"] = "2026-01-01T00:00:00Z"

@@ -40,15 +40,16 @@ class Pair:
         self._own = own
 
     async def check(self, *requests: Request) -> JsonResponse:
-        """Send requests in this order, and return the last answer of the real server."""
+        """Send requests in this order, and return the last response of the real server."""
         for request in requests:
-            answers = self._real.send(request), await self._own.send(request)
+            responses = self._real.send(request), await self._own.send(request)
             real, own = (
-                json.dumps(compared(one), indent=1, sort_keys=True).splitlines() for one in answers
+                json.dumps(compared(response), indent=1, sort_keys=True).splitlines()
+                for response in responses
             )
             if found := "\n".join(unified_diff(real, own, "real", "own", n=8, lineterm="")):
                 pytest.fail(f"{request}\n{found}", pytrace=False)
-        return answers[0]
+        return responses[0]
 
     def complete(self, path: str, item: dict[str, Any]) -> dict[str, Any]:
         """Return an object with all defaults of the real server."""
@@ -68,34 +69,34 @@ async def pair(real: RealApiServer) -> AsyncIterator[Pair]:
         yield Pair(real, own)
 
 
-def compared(answer: JsonResponse) -> dict[str, Any]:
-    """Return the managers of an object, or a refusal."""
-    if answer.status >= 400:
-        item = copy.deepcopy(answer.item)
+def compared(response: JsonResponse) -> dict[str, Any]:
+    """Return the managers of an object, or a rejection."""
+    if response.status >= 400:
+        item = copy.deepcopy(response.item)
         # Go's maps have no order.
         item.get("details", {}).get("causes", []).sort(key=str)
         # A real server gives no reason for some internal errors.
-        if answer.status == 500:
+        if response.status == 500:
             item.pop("reason", None)
         return item
-    listed = answer.item["metadata"].get("managedFields", [])
+    listed = response.item["metadata"].get("managedFields", [])
     entries = [
         # A real server gives some changes of a scale no time.
         {**entry, "time": "time" in entry or entry.get("subresource") == "scale"}
         for entry in listed
     ]
-    template = answer.item.get("spec", {}).get("template", {}).get("spec", {})
+    template = response.item.get("spec", {}).get("template", {}).get("spec", {})
     return {
         "containers": [
-            {name: one.get(name) for name in ("name", "image", "env", "args")}
-            for one in template.get("containers", ())
+            {name: entry.get(name) for name in ("name", "image", "env", "args")}
+            for entry in template.get("containers", ())
         ],
-        "finalizers": answer.item["metadata"].get("finalizers"),
-        "status": answer.status,
+        "finalizers": response.item["metadata"].get("finalizers"),
+        "status": response.status,
         "managers": sorted(entries, key=str),
-        "data": answer.item.get("data"),
-        "labels": answer.item["metadata"].get("labels"),
-        "annotations": answer.item["metadata"].get("annotations"),
+        "data": response.item.get("data"),
+        "labels": response.item["metadata"].get("labels"),
+        "annotations": response.item["metadata"].get("annotations"),
     }
 
 
@@ -301,11 +302,11 @@ async def test_random_changes_by_three_managers(pair: Pair, seed: int) -> None:
         return {"name": one, **{key: fields[key] for key in random.sample(sorted(fields), 2)}}
 
     def change() -> dict[str, Any]:
-        template = {"spec": {"containers": [container(one) for one in some("abc")]}}
+        template = {"spec": {"containers": [container(name) for name in some("abc")]}}
         metadata = {
             "name": name,
             "labels": dict.fromkeys(some("lmn"), random.choice("12")),
-            "finalizers": [f"example.com/{one}" for one in some("fgh")],
+            "finalizers": [f"example.com/{name}" for name in some("fgh")],
         }
         return {**item, "metadata": metadata, "spec": {"template": template}}
 

@@ -1,4 +1,4 @@
-"""Pod Security labels refuse the same pods as in a real kube-apiserver, with the same words."""
+"""Pod Security labels reject the same pods as in a real kube-apiserver, with the same words."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
 
 @pytest.mark.parametrize("version", ["v1.0", "v1.22", "v1.34"])
 @pytest.mark.parametrize("level", ["baseline", "restricted"])
-async def test_pods_are_refused_like_in_kubernetes(
+async def test_pods_are_rejected_like_in_kubernetes(
     real: RealApiServer, level: str, version: str
 ) -> None:
     """The labels had no effect."""
@@ -97,7 +97,7 @@ async def test_pods_are_refused_like_in_kubernetes(
             assert found.status == expected.status
 
 
-async def test_wrong_labels_are_refused_like_in_kubernetes(real: RealApiServer) -> None:
+async def test_wrong_labels_are_rejected_like_in_kubernetes(real: RealApiServer) -> None:
     async with embedded() as store:
         own = OwnApi(store, with_admission=True)
         await own.start()

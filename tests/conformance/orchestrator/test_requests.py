@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 DEFAULT = "/api/v1/namespaces/default"
 MAPS = f"{DEFAULT}/configmaps"
 MERGE = "application/merge-patch+json"
-REFUSED = [
+REJECTED = [
     Request("DELETE", DEFAULT),
     Request("DELETE", "/api/v1/configmaps"),
     Request("POST", f"{MAPS}/a", {"metadata": {"name": "a"}}),
@@ -50,7 +50,7 @@ async def own() -> AsyncIterator[OwnApi]:
         yield made
 
 
-@pytest.mark.parametrize("sent", REFUSED, ids=lambda sent: f"{sent.method} {sent.path}")
+@pytest.mark.parametrize("sent", REJECTED, ids=lambda sent: f"{sent.method} {sent.path}")
 async def test_wrong_options_are_rejected(real: RealApiServer, own: OwnApi, sent: Request) -> None:
     """They were ignored: a misspelt `Orphan` deleted what it was to keep."""
     found, expected = await own.send(sent), real.send(sent)
@@ -174,7 +174,7 @@ async def test_an_update_creates_the_same_kinds(
 
 
 async def test_a_json_patch_replaces_a_missing_field(real: RealApiServer, own: OwnApi) -> None:
-    """The standard refuses that, but scripts rely on it."""
+    """The standard rejects that, but scripts rely on it."""
     operations = [{"op": "replace", "path": "/data", "value": {"a": "b"}}]
     for sent in (
         Request("POST", MAPS, {"metadata": {"name": "patched"}}),

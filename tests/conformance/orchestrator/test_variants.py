@@ -36,7 +36,7 @@ OTHER_VALUES: dict[type, tuple[object, ...]] = {
     list: ([],),
     dict: ({},),
 }
-# Both refuse these, with other causes.
+# Both reject these, with other causes.
 OTHER_CAUSES = {
     "DaemonSet": re.compile(r"\.spec( |\.selector)"),
     "HorizontalPodAutoscaler": re.compile(r"\.spec( |\.m..Replicas )"),

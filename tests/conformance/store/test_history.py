@@ -32,11 +32,11 @@ async def test_an_old_revision_keeps_its_count_and_order(scene: Scene) -> None:
     assert (then.count, then.more) == (3, True)
 
 
-async def test_a_future_revision_is_refused_by_field(scene: Scene) -> None:
+async def test_a_future_revision_is_rejected_by_field(scene: Scene) -> None:
     revision = await scene.put("a")
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         await scene.list(revision=Revision(revision + 1_000_000))
-    assert refused.value.field == "revision"
+    assert rejected.value.field == "revision"
 
 
 async def test_compaction_removes_old_versions_and_keeps_the_latest(scene: Scene) -> None:
@@ -62,21 +62,21 @@ async def test_compaction_creates_no_revision(scene: Scene) -> None:
     assert (await scene.list()).revision == revision
 
 
-async def test_compaction_at_an_old_or_future_revision_is_refused(scene: Scene) -> None:
+async def test_compaction_at_an_old_or_future_revision_is_rejected(scene: Scene) -> None:
     revision = await scene.put("a")
     await scene.store.compact(revision)
     for again in (revision, Revision(revision - 1)):
         with pytest.raises(Compacted):
             await scene.store.compact(again)
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         await scene.store.compact(Revision(revision + 1_000_000))
-    assert refused.value.field == "revision"
+    assert rejected.value.field == "revision"
 
 
 async def test_only_an_embedded_store_reports_the_compact_revision(scene: Scene) -> None:
     old = await scene.put("a", b"1")
     new = await scene.put("a", b"2")
     await scene.store.compact(new)
-    with pytest.raises(Compacted) as refused:
+    with pytest.raises(Compacted) as rejected:
         await scene.list(revision=old)
-    assert refused.value.compact_revision == (new if scene.backend.startswith("embedded") else 0)
+    assert rejected.value.compact_revision == (new if scene.backend.startswith("embedded") else 0)

@@ -126,24 +126,24 @@ async def test_deleting_keys_creates_one_revision_and_deleting_none_creates_none
     assert nothing.revision == deleted.revision
 
 
-async def test_an_empty_key_is_refused_by_field(scene: Scene) -> None:
+async def test_an_empty_key_is_rejected_by_field(scene: Scene) -> None:
     revision = await scene.put("a")
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         await scene.store.range(RangeRequest(range=KeyRange(b"")))
-    assert refused.value.field == "key"
+    assert rejected.value.field == "key"
     for operation in (Put(b"", b"v"), Delete(KeyRange(b""))):
-        with pytest.raises(Invalid) as refused:
+        with pytest.raises(Invalid) as rejected:
             await scene.do(operation)
-        assert refused.value.field == "key"
+        assert rejected.value.field == "key"
     assert (await scene.list()).revision == revision
 
 
-async def test_only_a_write_above_the_limit_is_refused(scene: Scene) -> None:
+async def test_only_a_write_above_the_limit_is_rejected(scene: Scene) -> None:
     large = b"x" * (REQUEST_BYTES_MAX - 1024)
     revision = await scene.put("big", large)
-    with pytest.raises(TooLarge) as refused:
+    with pytest.raises(TooLarge) as rejected:
         await scene.put("big", large + b"x" * 2048)
-    assert refused.value.limit_bytes == REQUEST_BYTES_MAX
+    assert rejected.value.limit_bytes == REQUEST_BYTES_MAX
     found = await scene.get("big")
     assert found is not None
     assert (found.mod_revision, found.value) == (revision, large)

@@ -50,13 +50,13 @@ async def test_a_negative_lease_id_is_allowed(scene: Scene) -> None:
     await scene.store.lease_revoke(lease_id)
 
 
-async def test_a_short_ttl_is_raised_and_one_above_the_limit_refused(scene: Scene) -> None:
+async def test_a_short_ttl_is_raised_and_one_above_the_limit_rejected(scene: Scene) -> None:
     lease = await scene.store.lease_grant(1)
     assert lease.ttl_s == 2
     await scene.store.lease_revoke(lease.id)
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         await scene.store.lease_grant(LEASE_TTL_S_MAX + 1)
-    assert refused.value.field == "ttl_s"
+    assert rejected.value.field == "ttl_s"
 
 
 async def test_revoking_deletes_all_keys_in_one_revision(scene: Scene) -> None:

@@ -119,7 +119,7 @@ async def test_a_cancelled_read_leaves_the_store_usable(scene: Scene) -> None:
     assert (await scene.list()).count == 1
 
 
-async def test_a_closed_store_refuses_every_call(scene: Scene) -> None:
+async def test_a_closed_store_rejects_every_call(scene: Scene) -> None:
     revision = await scene.put("a")
     lease = await scene.store.lease_grant(600)
     await scene.store.lease_revoke(lease.id)
@@ -155,7 +155,7 @@ async def test_closing_ends_a_waiting_watch(scene: Scene) -> None:
             await anext(batches)
 
 
-async def test_closing_under_load_answers_every_call(scene: Scene) -> None:
+async def test_closing_under_load_responds_to_every_call(scene: Scene) -> None:
     writes = [asyncio.create_task(scene.put(f"{n}")) for n in range(200)]
     await scene.put("a")
     await scene.store.close()

@@ -62,9 +62,9 @@ async def test_numbers_have_four_comparisons(
     actual = revisions[number] if isinstance(number, str) else number
     keys = KeyRange(scene.key("a"))
     for given, expected in ((actual - 1, {GREATER}), (actual, {EQUAL}), (actual + 1, {LESS})):
-        wanted = expected | (set() if given == actual else {NOT_EQUAL})
+        desired = expected | (set() if given == actual else {NOT_EQUAL})
         found = {op for op in CompareOperator if await holds(scene, keys, target, op, given)}
-        assert found == wanted
+        assert found == desired
 
 
 async def test_values_compare_as_bytes_and_never_on_an_absent_key(scene: Scene) -> None:
@@ -93,11 +93,11 @@ async def test_a_compare_on_a_range_checks_every_key(scene: Scene) -> None:
     assert not await holds(scene, scene.all, CompareTarget.VALUE, EQUAL, b"same")
 
 
-async def test_a_compare_of_the_wrong_type_is_refused_by_field(scene: Scene) -> None:
+async def test_a_compare_of_the_wrong_type_is_rejected_by_field(scene: Scene) -> None:
     for target, operand in ((CompareTarget.VALUE, 1), (CompareTarget.VERSION, b"1")):
-        with pytest.raises(Invalid) as refused:
+        with pytest.raises(Invalid) as rejected:
             await holds(scene, KeyRange(scene.key("a")), target, EQUAL, operand)
-        assert refused.value.field == "operand"
+        assert rejected.value.field == "operand"
 
 
 async def test_compares_choose_the_branch(scene: Scene) -> None:
@@ -109,10 +109,10 @@ async def test_compares_choose_the_branch(scene: Scene) -> None:
     )
     made = await scene.store.txn(create)
     assert (made.succeeded, made.results) == (True, (PutResult(made.revision),))
-    refused = await scene.store.txn(create)
-    assert (refused.succeeded, refused.revision) == (False, made.revision)
-    assert isinstance(refused.results[0], RangeResult)
-    assert refused.results[0].kvs[0].value == b"made"
+    rejected = await scene.store.txn(create)
+    assert (rejected.succeeded, rejected.revision) == (False, made.revision)
+    assert isinstance(rejected.results[0], RangeResult)
+    assert rejected.results[0].kvs[0].value == b"made"
 
 
 async def test_all_compares_must_hold(scene: Scene) -> None:

@@ -132,10 +132,10 @@ async def test_a_watch_from_a_compacted_revision_says_compacted(scene: Scene) ->
     old = await scene.put("a", b"1")
     new = await scene.put("a", b"2")
     await scene.store.compact(new)
-    with pytest.raises(Compacted) as refused:
+    with pytest.raises(Compacted) as rejected:
         async with scene.watch(old) as batches:
             await take_events(batches, 1)
-    assert refused.value.compact_revision == new
+    assert rejected.value.compact_revision == new
 
 
 async def test_a_watch_from_the_compacted_revision_itself_works(scene: Scene) -> None:
@@ -164,11 +164,11 @@ async def test_a_watch_from_a_future_revision_waits_for_it(scene: Scene) -> None
         assert scene.describe(await take_events(batches, 1)) == [f"+a=3@{now + 3}"]
 
 
-async def test_a_watch_on_an_empty_interval_is_refused_by_field(scene: Scene) -> None:
-    with pytest.raises(Invalid) as refused:
+async def test_a_watch_on_an_empty_interval_is_rejected_by_field(scene: Scene) -> None:
+    with pytest.raises(Invalid) as rejected:
         async with scene.watch(keys=KeyRange(scene.key("b"), scene.key("a"))):
             pass
-    assert refused.value.field == "range"
+    assert rejected.value.field == "range"
 
 
 async def test_an_idle_watch_reports_progress_on_request(scene: Scene) -> None:

@@ -129,7 +129,7 @@ async def test_one_row_is_expected(cities: Select[City]) -> None:
     assert await cities.limit(0).all() == []
 
 
-async def test_wrong_conditions_are_refused(cities: Select[City]) -> None:
+async def test_wrong_conditions_are_rejected(cities: Select[City]) -> None:
     class Other(Table):
         name: PrimaryKey[str]
 

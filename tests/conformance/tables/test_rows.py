@@ -124,7 +124,7 @@ async def test_any_text_is_stored_and_found_in_every_field(db: Database, backend
             assert await db.select(Everything).where(condition).all() == [row]
 
 
-async def test_a_second_row_with_the_same_key_or_unique_value_is_refused(db: Database) -> None:
+async def test_a_second_row_with_the_same_key_or_unique_value_is_rejected(db: Database) -> None:
     await db.insert(User(id=5, email="a@example.com", name="A"))
     with pytest.raises(AlreadyExists, match="id 5"):
         await db.insert(User(id=5, email="b@example.com", name="B"))
@@ -133,7 +133,7 @@ async def test_a_second_row_with_the_same_key_or_unique_value_is_refused(db: Dat
     assert await db.select(User).count() == 1
 
 
-async def test_invalid_rows_are_refused_and_change_nothing(db: Database) -> None:
+async def test_invalid_rows_are_rejected_and_change_nothing(db: Database) -> None:
     wrong = [
         (User(email="a", name=""), r"User\.name is required"),
         (User(email="a", name="A", age="old"), r"Expected `int \| null`, got `str` - at `\$.age`"),  # type: ignore[arg-type]

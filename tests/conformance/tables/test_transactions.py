@@ -246,7 +246,7 @@ async def test_a_transaction_that_read_many_rows_can_write(client: OpenClient) -
         await first.retry(work, attempts=1)
 
 
-async def test_an_ended_transaction_is_refused(db: Database) -> None:
+async def test_an_ended_transaction_is_rejected(db: Database) -> None:
     async with db.transaction() as tx:
         pass
     with pytest.raises(Closed, match="async with"):

@@ -94,8 +94,8 @@ class Watcher(NamedTuple):
         within = event.kv.key == key if not end else event.kv.key >= key
         below = end in (b"", b"\0") or event.kv.key < end
         filtered = event.type in self.request.filters
-        wanted = within and below and not filtered
-        return wanted and not self.is_compacted and event.kv.mod_revision >= self.start
+        expected = within and below and not filtered
+        return expected and not self.is_compacted and event.kv.mod_revision >= self.start
 
 
 class Pair:
@@ -118,8 +118,8 @@ class Pair:
         """
         deadline = time.monotonic() + SETTLED_SECONDS_MAX
         while time.monotonic() < deadline:
-            with urllib.request.urlopen(f"http://{self.real}/metrics") as answer:
-                if b"etcd_debugging_mvcc_slow_watcher_total 0\n" in answer.read():
+            with urllib.request.urlopen(f"http://{self.real}/metrics") as response:
+                if b"etcd_debugging_mvcc_slow_watcher_total 0\n" in response.read():
                     return
         raise DifferenceError("etcd has watchers that still read history")
 

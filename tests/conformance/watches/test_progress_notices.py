@@ -42,8 +42,8 @@ def test_idle_watchers_get_requested_progress_notices(
     stream = Stream(address)
     try:
         revision = stream.kv.Put(pb.PutRequest(key=b"other")).header.revision
-        for wanted in (True, False, True):
-            stream.send(create(key=b"a", progress_notify=wanted))
+        for expected in (True, False, True):
+            stream.send(create(key=b"a", progress_notify=expected))
         # A watcher from a future revision gets none, because it has no progress.
         stream.send(create(key=b"a", progress_notify=True, start_revision=revision + 9))
 

@@ -51,14 +51,14 @@ def test_entries_have_the_bodies_of_rest(node: NodeProcess) -> None:
     assert call(node, PODS, ada, pod)[0] == 409
     assert call(node, f"{PODS}/a", ada)[0] == 200
     assert call(node, PODS, "", {"name": "b"})[0] == 401
-    created, repeated, read, refused = entries(node)[1:]
+    created, repeated, read, rejected = entries(node)[1:]
     masked = pod | {"annotations": {"db-password": "********"}}
     assert (created["request_body"], repeated["request_body"]) == (masked, masked)
     assert created["response_body"]["pod"]["labels"] == {"app": "web"}
     assert repeated["response_body"]["error"]["code"] == "already_exists"
     assert read["response_body"]["pod"]["name"] == "a"
     assert "request_body" not in read
-    assert {"request_body", "response_body"}.isdisjoint(refused)
+    assert {"request_body", "response_body"}.isdisjoint(rejected)
 
 
 def test_entries_have_the_messages_of_grpc_as_json(node: NodeProcess) -> None:
@@ -75,13 +75,13 @@ def test_entries_have_the_messages_of_grpc_as_json(node: NodeProcess) -> None:
         assert calls.CreatePod(large, metadata=metadata).success
         with pytest.raises(grpc.RpcError):
             calls.CreatePod(large)
-    created, updated, sized, refused = entries(node)[1:]
+    created, updated, sized, rejected = entries(node)[1:]
     masked = {"pod": {"name": "a", "node_name": "n1", "annotations": {"secret": "********"}}}
     assert created["request_body"] == masked
     assert created["response_body"]["success"] is True
     assert updated["request_body"] == {"bytes": odd.ByteSize()}
     assert sized["request_body"] == {"bytes": large.ByteSize()}
-    assert "request_body" not in refused
+    assert "request_body" not in rejected
 
 
 def test_new_tokens_are_in_no_entry(tmp_path: Path) -> None:
@@ -105,7 +105,7 @@ def test_new_tokens_are_in_no_entry(tmp_path: Path) -> None:
 
 
 def test_the_level_request_has_no_responses(tmp_path: Path) -> None:
-    """Only the wanted bodies are kept."""
+    """Only the requested bodies are kept."""
     with NodeProcess(tmp_path, **{LEVEL: "request"}) as node:
         ada = protect(node)
         assert call(node, PODS, ada, {"name": "a"})[0] == 201
@@ -159,7 +159,7 @@ def test_entries_name_what_was_created_and_granted(node: NodeProcess) -> None:
 
 
 def test_malformed_calls_have_entries(node: NodeProcess) -> None:
-    """They were answered before the caller was known, and left no entry."""
+    """They got a response before the caller was known, and left no entry."""
     metadata = (("authorization", f"Bearer {protect(node)}"),)
     with grpc.insecure_channel(node.grpc_address) as channel:
         get_pod = channel.unary_unary("/proto.DeCubeService/GetPod")

@@ -1,4 +1,4 @@
-"""Credentials end and change while requests run, without a wrong answer."""
+"""Credentials end and change while requests run, without a wrong response."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, NamedTuple
 
 import yaml
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.access.oidc_issuer import oidc_issuer
 from tests.support.access.tls_node import TlsNode
 from tests.support.cli import Cli
@@ -29,8 +29,8 @@ if TYPE_CHECKING:
 
 CLOCK = SystemClock()
 PAUSE_S = 0.01
-REFUSED = {401, 429}
-"""The second one, if an address had many refusals."""
+REJECTED = {401, 429}
+"""The second one, if an address had many rejections."""
 
 
 class TimedResponse(NamedTuple):
@@ -45,7 +45,7 @@ class Caller:
     """Sends requests on one connection, one after the other."""
 
     def __init__(self, node: TlsNode, token: str = "", certificate: Pair | None = None) -> None:
-        context = ssl.create_default_context(cafile=node.authority.ca_file)
+        context = ssl.create_default_context(cafile=node.ca.ca_file)
         if certificate is not None:
             context.load_cert_chain(certificate.cert_file, certificate.key_file)
         self._connection = http.client.HTTPSConnection(
@@ -85,12 +85,12 @@ class Caller:
         """Close the connection."""
         self._connection.close()
 
-    def check(self, *, valid_until_s: float, refused_from_s: float) -> None:
-        """Check that each request got the answer of its time."""
+    def check(self, *, valid_until_s: float, rejected_from_s: float) -> None:
+        """Check that each request got the response of its time."""
         early = {each.status for each in self.responses if each.ended_s < valid_until_s}
-        late = {each.status for each in self.responses if each.began_s > refused_from_s}
+        late = {each.status for each in self.responses if each.began_s > rejected_from_s}
         assert early == {200}
-        assert late <= REFUSED
+        assert late <= REJECTED
         assert late
 
 
@@ -112,24 +112,24 @@ def configuration(issuer: OidcIssuer) -> str:
     )
 
 
-def test_changed_credentials_get_the_right_answer_at_once(tmp_path: Path) -> None:
-    authority = TestAuthority(tmp_path)
+def test_changed_credentials_get_the_right_response_at_once(tmp_path: Path) -> None:
+    ca = TestCa(tmp_path)
     file = tmp_path / "issuers.yaml"
     settings = {
         "DECUBE_ACCESS_AUTHENTICATION_FILE": str(file),
-        "DECUBE_SECURITY_CA_FILE": str(authority.ca_file),
+        "DECUBE_SECURITY_CA_FILE": str(ca.ca_file),
         "DECUBE_SECURITY_CLIENT_AUTH": "request",
         "DECUBE_SECURITY_LISTENERS_GRPC_CLIENT_AUTH": "none",
     }
     with oidc_issuer(tmp_path) as issuer:
         file.write_text(configuration(issuer))
-        with TlsNode(tmp_path, authority, authority.issue("server"), **settings) as node:
+        with TlsNode(tmp_path, ca, ca.issue("server"), **settings) as node:
             node.ensure_started()
             admin = Cli({**node.cli().environment, "XDG_CONFIG_HOME": str(tmp_path / "config")})
             assert admin("access", "init", "--yes").returncode == 0
             created = admin("access", "tokens", "create", "bob", "-o", "json").stdout
             token = json.loads(created)
-            certificate = authority.issue("eve", duration=timedelta(seconds=5))
+            certificate = ca.issue("eve", duration=timedelta(seconds=5))
             [parsed] = read_certificates(certificate.cert_file.read_bytes())
             expires_at_s = parsed.not_valid_after_utc.timestamp()
 
@@ -154,6 +154,6 @@ def test_changed_credentials_get_the_right_answer_at_once(tmp_path: Path) -> Non
                 replaced_s = CLOCK.now().timestamp()
                 wait_until(lambda: ada.responses[-1].began_s > replaced_s, "requests follow")
 
-    bob.check(valid_until_s=revoking_s, refused_from_s=revoked_s)
-    eve.check(valid_until_s=expires_at_s, refused_from_s=expires_at_s)
-    ada.check(valid_until_s=replacing_s, refused_from_s=replaced_s)
+    bob.check(valid_until_s=revoking_s, rejected_from_s=revoked_s)
+    eve.check(valid_until_s=expires_at_s, rejected_from_s=expires_at_s)
+    ada.check(valid_until_s=replacing_s, rejected_from_s=replaced_s)

@@ -69,9 +69,9 @@ def test_the_first_administrator_can_continue_at_once(
 
 def test_roles_decide_what_a_user_may_do(admin: InnerCli, tmp_path: Path) -> None:
     bob = user(admin, tmp_path, "bob")
-    refused = bob("pods", "create", "a", "-n", "web")
-    assert refused.returncode == 11
-    command = refused.stderr.partition("grant it with `decube ")[2].partition("`")[0]
+    rejected = bob("pods", "create", "a", "-n", "web")
+    assert rejected.returncode == 11
+    command = rejected.stderr.partition("grant it with `decube ")[2].partition("`")[0]
     assert command == "access grant edit --user bob --namespace web"
 
     assert admin(*command.split()).returncode == 0
@@ -104,8 +104,8 @@ def test_users_grant_only_what_they_have(admin: InnerCli, tmp_path: Path) -> Non
     assert admin("access", "apply", "-f", str(role)).returncode == 0
     admin("access", "grant", "issuer", "--user", "bob")
     assert bob("access", "tokens", "create", "bob").returncode == 0
-    for wanted in (["ada"], ["bob", "--group", "system:masters"], ["--executor", "x"]):
-        assert bob("access", "tokens", "create", *wanted).returncode == 11, wanted
+    for expected in (["ada"], ["bob", "--group", "system:masters"], ["--executor", "x"]):
+        assert bob("access", "tokens", "create", *expected).returncode == 11, expected
 
 
 def test_roles_and_bindings_are_applied_from_files(admin: InnerCli, tmp_path: Path) -> None:
@@ -129,16 +129,16 @@ def test_roles_and_bindings_are_applied_from_files(admin: InnerCli, tmp_path: Pa
     assert "apigroups" in wrong.stderr
 
 
-def test_a_revoked_token_is_refused_at_once(admin: InnerCli, tmp_path: Path) -> None:
+def test_a_revoked_token_is_rejected_at_once(admin: InnerCli, tmp_path: Path) -> None:
     bob = user(admin, tmp_path, "bob", "--expires", "1h", "--note", "laptop")
     tokens = json.loads(admin("access", "tokens", "list", "-o", "json").stdout)["tokens"]
     [token] = [each for each in tokens if each["user"] == "bob"]
     assert token["created_by"] == "ada"
     assert bob("whoami").returncode == 0
     assert admin("access", "tokens", "revoke", token["id"]).returncode == 0
-    refused = bob("whoami")
-    assert refused.returncode == 10
-    assert "decube login" in refused.stderr
+    rejected = bob("whoami")
+    assert rejected.returncode == 10
+    assert "decube login" in rejected.stderr
     assert bob("logout").returncode == 0
 
 
@@ -176,11 +176,11 @@ def test_a_new_token_comes_with_its_next_step(admin: InnerCli) -> None:
 
 
 def test_a_client_without_a_token_reads_that_it_must_log_in(admin: InnerCli) -> None:
-    """`whoami` was refused as `create selfsubjectreviews.authentication.k8s.io`."""
+    """`whoami` was rejected as `create selfsubjectreviews.authentication.k8s.io`."""
     admin("logout")
-    refused = admin("whoami")
-    assert refused.returncode == 10
-    assert "clients without credentials may not use this server: log in" in refused.stderr
+    rejected = admin("whoami")
+    assert rejected.returncode == 10
+    assert "clients without credentials may not use this server: log in" in rejected.stderr
 
 
 def test_a_locked_out_owner_gets_a_new_token(

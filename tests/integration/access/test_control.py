@@ -51,8 +51,8 @@ def call(
         f"http://{node.rest_address}{path}", data=data, headers=headers, method=method
     )
     try:
-        with urllib.request.urlopen(request, timeout=30) as answer:  # noqa: S310 - http
-            return answer.status, json.load(answer)
+        with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 - http
+            return response.status, json.load(response)
     except urllib.error.HTTPError as error:
         return error.code, json.load(error)
 
@@ -75,7 +75,7 @@ async def test_each_api_knows_its_users(node: NodeProcess) -> None:
     administrator, other = await protect(node)
     assert call(node, PODS, administrator, {"name": "a"})[0] == 201
     assert call(node, PODS, "decube_wrong")[0] == 401
-    # The first answers can be from before this server knows the built-in roles.
+    # The first responses can be from before this server knows the built-in roles.
     wait_until(
         lambda: call(node, f"{PODS}/a", other)[1]["error"]["details"].get("role") == "view",
         "the refusal names a role",
@@ -131,7 +131,7 @@ async def test_users_of_a_configured_issuer_are_accepted(tmp_path: Path) -> None
             assert "grace may not" in call(node, PODS, token)[1]["error"]["message"]
 
 
-async def test_a_server_that_cannot_start_access_control_refuses_everybody(tmp_path: Path) -> None:
+async def test_a_server_that_cannot_start_access_control_rejects_everybody(tmp_path: Path) -> None:
     """It stayed open, and could create administrators at its primary."""
     file = tmp_path / "issuers.yaml"
     file.write_text(yaml.safe_dump(ISSUERS))
@@ -154,13 +154,13 @@ def test_wrong_settings_do_not_turn_access_control_on(tmp_path: Path) -> None:
     with NodeProcess(tmp_path, DECUBE_ACCESS_AUDIT_POLICY_FILE=str(policy)) as node:
         node.ensure_started()
         token = call(node, f"{ACCESS}/init", body={"user": "ada"})[1]["token"]
-        status, refused = call(node, ACCESS, token, {"is_on": True}, method="PUT")
-        assert (status, str(policy) in refused["error"]["message"]) == (400, True)
+        status, rejected = call(node, ACCESS, token, {"is_on": True}, method="PUT")
+        assert (status, str(policy) in rejected["error"]["message"]) == (400, True)
         assert call(node, PODS)[0] == 200
 
 
-def test_the_audit_log_names_refusals_by_the_handler(node: NodeProcess) -> None:
-    """Refused escalations counted as allowed."""
+def test_the_audit_log_names_rejections_by_the_handler(node: NodeProcess) -> None:
+    """Rejected escalations counted as allowed."""
     node.ensure_started()
     ada = call(node, f"{ACCESS}/init", body={"user": "ada"})[1]["token"]
     assert call(node, ACCESS, ada, {"is_on": True}, method="PUT")[0] == 200
@@ -169,10 +169,10 @@ def test_the_audit_log_names_refusals_by_the_handler(node: NodeProcess) -> None:
     assert call(node, f"{ACCESS}/clusterroles/maker", ada, role, method="PUT")[0] < 300
     assert call(node, f"{ACCESS}/grants?role=maker&user=eve", ada, method="PUT")[0] < 300
     eve = call(node, f"{ACCESS}/tokens", ada, {"name": "eve"})[1]["token"]
-    wanted = {"name": "mallory", "groups": [ADMINISTRATORS]}
-    status, refused = call(node, f"{ACCESS}/tokens", eve, wanted)
-    assert (status, "impersonate" in refused["error"]["message"]) == (403, True)
+    expected = {"name": "mallory", "groups": [ADMINISTRATORS]}
+    status, rejected = call(node, f"{ACCESS}/tokens", eve, expected)
+    assert (status, "impersonate" in rejected["error"]["message"]) == (403, True)
     assert node.stop() == 0
     lines = (node.directory / "data" / "audit.log").read_text().splitlines()
     entry = next(logged for logged in map(json.loads, lines) if logged["user"] == "eve")
-    assert (entry["result"], entry["reason"]) == ("refused", refused["error"]["message"])
+    assert (entry["result"], entry["reason"]) == ("refused", rejected["error"]["message"])

@@ -7,7 +7,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.access.tls_node import TlsNode
 from tests.support.peers import etcdctl_of
 from tests.support.waiting import wait_until
@@ -28,21 +28,21 @@ class Port:
     """The etcd port of a server that requests client certificates."""
 
     def __init__(self, directory: Path) -> None:
-        self.authority = TestAuthority(directory)
-        self.administrator = self.authority.issue("ada", groups=("system:masters",))
-        self.developer = self.authority.issue("bob", groups=("developers",))
+        self.ca = TestCa(directory)
+        self.administrator = self.ca.issue("ada", groups=("system:masters",))
+        self.developer = self.ca.issue("bob", groups=("developers",))
         self.node = TlsNode(
             directory,
-            self.authority,
-            self.authority.issue("server"),
-            DECUBE_SECURITY_LISTENERS_ETCD_CA_FILE=str(self.authority.ca_file),
+            self.ca,
+            self.ca.issue("server"),
+            DECUBE_SECURITY_LISTENERS_ETCD_CA_FILE=str(self.ca.ca_file),
             DECUBE_SECURITY_LISTENERS_ETCD_CLIENT_AUTH="request",
         )
 
     def command(self, user: Pair | None, *arguments: str) -> list[str]:
         """Return the arguments of etcdctl for a user, or for a client without a certificate."""
         endpoint = f"https://{self.node.etcd_address}"
-        trust = ["--cacert", str(self.authority.ca_file), "--endpoints", endpoint]
+        trust = ["--cacert", str(self.ca.ca_file), "--endpoints", endpoint]
         if user is not None:
             trust += ["--cert", str(user.cert_file), "--key", str(user.key_file)]
         return [etcdctl_of("3.7.1"), *trust, *arguments]
@@ -59,7 +59,7 @@ class Port:
         async def write() -> None:
             pair = self.administrator
             tls = TlsOptions(
-                ca_file=self.authority.ca_file, cert_file=pair.cert_file, key_file=pair.key_file
+                ca_file=self.ca.ca_file, cert_file=pair.cert_file, key_file=pair.key_file
             )
             options = RemoteOptions(endpoints=(self.node.etcd_address,), tls=tls)
             store = await RemoteStore.connect(options)

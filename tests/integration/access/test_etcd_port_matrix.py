@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 import grpc
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.etcd.port_calls import (
     ON_KEYS,
     ON_THE_STORE,
@@ -163,12 +163,12 @@ class Certificates(NamedTuple):
 
 @pytest.fixture(scope="module")
 def certificates(tmp_path_factory: pytest.TempPathFactory) -> Certificates:
-    authority = TestAuthority(tmp_path_factory.mktemp("certificates"))
+    ca = TestCa(tmp_path_factory.mktemp("certificates"))
     return Certificates(
-        authority.ca_file,
-        authority.issue("server"),
-        authority.issue("ada", groups=("system:masters",)),
-        authority.issue("bob", groups=("developers",)),
+        ca.ca_file,
+        ca.issue("server"),
+        ca.issue("ada", groups=("system:masters",)),
+        ca.issue("bob", groups=("developers",)),
     )
 
 

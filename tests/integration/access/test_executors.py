@@ -63,7 +63,7 @@ def finished(client: RestClient, job: str) -> dict[str, Any]:
 def test_an_executor_runs_jobs_with_its_own_token(
     admin: RestClient, executor: ExecutorProcess
 ) -> None:
-    """It was refused, because no role allowed an executor its work."""
+    """It was rejected, because no role allowed an executor its work."""
     admin.call("POST", "/api/v1/jobs", body={"name": "hello", "command": ["echo", "hello"]})
     run = finished(admin, "hello")
     assert (run["state"], run["executor"]) == ("SUCCEEDED", executor.name)
@@ -75,18 +75,18 @@ def test_an_executor_cannot_do_the_work_of_others(admin: RestClient, decube: Cli
     run = finished(admin, "hello")["id"]
     other = RestClient(admin.address, timeout_s=30)
     other.token = token_of(decube, "two")
-    with pytest.raises(Denied, match="it needs its own token") as refused:
+    with pytest.raises(Denied, match="it needs its own token") as rejected:
         other.call("POST", "/api/v1/executors/one/work", body={"session": "x"})
-    assert "tokens create --executor one" in refused.value.details["hint"]
+    assert "tokens create --executor one" in rejected.value.details["hint"]
 
     append = {"run": run, "attempt": 1, "offset": 0, "content": "Zm9yZ2Vk"}
-    answer = other.call("POST", "/api/v1/executors/two/logs", body={"appends": [append]})
-    assert answer["outcomes"][0]["code"] == "denied"
+    response = other.call("POST", "/api/v1/executors/two/logs", body={"appends": [append]})
+    assert response["outcomes"][0]["code"] == "denied"
 
 
 @contextmanager
 def waiting(client: RestClient, method: str, path: str, body: object = None) -> Iterator[list[int]]:
-    """Send a request that waits. After the block, the list has the status of its answer."""
+    """Send a request that waits. After the block, the list has the status of its response."""
     connection = http.client.HTTPConnection(client.address.removeprefix("http://"), timeout=30)
     headers = {"Authorization": f"Bearer {client.token}", "Content-Type": "application/json"}
     with closing(connection):
@@ -110,15 +110,15 @@ def test_a_request_that_waits_ends_with_its_token(admin: RestClient, decube: Cli
 
     work = {"session": session, "free": 1, "wait_seconds": 20}
     with (
-        waiting(executor, "POST", f"{path}/work", work) as executors_answer,
-        waiting(bob, "GET", f"{run}?wait=20") as bobs_answer,
+        waiting(executor, "POST", f"{path}/work", work) as executors_response,
+        waiting(bob, "GET", f"{run}?wait=20") as bobs_response,
     ):
         for token in admin.call("GET", "/api/v1/access/tokens")["tokens"]:
             if token["user"] in ("bob", "system:executor:one"):
                 admin.call("DELETE", f"/api/v1/access/tokens/{token['id']}")
         queued = admin.call("POST", "/api/v1/runs", body={"job": "hello"})["run"]["id"]
         admin.call("POST", f"{run}/cancel")
-    assert (executors_answer, bobs_answer) == ([401], [401])
+    assert (executors_response, bobs_response) == ([401], [401])
     assert admin.call("GET", f"/api/v1/runs/{queued}")["run"]["state"] == "PENDING"
 
 

@@ -1,4 +1,4 @@
-"""Without access control, a server with Kubernetes objects or jobs still refuses strangers.
+"""Without access control, a server with Kubernetes objects or jobs still rejects strangers.
 
 `test_matrix` checks each route. These tests are about the owner's commands, and about the moments
 at which the mode begins and ends.
@@ -161,7 +161,7 @@ def test_the_mode_follows_the_jobs_of_the_store(node: NodeProcess) -> None:
     assert status_of(node, TOKENS) == 200
 
 
-async def test_a_standby_refuses_what_its_primary_refuses(tmp_path: Path) -> None:
+async def test_a_standby_rejects_what_its_primary_rejects(tmp_path: Path) -> None:
     """A standby forwards with the rights of a server, and can be promoted."""
 
     def check(primary: NodeProcess, standby: NodeProcess) -> None:

@@ -69,7 +69,7 @@ def is_expected(entry: Entry, principal: Principal, mode: Mode) -> bool:
     is_own_work = entry.role == "executor" and principal.name == "executor"
     has_role = is_own_work or principal.has(entry.role.replace("executor", "cluster-admin"))
     if mode == "access control":
-        # Public calls ignore the token; REST refuses a wrong one everywhere.
+        # Public calls ignore the token; REST rejects a wrong one everywhere.
         return has_role or (entry.api, entry.role) == ("grpc", "everybody")
     if principal.name.startswith("owner"):
         return True

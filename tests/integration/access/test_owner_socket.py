@@ -19,9 +19,9 @@ async def test_the_owner_may_do_everything_without_a_token(node: NodeProcess, de
     path = node.directory / "data" / "rest.sock"
     assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
-    refused = decube("pods", "list")
-    assert refused.returncode == 10
-    assert "decube login" in refused.stderr
+    rejected = decube("pods", "list")
+    assert rejected.returncode == 10
+    assert "decube login" in rejected.stderr
     assert decube("pods", "create", "a", "--address", f"unix:{path}").returncode == 0
     assert decube("pods", "list", "-o", "name", "--address", f"unix:{path}").stdout == "pod/a\n"
 

@@ -87,8 +87,8 @@ def status_of(node: NodeProcess, method: str, path: str, token: str, request_id:
         f"http://{node.rest_address}{path}", data=b"[]", headers=headers, method=method
     )
     try:
-        with urllib.request.urlopen(request, timeout=30) as answer:  # noqa: S310 - http
-            return int(answer.status)
+        with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 - http
+            return int(response.status)
     except urllib.error.HTTPError as error:
         return error.code
 
@@ -106,8 +106,8 @@ def code_of(channel: grpc.Channel, service: str, name: str, token: str) -> grpc.
 
 def text_of(node: NodeProcess, path: str) -> str:
     """Read a public page."""
-    with urllib.request.urlopen(f"http://{node.rest_address}{path}", timeout=30) as answer:
-        return str(answer.read().decode())
+    with urllib.request.urlopen(f"http://{node.rest_address}{path}", timeout=30) as response:
+        return str(response.read().decode())
 
 
 def may(user: str, role: str) -> bool:
@@ -131,8 +131,8 @@ def test_each_route_and_call_allows_what_the_table_says(node: NodeProcess, team:
             status = status_of(node, method, place, token)
             is_own_work = needed.permission == WORK and user == "system:executor:build"
             is_allowed = is_own_work or may(user, least_role(needed.permission))
-            refusal = 403 if token else 401
-            assert (status == refusal) is not is_allowed, (method, path, user, status)
+            rejection = 403 if token else 401
+            assert (status == rejection) is not is_allowed, (method, path, user, status)
             if needed.permission != PUBLIC:
                 expected.append((user or "system:anonymous", is_allowed))
 
@@ -142,10 +142,10 @@ def test_each_route_and_call_allows_what_the_table_says(node: NodeProcess, team:
             for user, token in team.tokens.items():
                 is_allowed = may(user, least_role(needed.permission))
                 code = code_of(channel, service or "proto.DeCubeService", name, token)
-                refusals = {grpc.StatusCode.PERMISSION_DENIED}
+                rejections = {grpc.StatusCode.PERMISSION_DENIED}
                 if not token:
-                    refusals.add(grpc.StatusCode.UNAUTHENTICATED)
-                assert (code in refusals) is not is_allowed, (path, user, code)
+                    rejections.add(grpc.StatusCode.UNAUTHENTICATED)
+                assert (code in rejections) is not is_allowed, (path, user, code)
                 if needed.permission != PUBLIC:
                     expected.append((user or "system:anonymous", is_allowed))
 

@@ -78,8 +78,8 @@ def call(
         headers=headers,
         method=method,
     )
-    with urllib.request.urlopen(request, timeout=60) as answer:  # noqa: S310 - http
-        found: dict[str, Any] = json.load(answer)
+    with urllib.request.urlopen(request, timeout=60) as response:  # noqa: S310 - http
+        found: dict[str, Any] = json.load(response)
         return found
 
 

@@ -112,7 +112,7 @@ async def test_a_revoked_program_gets_the_reason(program: Program) -> None:
     program.revoke()
     with pytest.raises(Unauthenticated, match="revoked"):
         program.identity()
-    # Many refusals of the same address hide nothing from a program with a new credential.
+    # Many rejections of the same address hide nothing from a program with a new credential.
     for _ in range(FAILURES_MAX):
         with pytest.raises((Unauthenticated, Exhausted)):
             program.identity()

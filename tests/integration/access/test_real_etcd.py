@@ -10,7 +10,7 @@ from tests.support.access.authentication import authenticating
 from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.node import EtcdProcess
 from tests.support.store.backends import remote
-from tests.support.waiting import wait_until_refused
+from tests.support.waiting import wait_until_rejected
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.access.authentication.signed_tokens.types import SignedTokenRequest
@@ -53,7 +53,7 @@ async def test_all_servers_honour_a_revocation(etcd: str) -> None:
         await one.tokens.revoke(new.token.metadata.name)
         with pytest.raises(Unauthenticated):
             await one.user(new.text)
-        await wait_until_refused(Unauthenticated, lambda: other.user(new.text))
+        await wait_until_rejected(Unauthenticated, lambda: other.user(new.text))
         assert await accepted(other, signed)
 
 
@@ -84,4 +84,4 @@ async def test_a_disconnected_server_uses_its_last_state_for_a_time(etcd: str) -
             with suppress(Unavailable):
                 await other.user(new.text)
 
-        await wait_until_refused(Unauthenticated, passing_time)
+        await wait_until_rejected(Unauthenticated, passing_time)

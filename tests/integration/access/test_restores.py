@@ -104,7 +104,7 @@ def test_a_restore_on_a_new_machine_lists_its_tokens(
 def test_a_snapshot_with_access_control_fills_another_server(
     node: NodeProcess, decube: Cli, tmp_path: Path
 ) -> None:
-    """Its own protection would refuse the keys that follow it."""
+    """Its own protection would reject the keys that follow it."""
     node.ensure_started()
     decube("pods", "create", "a")
     assert decube("access", "init", "--yes").returncode == 0

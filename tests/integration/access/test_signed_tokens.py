@@ -60,8 +60,8 @@ def test_a_service_shows_others_only_a_short_token(admin: InnerCli) -> None:
     assert identity["credential"] == short["id"]
 
     assert admin("access", "tokens", "revoke", long["id"]).returncode == 0
-    refused = as_user(admin, short["token"])("whoami")
-    assert (refused.returncode, "revoked" in refused.stderr) == (10, True)
+    rejected = as_user(admin, short["token"])("whoami")
+    assert (rejected.returncode, "revoked" in rejected.stderr) == (10, True)
 
 
 def test_a_signed_token_gets_no_other_tokens(admin: InnerCli) -> None:
@@ -69,16 +69,16 @@ def test_a_signed_token_gets_no_other_tokens(admin: InnerCli) -> None:
     short = as_user(admin, created(admin, "--signed")["token"])
     assert short("pods", "list").returncode == 0
     for options in (["--signed"], ["ada"], ["--executor", "x"]):
-        refused = short(*CREATE, *options)
-        assert (refused.returncode, "from which it came" in refused.stderr) == (11, True), options
+        rejected = short(*CREATE, *options)
+        assert (rejected.returncode, "from which it came" in rejected.stderr) == (11, True), options
 
 
 def test_only_administrators_get_signed_tokens_for_others(admin: InnerCli) -> None:
     eve = as_user(admin, created(admin, "eve")["token"])
     assert admin("access", "grant", "admin", "--user", "eve").returncode == 0
     for options in (["--service", "web"], ["--executor", "x"], ["ada"], ["eve", "--group", "ops"]):
-        refused = eve(*CREATE, "--signed", *options)
-        assert (refused.returncode, "impersonate" in refused.stderr) == (11, True), options
+        rejected = eve(*CREATE, "--signed", *options)
+        assert (rejected.returncode, "impersonate" in rejected.stderr) == (11, True), options
         assert created(admin, "--signed", *options)["expires_in_seconds"] == 3600
     assert created(eve, "--signed", "eve")["user"] == "eve"
 
@@ -98,12 +98,12 @@ def test_a_service_asks_about_the_tokens_that_it_receives(
     short = created(as_user(admin, long["token"]), "--signed", "--audience", "registry")["token"]
     # Only the service of the audience can use it.
     assert as_user(admin, short)("whoami").returncode == 10
-    answer = verified(short)
-    assert (answer["valid"], answer["user"], answer["groups"][0]) == (True, "bob", "ops")
+    response = verified(short)
+    assert (response["valid"], response["user"], response["groups"][0]) == (True, "bob", "ops")
     for token, audience in ((short, "decube"), (long["token"], "registry"), ("a.b.c", "registry")):
-        answer = verified(token, audience)
-        assert (answer["valid"], answer["user"]) == (False, "")
-        assert "rejected" in answer["reason"]
+        response = verified(token, audience)
+        assert (response["valid"], response["user"]) == (False, "")
+        assert "rejected" in response["reason"]
     assert admin("access", "tokens", "revoke", long["id"]).returncode == 0
     assert "revoked" in verified(short)["reason"]
 
@@ -118,17 +118,17 @@ def test_a_service_asks_about_the_tokens_that_it_receives(
         ([], "name one user"),
     ],
 )
-def test_contradicting_options_are_refused(
+def test_contradicting_options_are_rejected(
     admin: InnerCli, options: list[str], reason: str
 ) -> None:
-    refused = admin(*CREATE, *options)
-    assert (refused.returncode, reason in refused.stderr) == (2, True), refused.stderr
+    rejected = admin(*CREATE, *options)
+    assert (rejected.returncode, reason in rejected.stderr) == (2, True), rejected.stderr
 
 
 def test_no_signed_tokens_without_access_control(node: NodeProcess, decube: Cli) -> None:
     node.ensure_started()
-    refused = decube(*CREATE, "--signed")
-    assert (refused.returncode, "need no token" in refused.stderr) == (5, True)
+    rejected = decube(*CREATE, "--signed")
+    assert (rejected.returncode, "need no token" in rejected.stderr) == (5, True)
 
 
 def test_the_owner_gets_a_signed_token(admin: InnerCli, protected: NodeProcess) -> None:

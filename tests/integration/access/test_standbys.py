@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.replication.replicas import Replicas, wait_until
 from tests.support.store.backends import remote
-from tests.support.waiting import wait_until_refused
+from tests.support.waiting import wait_until_rejected
 
 from decube.access.authentication.bearer_tokens.service import BearerTokens
 from decube.access.authentication.bearer_tokens.types import TokenSpec
@@ -40,8 +40,8 @@ def call(node: Replica, token: str = "", *, pod: str = "") -> tuple[int, str]:
         headers=headers if token else {"Content-Type": "application/json"},
     )
     try:
-        with urllib.request.urlopen(request, timeout=30) as answer:  # noqa: S310 - http
-            return answer.status, ""
+        with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 - http
+            return response.status, ""
     except urllib.error.HTTPError as error:
         return error.code, json.load(error)["error"]["message"]
 
@@ -90,7 +90,7 @@ async def test_a_standby_that_does_not_know_of_access_control_is_no_way_around(
     pause_replication(two)
     async with remote(a.etcd_address) as store:
         await write_state(store, AccessState(is_on=True, by="ada"))
-        await wait_until_refused(Denied, lambda: store.range(READ))
+        await wait_until_rejected(Denied, lambda: store.range(READ))
     status, error = call(b, pod="after")
     assert (status, "older than the state of access control" in error) == (503, True)
     resume_replication(two)

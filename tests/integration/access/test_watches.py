@@ -30,8 +30,9 @@ def request_of(
 def call(
     node: NodeProcess, path: str, token: str = "", body: object = None, method: str = "POST"
 ) -> Any:  # noqa: ANN401 - what JSON holds
-    with urllib.request.urlopen(request_of(node, path, token, body, method), timeout=30) as answer:  # noqa: S310 - http
-        return json.loads(answer.read() or b"null")
+    request = request_of(node, path, token, body, method)
+    with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 - http
+        return json.loads(response.read() or b"null")
 
 
 def test_a_watch_ends_with_the_permission_of_its_user(node: NodeProcess) -> None:
@@ -94,7 +95,7 @@ def test_an_idle_stream_ends_with_its_token(node: NodeProcess) -> None:
 
 
 def test_a_list_needs_no_permission_to_watch(node: NodeProcess) -> None:
-    """`watch=false` was refused like a watch."""
+    """`watch=false` was rejected like a watch."""
     node.ensure_started()
     ada = call(node, f"{ACCESS}/init", body={"user": "ada"})["token"]
     call(node, ACCESS, ada, {"is_on": True}, "PUT")

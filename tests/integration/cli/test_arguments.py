@@ -77,7 +77,7 @@ def test_paths_can_be_any_bytes(cli: Cli, tmp_path: Path) -> None:
     ],
     ids=lambda value: " ".join(value[:2]) if isinstance(value, list) else None,
 )
-def test_other_arguments_that_are_not_utf8_are_refused_by_name(
+def test_other_arguments_that_are_not_utf8_are_rejected_by_name(
     cli: Cli, arguments: list[str], argument: str
 ) -> None:
     done = cli(*arguments)

@@ -90,7 +90,7 @@ def test_only_the_owner_reads_keys_and_only_force_replaces_files(certs: Path) ->
         (["--name", "x", "--client", "--valid-for", "9y"], 'unknown unit "y"'),
     ],
 )
-def test_issue_refuses_invalid_arguments(certs: Path, arguments: list[str], message: str) -> None:
+def test_issue_rejects_invalid_arguments(certs: Path, arguments: list[str], message: str) -> None:
     done = issue(certs, *arguments)
     assert done.returncode == 2
     assert message in done.stderr
@@ -157,5 +157,5 @@ def test_a_client_certificate_names_the_groups_of_its_user(certs: Path) -> None:
     assert issue(certs, "--name", "ada", "--client", *groups).returncode == 0
     shown = Cli()("certs", "inspect", str(certs / "ada.pem"), "-o", "json").stdout
     assert json.loads(shown)[0]["subject"] == "CN=ada,O=developers,O=system:masters"
-    refused = issue(certs, "--name", "node-1", "--host", "a.test", *groups)
-    assert (refused.returncode, "add --client" in refused.stderr) == (2, True)
+    rejected = issue(certs, "--name", "node-1", "--host", "a.test", *groups)
+    assert (rejected.returncode, "add --client" in rejected.stderr) == (2, True)

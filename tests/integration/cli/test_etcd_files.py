@@ -1,4 +1,4 @@
-"""`decube snapshots restore --from-etcd` makes a data directory, or refuses and leaves nothing."""
+"""`decube snapshots restore --from-etcd` makes a data directory, or rejects and leaves nothing."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_a_snapshot_that_etcdutl_changed_can_be_used_without_its_checksum(
     assert done.returncode == 0, done.stderr
 
 
-def test_the_database_of_a_running_etcd_is_refused(tmp_path: Path) -> None:
+def test_the_database_of_a_running_etcd_is_rejected(tmp_path: Path) -> None:
     etcd = EtcdProcess(tmp_path)
     etcd.ensure_started()
     try:

@@ -90,9 +90,9 @@ def test_what_describe_prints_can_be_changed_and_sent_back(
     ],
 )
 def test_a_wrong_file_is_explained(decube: InnerCli, text: str, reason: str) -> None:
-    refused = decube("jobs", "create", "-f", "-", typed=text)
-    assert refused.returncode == 2
-    assert reason in refused.stderr
+    rejected = decube("jobs", "create", "-f", "-", typed=text)
+    assert rejected.returncode == 2
+    assert reason in rejected.stderr
 
 
 def test_a_template_has_the_parameters_with_their_descriptions(
@@ -170,7 +170,7 @@ def test_values_of_others_cannot_control_the_terminal(decube: InnerCli, tmp_path
 
 
 def test_a_hyphen_means_standard_input(decube: InnerCli, metadata: Path) -> None:
-    """It was refused as an unknown option, although the help names it."""
+    """It was rejected as an unknown option, although the help names it."""
     decube("jobs", "create", "-f", str(metadata))
     template = decube("jobs", "template", "hello-friend")
     assert "\nname:\n" in template.stdout
@@ -216,9 +216,9 @@ def test_a_given_token_is_the_one_that_is_sent(
     """The owner's commands ignored it, and used the token in the data directory."""
     file = tmp_path / "token"
     file.write_text("wrong")
-    refused = decube("jobs", "list", "--token-file", str(file))
-    assert refused.returncode == 10
-    assert "leave out --token-file, DECUBE_TOKEN or ACCESS_TOKEN" in refused.stderr
+    rejected = decube("jobs", "list", "--token-file", str(file))
+    assert rejected.returncode == 10
+    assert "leave out --token-file, DECUBE_TOKEN or ACCESS_TOKEN" in rejected.stderr
     assert (
         InnerCli({**decube.environment, "DECUBE_TOKEN": "wrong"})("jobs", "list").returncode == 10
     )

@@ -1,4 +1,4 @@
-"""Compaction, and the errors and hints of a store that refuses writes."""
+"""Compaction, and the errors and hints of a store that rejects writes."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ def test_at_the_quota_the_suggested_steps_allow_writes_again(tmp_path: Path) -> 
         cli = cli_of(node)
         assert cli("kv", "alarm", "list").stdout == ""
         written = 0
-        while (refused := cli("kv", "put", "old", "x" * 8000)).returncode == 0:
+        while (rejected := cli("kv", "put", "old", "x" * 8000)).returncode == 0:
             written += 1
             assert written < 10, "the quota was never reached"
         pod = cli("pods", "create", "web", "--annotation", "long=" + "x" * 9000)
         lease = cli("leases", "create", "me", "-m", "long=" + "x" * 9000)
-        for done in (refused, pod, lease):
+        for done in (rejected, pod, lease):
             assert done.returncode == EXHAUSTED, done.stderr
             assert "space exceeded" in done.stderr
             assert QUOTA_HINT in done.stderr
@@ -58,8 +58,8 @@ def test_compact_removes_history_before_a_revision(cli: InnerCli) -> None:
     assert cli("kv", "get", "history", "--rev", str(first)).returncode == COMPACTED
     assert cli("kv", "get", "history", "--rev", str(second)).stdout == "history\n2\n"
     assert cli("kv", "compact", str(first)).returncode == COMPACTED
-    refused = cli("kv", "compact", str(third + 100))
-    assert (refused.returncode, "future revision" in refused.stderr) == (2, True)
+    rejected = cli("kv", "compact", str(third + 100))
+    assert (rejected.returncode, "future revision" in rejected.stderr) == (2, True)
     assert cli("kv", "compact", "-1").returncode == 2
 
 

@@ -44,9 +44,9 @@ def test_a_list_is_a_table_or_only_ids(cli: InnerCli) -> None:
 
 def test_a_name_has_one_holder(cli: InnerCli) -> None:
     first = cli("leases", "create", "one", "--name", "only", "-o", "name").stdout
-    refused = cli("leases", "create", "two", "--name", "only")
-    assert (refused.returncode, refused.stdout) == (4, "")
-    assert refused.stderr.startswith("decube: lease name only is held by one until 2")
+    rejected = cli("leases", "create", "two", "--name", "only")
+    assert (rejected.returncode, rejected.stdout) == (4, "")
+    assert rejected.stderr.startswith("decube: lease name only is held by one until 2")
     assert cli("leases", "create", "one", "--name", "only", "-o", "name").stdout == first
 
 

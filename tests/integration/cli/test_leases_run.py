@@ -69,9 +69,9 @@ def test_the_lease_is_renewed_while_the_command_runs(cli: Cli, tmp_path: Path) -
     with cli.start(*run("renewed", script, "--ttl", "4s")) as held:
         assert first_line(held.stdout) == ["up"]
         # Another client waits for the lease for longer than the TTL.
-        refused = cli("leases", "run", "--name", "renewed", "--wait-timeout", "5s", "--", "true")
-        assert refused.returncode == 4
-        assert "waiting" in refused.stderr
+        rejected = cli("leases", "run", "--name", "renewed", "--wait-timeout", "5s", "--", "true")
+        assert rejected.returncode == 4
+        assert "waiting" in rejected.stderr
         finish.touch()
         assert held.wait(timeout=WAIT_S_MAX) == 0
 

@@ -129,9 +129,9 @@ def test_listed_pods_can_be_created_again(cli: Cli) -> None:
     for name in ("copy-a", "copy-b"):
         cli("pods", "create", name, "-n", "from", "--label", f"of={name}", "--status", "running")
     listed = cli("pods", "list", "-n", "from", "-o", "yaml").stdout
-    refused = cli("pods", "create", "-n", "to", "-f", "-", typed=listed)
-    assert refused.returncode == 2
-    assert 'namespace "from" in the file does not match --namespace "to"' in refused.stderr
+    rejected = cli("pods", "create", "-n", "to", "-f", "-", typed=listed)
+    assert rejected.returncode == 2
+    assert 'namespace "from" in the file does not match --namespace "to"' in rejected.stderr
     assert cli("pods", "list", "-n", "to", "-o", "name").stdout == ""
     moved = listed.replace("namespace: from", "namespace: to")
     copied = cli("pods", "create", "-f", "-", typed=moved)
@@ -140,7 +140,7 @@ def test_listed_pods_can_be_created_again(cli: Cli) -> None:
     assert (pod["labels"], pod["status"]) == ({"of": "copy-b"}, "running")
 
 
-def test_a_refused_pod_of_a_file_is_named(cli: Cli) -> None:
+def test_a_rejected_pod_of_a_file_is_named(cli: Cli) -> None:
     done = cli("pods", "create", "-f", "-", typed="[{name: good}, {name: bad, labels: {v: 1}}]")
     assert (done.returncode, done.stdout) == (2, "")
     assert done.stderr.startswith("decube: standard input, pod 2 (bad): labels.v is a number")
@@ -229,7 +229,7 @@ def test_an_existing_pod_is_not_created_again(cli: Cli) -> None:
     assert "exists" in again.stderr
 
 
-def test_an_update_of_an_old_version_is_refused(cli: Cli) -> None:
+def test_an_update_of_an_old_version_is_rejected(cli: Cli) -> None:
     cli("pods", "create", "versioned")
     pod = json.loads(cli("pods", "get", "versioned", "-o", "json").stdout)
     version = pod["resource_version"]
@@ -291,9 +291,9 @@ def test_apply_does_not_overwrite_a_newer_version(cli: Cli) -> None:
 def test_pods_are_deleted_by_label(cli: Cli) -> None:
     for name, namespace, app in (("a", "one", "x"), ("b", "two", "x"), ("c", "one", "y")):
         cli("pods", "create", name, "-n", namespace, "--label", f"old={app}")
-    refused = cli("pods", "delete", "-l", "old=x", "-A", typed="y\n")
-    assert refused.returncode == 2
-    assert "--yes is required to delete 2 pods in all namespaces (one/a, two/b)" in refused.stderr
+    rejected = cli("pods", "delete", "-l", "old=x", "-A", typed="y\n")
+    assert rejected.returncode == 2
+    assert "--yes is required to delete 2 pods in all namespaces (one/a, two/b)" in rejected.stderr
     done = cli("pods", "delete", "-l", "old=x", "-A", "--yes")
     assert done.stdout == "pod/a deleted\npod/b deleted\n2 pods deleted\n", done.stderr
     assert cli("pods", "list", "-A", "-l", "old", "-o", "name").stdout == "pod/c\n"

@@ -109,7 +109,7 @@ async def test_an_interrupted_download_is_not_reported_as_the_damage_of_an_earli
             assert (await asyncio.to_thread(cli, *download)).returncode == 12
         await asyncio.to_thread(chunk.write_bytes, content)
         async with TcpProxy(node.rest_address) as proxy:
-            proxy.answer_bytes_max = 1 << 16
+            proxy.response_bytes_max = 1 << 16
             address = ("--address", f"http://{proxy.address}")
             broken = await asyncio.to_thread(cli, *download, *address)
         assert broken.returncode == 7, broken.stderr
@@ -141,13 +141,13 @@ def test_without_a_terminal_delete_and_restore_require_yes(cli: InnerCli) -> Non
     assert cli("snapshots", "get", name).returncode == 0
 
 
-@pytest.mark.parametrize("answer", ["n\n", "\n", "\x04", "y\n"])
-def test_on_a_terminal_delete_asks_for_confirmation(cli: InnerCli, answer: str) -> None:
+@pytest.mark.parametrize("typed", ["n\n", "\n", "\x04", "y\n"])
+def test_on_a_terminal_delete_asks_for_confirmation(cli: InnerCli, typed: str) -> None:
     name = create_snapshot(cli)
-    code, shown = cli.on_a_terminal("snapshots", "delete", name, typed=answer)
+    code, shown = cli.on_a_terminal("snapshots", "delete", name, typed=typed)
     assert f"This will delete {name} at {cli.environment['DECUBE_ADDRESS']}." in shown
     done = cli("snapshots", "get", name)
-    if answer == "y\n":
+    if typed == "y\n":
         assert (code, done.returncode) == (0, 3)
     else:
         assert (code, done.returncode) == (2, 0)

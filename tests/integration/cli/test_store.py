@@ -40,22 +40,22 @@ async def test_dump_log_prints_entries_as_text_or_json(tmp_path: Path) -> None:
     assert lines[0] == f"1 {put['written_at']} revision=2 write put 'a'"
 
 
-async def test_dump_log_refuses_a_store_that_is_in_use(tmp_path: Path) -> None:
+async def test_dump_log_rejects_a_store_that_is_in_use(tmp_path: Path) -> None:
     async with embedded(tmp_path):
-        refused = Cli()("store", "dump-log", "--data-dir", str(tmp_path))
-    assert (refused.returncode, refused.stdout) == (UNAVAILABLE, "")
-    assert "is in use" in refused.stderr
-    assert "--address" not in refused.stderr
+        rejected = Cli()("store", "dump-log", "--data-dir", str(tmp_path))
+    assert (rejected.returncode, rejected.stdout) == (UNAVAILABLE, "")
+    assert "is in use" in rejected.stderr
+    assert "--address" not in rejected.stderr
 
 
-async def test_dump_log_refuses_missing_and_foreign_files(tmp_path: Path) -> None:
+async def test_dump_log_rejects_missing_and_foreign_files(tmp_path: Path) -> None:
     async with embedded(tmp_path) as store:
         await Scene(store, "embedded", b"").put("a")
     dump, data_dir = ("store", "dump-log"), ("--data-dir", str(tmp_path))
     for arguments in ((), (*data_dir, "--file", "x.frames")):
-        refused = Cli()(*dump, *arguments)
-        assert refused.returncode == USAGE
-        assert "--data-dir or --file" in refused.stderr
+        rejected = Cli()(*dump, *arguments)
+        assert rejected.returncode == USAGE
+        assert "--data-dir or --file" in rejected.stderr
     absent = Cli()(*dump, "--file", str(tmp_path / "absent.frames"))
     assert absent.returncode == USAGE
     assert "there is no file" in absent.stderr
@@ -66,7 +66,7 @@ async def test_dump_log_refuses_missing_and_foreign_files(tmp_path: Path) -> Non
     for name, content in (("words.txt", b"some words " * 20), ("empty", b"")):
         foreign = tmp_path / name
         foreign.write_bytes(content)
-        refused = Cli()(*dump, "--file", str(foreign))
-        assert refused.returncode == USAGE
-        assert "is not a file of writes that were not replicated" in refused.stderr
-        assert "restore" not in refused.stderr
+        rejected = Cli()(*dump, "--file", str(foreign))
+        assert rejected.returncode == USAGE
+        assert "is not a file of writes that were not replicated" in rejected.stderr
+        assert "restore" not in rejected.stderr

@@ -56,13 +56,13 @@ def test_the_etcd_client_of_kubernetes_1_22_is_served(node: NodeProcess, piece_b
     with RawConnection(node.etcd_address) as client:
         for at in range(0, len(sent), piece_bytes):
             client.send(sent[at : at + piece_bytes])
-        answered = set()
+        responded = set()
         for kind, stream, _ in client.frames():
             assert kind not in {Kind.RST_STREAM, Kind.GOAWAY}
-            answered |= {stream} if kind == Kind.DATA else set()
-            if answered == {1, 3, 5}:
+            responded |= {stream} if kind == Kind.DATA else set()
+            if responded == {1, 3, 5}:
                 return
-    raise AssertionError(f"answered: {answered}")
+    raise AssertionError(f"answered: {responded}")
 
 
 def test_a_client_with_several_addresses_is_served(node: NodeProcess) -> None:

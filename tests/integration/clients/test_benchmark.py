@@ -26,7 +26,9 @@ LOADS = {
 
 
 @pytest.mark.parametrize("load", LOADS)
-def test_the_server_answers_all_requests_of_etcds_benchmark(node: NodeProcess, load: str) -> None:
+def test_the_server_responds_to_all_requests_of_etcds_benchmark(
+    node: NodeProcess, load: str
+) -> None:
     program = peer("benchmark")
     node.ensure_started()
     done = subprocess.run(

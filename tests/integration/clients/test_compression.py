@@ -28,8 +28,8 @@ def test_requests_can_be_compressed_with_gzip(node: NodeProcess) -> None:
         assert read.kvs[0].value == b"v" * 10_000
         create = pb.WatchCreateRequest(key=KEY, start_revision=revision.header.revision)
         request = pb.WatchRequest(create_request=create)
-        answers = WatchStub(channel).Watch(iter([request]), timeout=CALL_SECONDS_MAX)
-        events = next(answer.events for answer in answers if answer.events)
+        responses = WatchStub(channel).Watch(iter([request]), timeout=CALL_SECONDS_MAX)
+        events = next(response.events for response in responses if response.events)
         assert events[0].kv.key == KEY
         lease = LeaseStub(channel).LeaseGrant(
             pb.LeaseGrantRequest(TTL=60), timeout=CALL_SECONDS_MAX
@@ -42,17 +42,17 @@ def test_the_size_limit_applies_to_decompressed_requests(node: NodeProcess) -> N
     compression = grpc.Compression.Gzip
     with grpc.insecure_channel(node.etcd_address, compression=compression) as channel:
         request = pb.PutRequest(key=KEY, value=bytes(100 << 20))
-        with pytest.raises(grpc.RpcError) as refused:
+        with pytest.raises(grpc.RpcError) as rejected:
             KVStub(channel).Put(request, timeout=CALL_SECONDS_MAX)
-        assert refused.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+        assert rejected.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
         assert KVStub(channel).Put(pb.PutRequest(key=KEY), timeout=CALL_SECONDS_MAX)
 
 
-def test_another_encoding_is_refused_with_the_supported_one(node: NodeProcess) -> None:
+def test_another_encoding_is_rejected_with_the_supported_one(node: NodeProcess) -> None:
     node.ensure_started()
     compression = grpc.Compression.Deflate
     with grpc.insecure_channel(node.etcd_address, compression=compression) as channel:
-        with pytest.raises(grpc.RpcError) as refused:
+        with pytest.raises(grpc.RpcError) as rejected:
             KVStub(channel).Put(pb.PutRequest(key=KEY), timeout=CALL_SECONDS_MAX)
-        assert refused.value.code() is grpc.StatusCode.UNIMPLEMENTED
-        assert "gzip" in (refused.value.details() or "")
+        assert rejected.value.code() is grpc.StatusCode.UNIMPLEMENTED
+        assert "gzip" in (rejected.value.details() or "")

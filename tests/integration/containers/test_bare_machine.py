@@ -54,7 +54,7 @@ def test_the_first_container_needs_no_service_and_no_registry(
 
 
 class WithoutRegistry(Containerd):
-    """A containerd whose registry for the image of pods does not answer."""
+    """A containerd whose registry for the image of pods does not respond."""
 
     def __init__(self, directory: Path, network: object) -> None:
         super().__init__(directory, network)  # type: ignore[arg-type]

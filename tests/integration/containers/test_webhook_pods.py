@@ -9,7 +9,7 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.nodes.containerd import IMAGE
 from tests.support.nodes.machines import cluster_of_machines
 from tests.support.orchestrator import webhook_program
@@ -25,15 +25,13 @@ PORT, CLOSED_PORT = 443, 444
 
 
 @pytest.fixture(scope="module")
-def authority(tmp_path_factory: pytest.TempPathFactory) -> TestAuthority:
-    return TestAuthority(tmp_path_factory.mktemp("authority"))
+def ca(tmp_path_factory: pytest.TempPathFactory) -> TestCa:
+    return TestCa(tmp_path_factory.mktemp("authority"))
 
 
 @pytest.fixture(scope="module")
-def cluster(
-    tmp_path_factory: pytest.TempPathFactory, authority: TestAuthority
-) -> Iterator[Cluster]:
-    pair = authority.issue("hook", "hook.default.svc")
+def cluster(tmp_path_factory: pytest.TempPathFactory, ca: TestCa) -> Iterator[Cluster]:
+    pair = ca.issue("hook", "hook.default.svc")
     program = (sys.executable, "-I", webhook_program.__file__, pair.cert_file, pair.key_file)
     container = {
         "name": "main",
@@ -61,10 +59,10 @@ def create(cluster: Cluster, version: str, kind: str, name: str, **content: obje
     cluster.kubectl("create", "-f", "-", given=json.dumps(item))
 
 
-def client_config(authority: TestAuthority, port: int = PORT) -> Object:
+def client_config(ca: TestCa, port: int = PORT) -> Object:
     return {
         "service": {"namespace": "default", "name": "hook", "port": port},
-        "caBundle": base64.b64encode(authority.ca_file.read_bytes()).decode(),
+        "caBundle": base64.b64encode(ca.ca_file.read_bytes()).decode(),
     }
 
 
@@ -96,14 +94,14 @@ def reviewed(  # noqa: PLR0913 - what the tests vary
     return cluster.kubectl(*command, given=json.dumps(item), is_ok=is_ok)
 
 
-def test_a_webhook_changes_a_large_object(cluster: Cluster, authority: TestAuthority) -> None:
+def test_a_webhook_changes_a_large_object(cluster: Cluster, ca: TestCa) -> None:
     text = "0123456789" * 40_000
-    assert reviewed(cluster, "large", client_config(authority), text=text) == text
+    assert reviewed(cluster, "large", client_config(ca), text=text) == text
 
 
-def test_a_webhook_converts_objects(cluster: Cluster, authority: TestAuthority) -> None:
+def test_a_webhook_converts_objects(cluster: Cluster, ca: TestCa) -> None:
     schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    webhook = {"clientConfig": client_config(authority), "conversionReviewVersions": ["v1"]}
+    webhook = {"clientConfig": client_config(ca), "conversionReviewVersions": ["v1"]}
     spec = {
         "group": "example.com",
         "scope": "Namespaced",
@@ -123,28 +121,22 @@ def test_a_webhook_converts_objects(cluster: Cluster, authority: TestAuthority) 
     cluster.kubectl("delete", "crd", name)
 
 
-def test_the_server_checks_the_certificate_of_the_pod(
-    cluster: Cluster, authority: TestAuthority
-) -> None:
-    other = TestAuthority(authority.directory, "other")
+def test_the_server_checks_the_certificate_of_the_pod(cluster: Cluster, ca: TestCa) -> None:
+    other = TestCa(ca.directory, "other")
     assert "certificate" in reviewed(cluster, "foreign", client_config(other), is_ok=False)
 
 
-def test_a_silent_webhook_fails_after_its_timeout(
-    cluster: Cluster, authority: TestAuthority
-) -> None:
-    error = reviewed(cluster, "slow", client_config(authority), timeout_s=1, is_ok=False)
+def test_a_silent_webhook_fails_after_its_timeout(cluster: Cluster, ca: TestCa) -> None:
+    error = reviewed(cluster, "slow", client_config(ca), timeout_s=1, is_ok=False)
     assert 'timeout=1s": context deadline exceeded' in error
 
 
-def test_a_closed_port_is_named(cluster: Cluster, authority: TestAuthority) -> None:
-    error = reviewed(cluster, "closed", client_config(authority, CLOSED_PORT), is_ok=False)
+def test_a_closed_port_is_named(cluster: Cluster, ca: TestCa) -> None:
+    error = reviewed(cluster, "closed", client_config(ca, CLOSED_PORT), is_ok=False)
     assert "pod hook does not respond on port 8444" in error
 
 
-def test_without_the_agent_the_server_connects_itself(
-    cluster: Cluster, authority: TestAuthority
-) -> None:
+def test_without_the_agent_the_server_connects_itself(cluster: Cluster, ca: TestCa) -> None:
     (agent,) = cluster.agents
     assert cluster.network is not None
     assert agent.machine is not None
@@ -153,7 +145,7 @@ def test_without_the_agent_the_server_connects_itself(
     with cluster.network.entered():
         subprocess.run(["ip", "route", "add", *route], check=True)
     try:
-        assert reviewed(cluster, "direct", client_config(authority)) == "a"
+        assert reviewed(cluster, "direct", client_config(ca)) == "a"
     finally:
         with cluster.network.entered():
             subprocess.run(["ip", "route", "delete", *route], check=True)

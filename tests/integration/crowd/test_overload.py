@@ -1,6 +1,6 @@
 """The server's memory stays bounded with very many clients, connections and watchers.
 
-It refuses excess requests with etcd's error, and slow readers do not delay others.
+It rejects excess requests with etcd's error, and slow readers do not delay others.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ def use(node: NodeProcess, open_files: int) -> ProcessUse:  # noqa: ARG001 - set
     return ProcessUse(node.pid)
 
 
-def test_all_of_20000_clients_get_an_answer(node: NodeProcess, use: ProcessUse) -> None:
+def test_all_of_20000_clients_get_a_response(node: NodeProcess, use: ProcessUse) -> None:
     with use.peak_within(256):
         found = crowd("clients", node, f"-clients={CLIENTS}", "-puts=1")
     assert found["errors"] == 0, found["error"]
@@ -61,7 +61,7 @@ def test_all_of_20000_clients_get_an_answer(node: NodeProcess, use: ProcessUse) 
 
 @pytest.mark.slow
 @pytest.mark.timeout(600)
-def test_requests_beyond_the_memory_limit_are_refused(node: NodeProcess, use: ProcessUse) -> None:
+def test_requests_beyond_the_memory_limit_are_rejected(node: NodeProcess, use: ProcessUse) -> None:
     """Two gigabytes of simultaneous requests need little memory besides the stored values."""
     use.reset_peak()
     before = use.memory_mib()
@@ -138,7 +138,7 @@ def test_five_thousand_idle_connections_need_little_memory(
 def test_a_list_of_a_gigabyte_is_sent_without_doubling_memory(
     node: NodeProcess, use: ProcessUse
 ) -> None:
-    """One answer contains all objects, which the server already has in memory."""
+    """One response contains all objects, which the server already has in memory."""
     written = crowd("list", node, timeout_s=500)
     with use.peak_within(128):
         read = crowd("list", node, "-objects=0", timeout_s=500)

@@ -26,11 +26,11 @@ def test_a_server_compacts_history_by_time_and_counts_it(node: NodeProcess) -> N
     first = json.loads(etcdctl(node, "get", "k", "-w", "json").stdout)["kvs"][0]["mod_revision"]
     assert etcdctl(node, "put", "k", "second").returncode == 0
 
-    def refusal() -> str:
+    def rejection() -> str:
         return etcdctl(node, "get", "k", f"--rev={first}").stderr
 
-    wait_until(refusal, "the history was compacted")
-    assert "required revision has been compacted" in refusal()
+    wait_until(rejection, "the history was compacted")
+    assert "required revision has been compacted" in rejection()
     assert etcdctl(node, "get", "k", "--print-value-only").stdout.strip() == "second"
     metrics = httpx2.get(f"http://{node.rest_address}/metrics").text
     assert 'decube_compactions_total{result="done"}' in metrics

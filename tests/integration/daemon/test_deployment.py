@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.cli import Cli
 from tests.support.etcd_clusters.managed_cluster import managed_cluster
 from tests.support.node import DECUBE, NodeProcess
@@ -59,13 +59,13 @@ def check(node: NodeProcess, command: tuple[str, ...]) -> int:
 
 def with_tls(directory: Path) -> dict[str, str]:
     """Return settings for TLS with required client certificates, on a server-only pair."""
-    authority = TestAuthority(directory)
-    pair = authority.issue("server", "decube.example", client=False)
+    ca = TestCa(directory)
+    pair = ca.issue("server", "decube.example", client=False)
     return {
         "DECUBE_SECURITY_TLS_ENABLED": "true",
         "DECUBE_SECURITY_CERT_FILE": str(pair.cert_file),
         "DECUBE_SECURITY_KEY_FILE": str(pair.key_file),
-        "DECUBE_SECURITY_CA_FILE": str(authority.ca_file),
+        "DECUBE_SECURITY_CA_FILE": str(ca.ca_file),
     }
 
 
@@ -96,7 +96,7 @@ def test_health_checks_of_containers_follow_the_server(deployed: NodeProcess) ->
 
 @pytest.mark.requires("systemd-analyze", "libseccomp")
 def test_background_threads_may_lower_their_priority() -> None:
-    """The unit refused `setpriority`, so checkpoints competed with clients for the processors."""
+    """The unit rejected `setpriority`, so checkpoints competed with clients for the CPUs."""
     program = "import os; os.setpriority(os.PRIO_PROCESS, 0, 10); os.setpriority(0, 0, 15)"
     command = command_under(UNIT, [sys.executable, "-c", program])
     subprocess.run(command, check=True, timeout=60)

@@ -26,7 +26,7 @@ FREE = {
 }
 
 
-def refused(
+def rejected(
     data: Path, *arguments: str, code: int, **environment: str
 ) -> subprocess.CompletedProcess[str]:
     """Run `decube up`, which must fail with this exit code and a hint; return the result."""
@@ -42,14 +42,14 @@ def refused(
 
 def test_a_second_start_on_the_same_directory_names_the_pid(node: NodeProcess) -> None:
     node.ensure_started()
-    done = refused(node.directory / "data", code=20)
+    done = rejected(node.directory / "data", code=20)
     assert f"is in use by process {node.pid}" in done.stderr
 
 
-def test_two_directories_with_one_log_are_refused_too(node: NodeProcess, tmp_path: Path) -> None:
+def test_two_directories_with_one_log_are_rejected_too(node: NodeProcess, tmp_path: Path) -> None:
     node.ensure_started()
     log = node.directory / "data" / "etcd" / "wal"
-    done = refused(tmp_path / "other", code=20, DECUBE_ETCD_WAL_DIR=str(log))
+    done = rejected(tmp_path / "other", code=20, DECUBE_ETCD_WAL_DIR=str(log))
     assert str(node.pid) in done.stderr
 
 
@@ -68,26 +68,26 @@ def test_a_taken_port_names_the_listener_and_its_key(
         other.bind(("127.0.0.1", 0))
         other.listen()
         address = f"127.0.0.1:{other.getsockname()[1]}"
-        done = refused(tmp_path / "data", code=21, **{variable: address})
+        done = rejected(tmp_path / "data", code=21, **{variable: address})
     assert f"the {what} API cannot listen on {address}: the port is taken" in done.stderr
     assert key in done.stderr
     assert not (tmp_path / "data").exists(), "a refused first start leaves nothing"
 
 
 @pytest.mark.parametrize("variable", list(FREE))
-def test_an_address_of_another_machine_is_refused(tmp_path: Path, variable: str) -> None:
-    done = refused(tmp_path / "data", code=26, **{variable: "192.0.2.1:7"})
+def test_an_address_of_another_machine_is_rejected(tmp_path: Path, variable: str) -> None:
+    done = rejected(tmp_path / "data", code=26, **{variable: "192.0.2.1:7"})
     assert "cannot assign requested address" in done.stderr
 
 
 @pytest.mark.parametrize("variable", list(FREE))
 @pytest.mark.parametrize("host", ["nosuchhost.invalid", "no..host"])
 def test_an_unknown_host_name_is_reported(tmp_path: Path, variable: str, host: str) -> None:
-    done = refused(tmp_path / "data", code=26, **{variable: f"{host}:7"})
+    done = rejected(tmp_path / "data", code=26, **{variable: f"{host}:7"})
     assert f"cannot listen on {host}:7: the name {host} cannot be resolved" in done.stderr
 
 
-def test_two_listeners_at_one_address_are_refused_before_anything_is_opened(
+def test_two_listeners_at_one_address_are_rejected_before_anything_is_opened(
     tmp_path: Path,
 ) -> None:
     given = {
@@ -105,13 +105,13 @@ def test_two_listeners_at_one_address_are_refused_before_anything_is_opened(
 def test_a_first_start_with_a_bad_certificate_leaves_nothing(tmp_path: Path) -> None:
     """The new data directory stayed, and the next start found it in the wrong place."""
     files = {f"DECUBE_SECURITY_{name}_FILE": str(tmp_path / name) for name in ("CERT", "KEY")}
-    refused(tmp_path / "a" / "data", code=27, DECUBE_SECURITY_TLS_ENABLED="true", **files)
+    rejected(tmp_path / "a" / "data", code=27, DECUBE_SECURITY_TLS_ENABLED="true", **files)
     assert list(tmp_path.iterdir()) == []
 
 
 def test_a_directory_that_cannot_be_created_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
-    done = refused(tmp_path / "file" / "data", code=22)
+    done = rejected(tmp_path / "file" / "data", code=22)
     assert "cannot write the data directory" in done.stderr
 
 
@@ -149,20 +149,20 @@ def mounted(place: Path, options: str) -> Iterator[Path]:
 def test_a_full_disk_is_reported(tmp_path: Path) -> None:
     with mounted(tmp_path / "small", "size=64k") as place:
         (place / "filler").write_bytes(b"x" * 60 * 1024)
-        done = refused(place / "data", code=23)
+        done = rejected(place / "data", code=23)
     assert "no room in the data directory" in done.stderr
 
 
 def test_a_disk_without_room_for_the_log_is_reported(tmp_path: Path) -> None:
     with mounted(tmp_path / "small", "size=256k") as place:
         (place / "filler").write_bytes(b"x" * 200 * 1024)
-        done = refused(place / "data", code=23)
+        done = rejected(place / "data", code=23)
     assert "no room in the data directory" in done.stderr
 
 
 def test_a_read_only_file_system_is_reported(tmp_path: Path) -> None:
     with mounted(tmp_path / "fixed", "ro") as place:
-        done = refused(place / "data", code=22)
+        done = rejected(place / "data", code=22)
     assert "read-only file system" in done.stderr
 
 
@@ -183,7 +183,7 @@ def test_damaged_data_is_reported_with_file_and_offset(node: NodeProcess) -> Non
 
 
 def test_unreachable_endpoints_are_reported_in_time(tmp_path: Path) -> None:
-    done = refused(
+    done = rejected(
         tmp_path / "data",
         *("--endpoints", "127.0.0.1:1,127.0.0.1:2"),
         code=25,
@@ -192,7 +192,7 @@ def test_unreachable_endpoints_are_reported_in_time(tmp_path: Path) -> None:
     assert "127.0.0.1:1, 127.0.0.1:2 cannot be reached within 500ms" in done.stderr
 
 
-def test_a_bad_configuration_is_refused_before_anything_is_touched(tmp_path: Path) -> None:
+def test_a_bad_configuration_is_rejected_before_anything_is_touched(tmp_path: Path) -> None:
     done = Cli({"DECUBE_NODE_DATA_DIR": str(tmp_path / "data"), "DECUBE_API_RST": "1"})("up")
     assert done.returncode == 2
     assert "DECUBE_API_RST: no such setting; did you mean" in done.stderr

@@ -61,16 +61,16 @@ def test_the_alarm_nospace_makes_a_server_unhealthy_unless_excluded(node: NodePr
     node.ensure_started()
     cli = Cli({"DECUBE_ADDRESS": node.rest_address})
     set_alarm(node, rpc_pb2.AlarmRequest.ACTIVATE)
-    answer = health(node)
-    assert answer.status_code == 503
-    assert (answer.json()["status"], answer.json()["reason"]) == ("unhealthy", "ALARM NOSPACE")
+    response = health(node)
+    assert response.status_code == 503
+    assert (response.json()["status"], response.json()["reason"]) == ("unhealthy", "ALARM NOSPACE")
     status = cli("status", "-o", "json")
     assert status.returncode == 7
     assert json.loads(status.stdout)["health"]["reason"] == "ALARM NOSPACE"
     # Reads and deletes still work, and a restart would interrupt them.
     assert health(node, "?exclude=NOSPACE").status_code == 200
     assert cli("status", "--exclude", "NOSPACE").returncode == 0
-    # `decube health` refused an address, which `decube status` takes.
+    # `decube health` rejected an address, which `decube status` takes.
     address = "--address", f"http://{node.rest_address}"
     assert (cli("health", *address).returncode, cli("health", *address).stdout) == (
         7,

@@ -37,13 +37,13 @@ class LeaseClient:
         await self._http.aclose()
 
     async def create(self, **fields: object) -> dict[str, Any]:
-        answer = await self._http.post(LEASES, json={"holder": "a", **fields})
-        lease: dict[str, Any] = answer.json()["lease"]
+        response = await self._http.post(LEASES, json={"holder": "a", **fields})
+        lease: dict[str, Any] = response.json()["lease"]
         return lease
 
     async def get(self, lease: dict[str, Any]) -> dict[str, Any] | None:
-        answer = await self._http.get(f"{LEASES}/{lease['id']}")
-        found: dict[str, Any] | None = answer.json().get("lease")
+        response = await self._http.get(f"{LEASES}/{lease['id']}")
+        found: dict[str, Any] | None = response.json().get("lease")
         return found
 
     async def renew(self, lease: dict[str, Any]) -> int:

@@ -87,9 +87,9 @@ def test_sigterm_drains_and_exits_0(node: NodeProcess) -> None:
     def follow() -> None:
         with (
             httpx2.Client(timeout=60) as client,
-            client.stream("GET", f"{base}/api/v1/pods?watch=true") as answer,
+            client.stream("GET", f"{base}/api/v1/pods?watch=true") as response,
         ):
-            for line in answer.iter_lines():
+            for line in response.iter_lines():
                 lines.append(line)
                 opened.set()
 
@@ -105,7 +105,7 @@ def test_sigterm_drains_and_exits_0(node: NodeProcess) -> None:
             + f"Content-Length: {len(body)}\r\n\r\n".encode()
             + body[:5]
         )
-        # This answer shows that the server has read the half request: one event loop handles both.
+        # After this response the server has read the half request: one event loop handles both.
         assert httpx2.get(f"{base}/health").status_code == 200
         process = node.process
         assert process is not None
@@ -273,15 +273,15 @@ def test_the_memory_engine_loses_its_data_and_the_log_does_not(
     assert httpx2.get(f"{base}/api/v1/pods/a").status_code == expected
 
 
-def test_a_server_without_its_data_directory_refuses_writes(node: NodeProcess) -> None:
+def test_a_server_without_its_data_directory_rejects_writes(node: NodeProcess) -> None:
     node.ensure_started()
     pods = f"http://{node.rest_address}/api/v1/pods"
     assert httpx2.post(pods, json={"name": "web"}).status_code == 201
     shutil.rmtree(node.directory / "data")
     ready = f"http://{node.etcd_address}/readyz"
     wait_until(lambda: httpx2.get(ready).status_code == 503, "the server is not ready")
-    refused = httpx2.post(pods, json={"name": "api"})
-    assert refused.status_code == 503
-    assert "the data directory was removed" in refused.text
+    rejected = httpx2.post(pods, json={"name": "api"})
+    assert rejected.status_code == 503
+    assert "the data directory was removed" in rejected.text
     assert httpx2.get(f"{pods}/web").status_code == 200
     wait_until(lambda: "takes no more writes" in node.last_output(), "the log reports it")

@@ -28,7 +28,7 @@ def test_every_feature_works_on_every_machine(tmp_path: Path) -> None:
         urls = [server.etcd_url(first) for server in servers]
         with CheckedLoad(lambda: urls, name="pods") as load:
             third.cut_power()
-            # 409: the first try was done, but not answered.
+            # 409: the first try was done, but without a response.
             wait_until(
                 lambda: first.call(PODS, {"name": "during"})[0] in (201, 409), "pods are accepted"
             )

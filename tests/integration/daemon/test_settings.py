@@ -68,12 +68,12 @@ def test_the_server_and_the_member_have_their_names(limited: NodeProcess) -> Non
     assert members[0]["name"] == "member-7"
 
 
-def test_a_request_of_an_etcd_client_above_the_limit_is_refused(limited: NodeProcess) -> None:
+def test_a_request_of_an_etcd_client_above_the_limit_is_rejected(limited: NodeProcess) -> None:
     assert etcdctl(limited, "put", "k", "x" * 3000).returncode == 0
     assert "request is too large" in etcdctl(limited, "put", "k", "x" * 5000).stderr
 
 
-def test_a_transaction_above_the_limit_of_operations_is_refused(limited: NodeProcess) -> None:
+def test_a_transaction_above_the_limit_of_operations_is_rejected(limited: NodeProcess) -> None:
     two, three = (
         "\n\n" + "".join(f"put k{n} v\n" for n in range(count)) + "\n\n" for count in (2, 3)
     )
@@ -104,17 +104,17 @@ def test_bodies_connections_and_slow_clients_of_rest_have_limits(
         with socket.create_connection((host, int(port)), WAIT_S_MAX) as third:
             assert b" 503 " in third.recv(1024)
         for waiting in (first, second):
-            answer = waiting.recv(1024)
-            assert answer == b"" or b" 408 " in answer
+            response = waiting.recv(1024)
+            assert response == b"" or b" 408 " in response
 
 
-def test_a_grpc_message_above_the_limit_is_refused(limited: NodeProcess) -> None:
+def test_a_grpc_message_above_the_limit_is_rejected(limited: NodeProcess) -> None:
     pod = decube_pb2.Pod(name="a", namespace="default", annotations={"note": "x" * 3000})
     with grpc.insecure_channel(limited.grpc_address) as channel:
         stub = decube_pb2_grpc.DeCubeServiceStub(channel)
-        with pytest.raises(grpc.RpcError) as refused:
+        with pytest.raises(grpc.RpcError) as rejected:
             stub.CreatePod(decube_pb2.CreatePodRequest(pod=pod))
-        assert refused.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+        assert rejected.value.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
 
 
 def test_the_log_has_the_set_level_and_format(limited: NodeProcess) -> None:
@@ -135,21 +135,21 @@ def test_a_disabled_api_is_not_served(tmp_path: Path) -> None:
         node.kill()
 
 
-def test_at_the_quota_writes_are_refused_and_deletes_make_room(tmp_path: Path) -> None:
+def test_at_the_quota_writes_are_rejected_and_deletes_make_room(tmp_path: Path) -> None:
     node = NodeProcess(
         tmp_path, DECUBE_ETCD_QUOTA_BACKEND_BYTES="60000", DECUBE_STORE_ENGINE="memory"
     )
     try:
         node.ensure_started()
         written = 0
-        while (answer := etcdctl(node, "put", f"k{written}", "x" * 8000)).returncode == 0:
+        while (response := etcdctl(node, "put", f"k{written}", "x" * 8000)).returncode == 0:
             written += 1
             assert written < 10, "the quota was never reached"
-        assert "database space exceeded" in answer.stderr
-        refused = httpx2.post(pods(node), json={"name": "a", "annotations": {"n": "x" * 9000}})
-        assert refused.status_code == 429
-        assert "kv alarm disarm" in refused.json()["error"]["details"]["hint"]
-        assert "retry-after" not in refused.headers
+        assert "database space exceeded" in response.stderr
+        rejected = httpx2.post(pods(node), json={"name": "a", "annotations": {"n": "x" * 9000}})
+        assert rejected.status_code == 429
+        assert "kv alarm disarm" in rejected.json()["error"]["details"]["hint"]
+        assert "retry-after" not in rejected.headers
         large = decube_pb2.CreatePodRequest(
             pod=decube_pb2.Pod(name="a", annotations={"n": "x" * 9000})
         )

@@ -144,7 +144,7 @@ def test_a_resumed_leader_does_not_report_that_it_leads(
         wait_until(lambda: leads(second), "the other server leads")
     finally:
         os.kill(first.pid, signal.SIGCONT)
-    # This is true from its first answer, because the server compares its term with the clock.
+    # This is true from its first response, because the server compares its term with the clock.
     assert not leads(first)
     wait_until_they_agree(first, second)
 
@@ -155,9 +155,9 @@ def test_a_server_survives_an_outage_of_its_etcd(
     first, second = pair
     etcd.kill()
     wait_until(lambda: not leads(first) and not leads(second), "no server reports that it leads")
-    answer = httpx2.get(f"http://{first.rest_address}/api/v1/pods", timeout=30)
-    assert answer.status_code == 503
-    assert json.loads(answer.content)["error"]["code"] == "unavailable"
+    response = httpx2.get(f"http://{first.rest_address}/api/v1/pods", timeout=30)
+    assert response.status_code == 503
+    assert json.loads(response.content)["error"]["code"] == "unavailable"
     etcd.ensure_started()
     wait_until(lambda: leads(first) or leads(second), "one of them leads again")
     assert httpx2.get(f"http://{first.rest_address}/api/v1/pods", timeout=30).status_code == 200

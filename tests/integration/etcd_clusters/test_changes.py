@@ -39,8 +39,8 @@ def test_a_pause_stops_changes_until_it_ends(tmp_path: Path) -> None:
         assert not machine.ask("status")["paused"]
         machine.run("pause")
         assert "paused" in machine.run("status")
-        refused = machine.run("replace", machine.name, "--yes", code=5)
-        assert "`decube cluster resume` ends the pause" in refused
+        rejected = machine.run("replace", machine.name, "--yes", code=5)
+        assert "`decube cluster resume` ends the pause" in rejected
         machine.run("resume")
         assert not machine.ask("status")["paused"]
         actions = [event["action"] for event in machine.ask("history")]
@@ -72,8 +72,8 @@ def test_a_member_stays_if_the_others_have_no_majority(tmp_path: Path) -> None:
         cluster.wait_until_complete()
         dead, alive = cluster.followers
         dead.cut_power()
-        refused = alive.run("replace", alive.name, "--yes", code=5)
-        assert f"{alive.name} cannot be removed: 1 of the other 2 members respond" in refused
+        rejected = alive.run("replace", alive.name, "--yes", code=5)
+        assert f"{alive.name} cannot be removed: 1 of the other 2 members respond" in rejected
         assert cluster.member_names() == ["m1", "m2", "m3"]
 
 
@@ -81,8 +81,8 @@ def test_the_only_member_is_never_removed(tmp_path: Path) -> None:
     with managed_cluster(tmp_path, 1) as cluster:
         cluster.start()
         cluster.wait_until_complete()
-        refused = cluster.machines[0].run("replace", "m1", "--yes", code=5)
-        assert "m1 is the only member: its data would be lost" in refused
+        rejected = cluster.machines[0].run("replace", "m1", "--yes", code=5)
+        assert "m1 is the only member: its data would be lost" in rejected
 
 
 def test_a_cluster_grows_to_three_members(tmp_path: Path) -> None:

@@ -79,7 +79,7 @@ def test_an_empty_cluster_does_not_replace_the_last_backup(tmp_path: Path) -> No
 
 
 def test_machines_need_no_initial_peers_to_find_each_other(tmp_path: Path) -> None:
-    """e2d refused its own files with several members and no `initialPeers`."""
+    """e2d rejected its own files with several members and no `initialPeers`."""
     with managed_cluster(tmp_path) as cluster:
         addresses = [f"127.0.0.1:{machine.gossip_port}" for machine in cluster.machines]
         (tmp_path / "machines").write_text("\n".join(addresses))

@@ -122,7 +122,7 @@ def test_an_adopted_etcd_moves_to_a_new_address(tmp_path: Path) -> None:
 
 
 def remove(leader: ManagedMachine, member: str) -> bool:
-    """Remove a member. etcd refuses until its members were connected for 5 s."""
+    """Remove a member. etcd rejects that until its members were connected for 5 s."""
     try:
         leader.call("cluster/member/remove", {"ID": member})
     except HTTPError:

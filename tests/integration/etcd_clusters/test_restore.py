@@ -217,7 +217,7 @@ def test_an_old_tool_does_not_pretend_to_raise_the_revision(tmp_path: Path) -> N
         asyncio.run(restore(tool, tmp_path / "file", tmp_path / "new", raise_revision_by=1))
 
 
-def test_a_tool_of_another_version_is_refused(tmp_path: Path) -> None:
+def test_a_tool_of_another_version_is_rejected(tmp_path: Path) -> None:
     """Etcd 3.7 does not start with what etcdctl 3.4 restored."""
     with pytest.raises(Invalid) as caught:
         RestoreTool.find(Path(etcd_of("3.5")), Path(peer("etcdutl")))

@@ -67,7 +67,7 @@ def test_a_running_cluster_goes_back_to_a_backup(tmp_path: Path) -> None:
                 lambda member=member: restored(member), f"{member.name} has the restored data"
             )
             assert list(member.directory.glob("member.*.replaced"))
-        # The machines join at the same time, which etcd refuses and reports as errors.
+        # The machines join at the same time, which etcd rejects and reports as errors.
         assert not any(member.logged('"level": "error"') for member in cluster.machines)
         # Watchers notice the jump, and no revision is used twice.
         assert machine.put("new", "yes") > last + 1_000_000
@@ -95,7 +95,7 @@ def test_one_surviving_disk_is_enough(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("version", [pytest.param("3.4", marks=pytest.mark.slow), "3.7"])
 def test_a_restarted_survivor_is_enough(tmp_path: Path, version: str) -> None:
-    """An etcd that starts without a majority never answers, so its data could not be read."""
+    """An etcd that starts without a majority never responds, so its data could not be read."""
     with managed_cluster(tmp_path, etcd_version=version) as cluster:
         encrypted(cluster)
         cluster.start()

@@ -1,4 +1,4 @@
-"""Each manager answers what administrators and load balancers ask, also without etcd."""
+"""Each manager responds to administrators and load balancers, also without etcd."""
 
 from __future__ import annotations
 
@@ -101,8 +101,8 @@ def test_load_balancers_find_the_leader_and_the_replicas(tmp_path: Path) -> None
             assert status_of(port, "POST", "/primary") == 405
             assert status_of(port, "GET", "/replica?lag=much") == 400
             assert status_of(port, "GET", "/secrets") == 404
-            assert answer_of(port, "/cluster")["leader"] == leader.name
-            assert len(answer_of(port, "/members")) == 3
+            assert response_of(port, "/cluster")["leader"] == leader.name
+            assert len(response_of(port, "/members")) == 3
 
 
 @pytest.mark.cold_start
@@ -127,14 +127,14 @@ def status_of(port: int, method: str, path: str) -> int:
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     try:
         connection.request(method, path)
-        answer = connection.getresponse()
-        answer.read()
-        return answer.status
+        response = connection.getresponse()
+        response.read()
+        return response.status
     finally:
         connection.close()
 
 
-def answer_of(port: int, path: str) -> Any:  # noqa: ANN401 - what JSON holds
+def response_of(port: int, path: str) -> Any:  # noqa: ANN401 - what JSON holds
     connection = http.client.HTTPConnection("127.0.0.1", port, timeout=10)
     try:
         connection.request("GET", path)

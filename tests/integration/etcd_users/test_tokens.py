@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import grpc
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.access.tls_node import TlsNode
 from tests.support.etcd.users import DENIED, INVALID_TOKEN, check_users, enable_users, etcdctl
 from tests.support.node import NodeProcess
@@ -87,18 +87,18 @@ def test_json_web_tokens_have_the_claims_of_etcd(tmp_path: Path, key_file: Path)
 
 
 def test_the_common_name_of_a_certificate_is_a_user(tmp_path: Path) -> None:
-    authority = TestAuthority(tmp_path)
-    clients = {name: authority.issue(name) for name in ("root", "alice")}
+    ca = TestCa(tmp_path)
+    clients = {name: ca.issue(name) for name in ("root", "alice")}
     settings = {
-        "DECUBE_SECURITY_LISTENERS_ETCD_CA_FILE": str(authority.ca_file),
+        "DECUBE_SECURITY_LISTENERS_ETCD_CA_FILE": str(ca.ca_file),
         "DECUBE_SECURITY_LISTENERS_ETCD_CLIENT_AUTH": "request",
     }
-    with TlsNode(tmp_path, authority, authority.issue("server"), **settings) as node:
+    with TlsNode(tmp_path, ca, ca.issue("server"), **settings) as node:
         node.ensure_started()
 
         def run(name: str, command: str) -> str:
             pair = clients[name]
-            trust = [f"--cacert={authority.ca_file}", f"--endpoints=https://{node.etcd_address}"]
+            trust = [f"--cacert={ca.ca_file}", f"--endpoints=https://{node.etcd_address}"]
             trust += [f"--cert={pair.cert_file}", f"--key={pair.key_file}"]
             done = subprocess.run(
                 [etcdctl_of("3.7.1"), *trust, *command.split()],

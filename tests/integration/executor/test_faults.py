@@ -1,4 +1,4 @@
-"""Lost answers, errors and slow servers: nothing starts twice, and no byte is sent twice."""
+"""Lost responses, errors and slow servers: nothing starts twice, and no byte is sent twice."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ SHORT_JOBS = 20
 
 def test_requests_are_repeated(server: JobServer, executor: ExecutorProcess) -> None:
     server.failures += ["/sessions", "/work", "/reports", "/log", "/reports", "/log"]
-    server.lost_answers += ["/sessions", "/log", "/reports", "/log", "/reports"]
+    server.lost_responses += ["/sessions", "/log", "/reports", "/log", "/reports"]
     executor.start()
     script = "for i in 1 2 3 4 5; do echo $i; sleep 0.05; done"
     run = server.wait(server.submit("sh", "-c", script))
     assert (run.state, run.attempt, run.log) == ("SUCCEEDED", 1, b"1\n2\n3\n4\n5\n")
     assert not server.failures
-    assert not server.lost_answers
+    assert not server.lost_responses
 
 
 def test_a_slow_server_does_not_slow_jobs(
@@ -71,7 +71,7 @@ def test_a_response_from_before_the_current_session_starts_nothing(
     executor.start()
     first = server.submit("sh", "-c", f"until [ -e {goes_on} ]; do sleep 0.01; done")
     server.wait(first, "RUNNING")
-    server.late_answers.append("/work")
+    server.late_responses.append("/work")
     late = server.submit("sh", "-c", f"echo $DECUBE_ATTEMPT >> {file}")
     server.wait(late, "ASSIGNED")
     server.sessions.clear()

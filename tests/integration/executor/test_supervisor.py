@@ -73,7 +73,7 @@ def test_a_job_that_ends_during_a_registration_starts_again(
     server.lease_s = LEASE_S
     executor.start()
     run, pid = started(server, "sh", "-c", "echo $$; sleep 300")
-    server.late_answers.append("/sessions")
+    server.late_responses.append("/sessions")
     server.sessions.clear()
     wait_until(lambda: not is_alive(pid), "the job has ended")
     server.late.set()

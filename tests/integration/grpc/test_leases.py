@@ -30,9 +30,9 @@ async def calls() -> AsyncIterator[DeCubeServiceStub]:
 
 async def create(calls: DeCubeServiceStub, holder: str = "a", **fields: object) -> pb.Lease:
     request = pb.CreateLeaseRequest(holder=holder, **fields)  # type: ignore[arg-type]
-    answer = await calls.CreateLease(request, timeout=WAIT_S_MAX)
-    assert answer.success, answer.error
-    return answer.lease
+    response = await calls.CreateLease(request, timeout=WAIT_S_MAX)
+    assert response.success, response.error
+    return response.lease
 
 
 async def test_a_lease_is_created_found_renewed_and_deleted(calls: DeCubeServiceStub) -> None:
@@ -52,10 +52,10 @@ async def test_a_lease_is_created_found_renewed_and_deleted(calls: DeCubeService
 
 async def test_a_response_has_the_lease_of_the_names_holder(calls: DeCubeServiceStub) -> None:
     held = await create(calls, "a", name="leader", ttl_seconds=600)
-    answer = await calls.CreateLease(pb.CreateLeaseRequest(holder="b", name="leader"))
-    assert (answer.success, answer.error_code) == (False, "already_exists")
-    assert (answer.current.id, answer.current.holder) == (held.id, "a")
-    assert answer.current.expires_at.endswith("Z")
+    response = await calls.CreateLease(pb.CreateLeaseRequest(holder="b", name="leader"))
+    assert (response.success, response.error_code) == (False, "already_exists")
+    assert (response.current.id, response.current.holder) == (held.id, "a")
+    assert response.current.expires_at.endswith("Z")
     again = await calls.CreateLease(pb.CreateLeaseRequest(holder="a", name="leader"))
     assert (again.success, again.resumed, again.lease.id) == (True, True, held.id)
 
@@ -95,9 +95,9 @@ async def test_lists_are_filtered_and_paged(calls: DeCubeServiceStub) -> None:
 async def test_an_invalid_lease_is_an_error_in_the_response(
     calls: DeCubeServiceStub, request_: pb.CreateLeaseRequest
 ) -> None:
-    answer = await calls.CreateLease(request_)
-    assert (answer.success, answer.error_code) == (False, "invalid")
-    assert answer.error
+    response = await calls.CreateLease(request_)
+    assert (response.success, response.error_code) == (False, "invalid")
+    assert response.error
 
 
 async def test_errors_of_a_list_fail_the_call(calls: DeCubeServiceStub) -> None:

@@ -54,9 +54,9 @@ async def api() -> AsyncIterator[GrpcApi]:
 
 async def create(api: GrpcApi, name: str, namespace: str = "", **labels: str) -> pb.Pod:
     pod = pb.Pod(name=name, namespace=namespace, status="new", node_name="n1", labels=labels)
-    answer = await api.calls.CreatePod(pb.CreatePodRequest(pod=pod), timeout=WAIT_S_MAX)
-    assert answer.success, answer.error
-    return answer.pod
+    response = await api.calls.CreatePod(pb.CreatePodRequest(pod=pod), timeout=WAIT_S_MAX)
+    assert response.success, response.error
+    return response.pod
 
 
 async def failure(call: Awaitable[object], code: grpc.StatusCode) -> grpc.aio.AioRpcError:
@@ -79,14 +79,14 @@ async def test_a_pod_is_created_and_found(api: GrpcApi) -> None:
     assert pod.namespace == "default"
     assert pod.created_at == pod.updated_at != ""
     assert (pod.generation, len(pod.uid)) == (1, 36)
-    answer = await api.calls.GetPod(pb.GetPodRequest(name="a"))
-    assert answer == pb.GetPodResponse(pod=pod, found=True)
+    response = await api.calls.GetPod(pb.GetPodRequest(name="a"))
+    assert response == pb.GetPodResponse(pod=pod, found=True)
 
 
 async def test_creating_an_existing_pod_is_an_error_in_the_response(api: GrpcApi) -> None:
     pod = await create(api, "a")
-    answer = await api.calls.CreatePod(pb.CreatePodRequest(pod=pb.Pod(name="a")))
-    assert answer == pb.CreatePodResponse(
+    response = await api.calls.CreatePod(pb.CreatePodRequest(pod=pb.Pod(name="a")))
+    assert response == pb.CreatePodResponse(
         error="pod default/a exists already",
         error_code="already_exists",
         current_resource_version=pod.resource_version,
@@ -105,10 +105,10 @@ async def test_creating_an_existing_pod_is_an_error_in_the_response(api: GrpcApi
     ],
 )
 async def test_an_invalid_pod_is_an_error_in_the_response(api: GrpcApi, pod: pb.Pod) -> None:
-    answer = await api.calls.CreatePod(pb.CreatePodRequest(pod=pod))
-    assert not answer.success
-    assert answer.error_code == "invalid"
-    assert answer.error
+    response = await api.calls.CreatePod(pb.CreatePodRequest(pod=pod))
+    assert not response.success
+    assert response.error_code == "invalid"
+    assert response.error
 
 
 async def test_an_absent_pod_is_an_error_in_the_response(api: GrpcApi) -> None:
@@ -160,12 +160,12 @@ async def test_an_update_with_a_mask_sets_the_fields_in_it(api: GrpcApi) -> None
     assert (pod.status, pod.node_name) == ("", "")
 
 
-async def test_a_mask_with_a_read_only_field_is_refused(api: GrpcApi) -> None:
+async def test_a_mask_with_a_read_only_field_is_rejected(api: GrpcApi) -> None:
     await create(api, "a")
     request = pb.UpdatePodRequest(pod=pb.Pod(name="a"), update_mask=FieldMask(paths=["created_at"]))
-    answer = await api.calls.UpdatePod(request)
-    assert answer.error_code == "invalid"
-    assert "created_at" in answer.error
+    response = await api.calls.UpdatePod(request)
+    assert response.error_code == "invalid"
+    assert "created_at" in response.error
 
 
 async def test_a_resource_version_makes_writes_conditional(api: GrpcApi) -> None:

@@ -105,21 +105,21 @@ async def test_reflection_returns_the_services_and_the_contract(api: GrpcApi) ->
         reflection_pb2.ServerReflectionRequest(list_services=""),
         reflection_pb2.ServerReflectionRequest(file_containing_symbol="proto.DeCubeService"),
     )
-    answers = [answer async for answer in stub.ServerReflectionInfo(iter(asked))]
-    services = {service.name for service in answers[0].list_services_response.service}
+    responses = [response async for response in stub.ServerReflectionInfo(iter(asked))]
+    services = {service.name for service in responses[0].list_services_response.service}
     assert services >= {"proto.DeCubeService", "grpc.health.v1.Health"}
-    files = answers[1].file_descriptor_response.file_descriptor_proto
+    files = responses[1].file_descriptor_response.file_descriptor_proto
     assert pb.DESCRIPTOR.serialized_pb in files
 
 
 async def test_health_is_serving_for_the_server_and_the_service(api: GrpcApi) -> None:
     stub = health_pb2_grpc.HealthStub(api.channel)
     for service in ("", "proto.DeCubeService"):
-        answer = await stub.Check(health_pb2.HealthCheckRequest(service=service))
-        assert answer.status == health_pb2.HealthCheckResponse.SERVING
+        response = await stub.Check(health_pb2.HealthCheckRequest(service=service))
+        assert response.status == health_pb2.HealthCheckResponse.SERVING
 
 
-async def test_a_message_above_the_limit_is_refused() -> None:
+async def test_a_message_above_the_limit_is_rejected() -> None:
     options = GrpcOptions(listen=ANY_PORT, message_bytes_max=10_000)
     async with grpc_api(options) as api:
         request = pb.CreatePodRequest(pod=pb.Pod(name="a", annotations={"x": "y" * 20_000}))
@@ -127,7 +127,7 @@ async def test_a_message_above_the_limit_is_refused() -> None:
         await create(api, "b")
 
 
-async def test_calls_above_the_limit_are_refused() -> None:
+async def test_calls_above_the_limit_are_rejected() -> None:
     async with grpc_api(GrpcOptions(listen=ANY_PORT, calls_max=1)) as api:
         watching = health_pb2_grpc.HealthStub(api.channel).Watch(health_pb2.HealthCheckRequest())
         await watching.read()
@@ -163,9 +163,9 @@ async def test_the_error_for_an_unknown_call_suggests_a_known_one(
 
 async def test_errors_about_grpc_limits_contain_the_sizes(api: GrpcApi) -> None:
     call = api.channel.unary_unary("/proto.DeCubeService/GetPod")
-    for answer in (call(b"x" * 2_000_000), call(b"", metadata=(("x", "y" * 20_000),))):
-        assert await answer.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
-        assert re.search(r"\d+ vs\. \d+", await answer.details())
+    for response in (call(b"x" * 2_000_000), call(b"", metadata=(("x", "y" * 20_000),))):
+        assert await response.code() is grpc.StatusCode.RESOURCE_EXHAUSTED
+        assert re.search(r"\d+ vs\. \d+", await response.details())
 
 
 async def test_a_call_that_takes_too_long_ends_at_its_deadline(api: GrpcApi) -> None:
@@ -182,7 +182,7 @@ async def test_a_used_port_is_reported_with_its_address(api: GrpcApi) -> None:
             pass
 
 
-async def test_a_stop_notifies_health_watchers_and_refuses_new_calls(api: GrpcApi) -> None:
+async def test_a_stop_notifies_health_watchers_and_rejects_new_calls(api: GrpcApi) -> None:
     stub = health_pb2_grpc.HealthStub(api.channel)
     watch = stub.Watch(health_pb2.HealthCheckRequest(service="proto.DeCubeService"))
     async with asyncio.timeout(WAIT_S_MAX):

@@ -29,9 +29,9 @@ async def api() -> AsyncIterator[GrpcApi]:
 
 async def create(api: GrpcApi, **fields: object) -> pb.Snapshot:
     request = pb.CreateSnapshotRequest(**fields)
-    answer = await api.calls.CreateSnapshot(request, timeout=WAIT_S_MAX)
-    assert answer.success, answer.error
-    return answer.snapshot
+    response = await api.calls.CreateSnapshot(request, timeout=WAIT_S_MAX)
+    assert response.success, response.error
+    return response.snapshot
 
 
 async def test_a_snapshot_is_created_listed_and_deleted(api: GrpcApi) -> None:
@@ -67,8 +67,8 @@ async def test_a_creation_without_waiting_returns_an_unfinished_snapshot(api: Gr
     assert snapshot.status == "creating"
     async with asyncio.timeout(WAIT_S_MAX):
         while snapshot.status != "completed":
-            answer = await api.calls.GetSnapshot(pb.GetSnapshotRequest(id=snapshot.id))
-            snapshot = answer.snapshot
+            response = await api.calls.GetSnapshot(pb.GetSnapshotRequest(id=snapshot.id))
+            snapshot = response.snapshot
     assert snapshot.progress == 100
 
 

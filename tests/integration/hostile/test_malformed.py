@@ -140,14 +140,14 @@ def test_a_call_without_a_valid_message_ends_only_itself(
 
 @pytest.mark.parametrize("method", ["KV/Range", "KV/Put", "KV/Txn"])
 @pytest.mark.parametrize("what", NO_REQUEST)
-def test_a_message_without_valid_protobuf_is_refused(
+def test_a_message_without_valid_protobuf_is_rejected(
     victim: NodeProcess, unharmed: Unharmed, what: str, method: str
 ) -> None:
     with unharmed(), grpc.insecure_channel(victim.etcd_address) as channel:
         call = channel.unary_unary(f"/etcdserverpb.{method}")
-        with pytest.raises(grpc.RpcError) as refused:
+        with pytest.raises(grpc.RpcError) as rejected:
             call(NO_REQUEST[what], timeout=TIMEOUT_S)
-        assert refused.value.code() == grpc.StatusCode.INTERNAL
+        assert rejected.value.code() == grpc.StatusCode.INTERNAL
 
 
 @pytest.mark.parametrize(

@@ -100,11 +100,11 @@ def test_every_random_request_gets_a_response(victim: NodeProcess, method: str) 
             suppress_health_check=list(HealthCheck),
         )
         @given(st.data())
-        def answered(data: st.DataObject) -> None:
+        def gets_a_response(data: st.DataObject) -> None:
             fields = data.draw(messages(request.DESCRIPTOR))
             content = data.draw(damaged(request(**fields).SerializeToString()))
-            answer = call.future(content, timeout=SECONDS_MAX)
-            assert answer.code() not in FAILURES, answer
+            response = call.future(content, timeout=SECONDS_MAX)
+            assert response.code() not in FAILURES, response
 
-        answered()
+        gets_a_response()
     victim.require_alive()

@@ -85,9 +85,9 @@ def test_a_job_is_published_changed_and_deleted(client: RestClient) -> None:
 def test_a_wrong_field_is_named_at_every_level(
     client: RestClient, field: str, change: dict[str, Any]
 ) -> None:
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         client.call("POST", JOBS, body={**OCTAVIUS, **change})
-    assert refused.value.details["field"] == field
+    assert rejected.value.details["field"] == field
 
 
 def test_every_route_needs_the_token(client: RestClient) -> None:

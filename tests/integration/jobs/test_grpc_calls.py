@@ -95,13 +95,13 @@ def test_a_run_is_queued_read_cancelled_and_repeated(api: Api) -> None:
     more = pb.ListRunsRequest(limit=1, continuation_token=page.next_continuation_token)
     assert [listed.id for listed in api.call("ListRuns", more).runs] == [run.id]
 
-    with pytest.raises(grpc.RpcError) as refused:
+    with pytest.raises(grpc.RpcError) as rejected:
         api.call("CreateRun", pb.CreateRunRequest(job="hello"))
-    assert refused.value.code() is grpc.StatusCode.INVALID_ARGUMENT
-    assert refused.value.details() == "parameter name is required"
-    with pytest.raises(grpc.RpcError) as refused:
+    assert rejected.value.code() is grpc.StatusCode.INVALID_ARGUMENT
+    assert rejected.value.details() == "parameter name is required"
+    with pytest.raises(grpc.RpcError) as rejected:
         api.calls.ListRuns(pb.ListRunsRequest())
-    assert refused.value.code() is grpc.StatusCode.UNAUTHENTICATED
+    assert rejected.value.code() is grpc.StatusCode.UNAUTHENTICATED
 
 
 def test_a_log_is_followed_until_its_end(api: Api) -> None:
@@ -142,9 +142,9 @@ def test_a_stream_ends_with_the_token(node: NodeProcess, tmp_path: Path) -> None
         run = api.start()
         api.append(run, 0, "one\n")
         reader = api._replace(metadata=(("authorization", f"Bearer {victor['token']}"),))
-        with pytest.raises(grpc.RpcError) as refused:
+        with pytest.raises(grpc.RpcError) as rejected:
             reader.call("CancelRun", pb.CancelRunRequest(id=run))
-        assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
+        assert rejected.value.code() is grpc.StatusCode.PERMISSION_DENIED
         stream = reader.call("ReadLog", pb.ReadLogRequest(id=run, follow=True))
         assert next(stream).content == b"one\n"
         decube("access", "tokens", "revoke", victor["id"])
@@ -189,6 +189,6 @@ def test_schedules_are_created_changed_and_triggered(api: Api) -> None:
     (listed,) = api.call("ListSchedules", pb.ListSchedulesRequest()).schedules
     assert listed.name == "nightly"
     assert api.call("DeleteSchedule", pb.DeleteScheduleRequest(name="nightly")).deleted
-    with pytest.raises(grpc.RpcError) as refused:
+    with pytest.raises(grpc.RpcError) as rejected:
         api.call("GetSchedule", pb.GetScheduleRequest(name="nightly"))
-    assert refused.value.code() is grpc.StatusCode.NOT_FOUND
+    assert rejected.value.code() is grpc.StatusCode.NOT_FOUND

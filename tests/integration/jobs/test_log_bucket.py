@@ -59,7 +59,7 @@ async def test_an_executor_changes_the_server_while_both_are_followed(bucket: S3
 
 
 async def test_a_rejection_by_the_bucket_is_not_one_of_the_executor(bucket: S3Server) -> None:
-    """An executor gave up its log, as if the server had refused its own token."""
+    """An executor gave up its log, as if the server had rejected its own token."""
     bucket.require_keys(required=True)
     with pytest.raises(Unavailable, match="cannot continue the log"):
         await server_of().writer.append(LOG, 5, b"text")

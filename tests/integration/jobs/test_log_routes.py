@@ -91,15 +91,15 @@ async def serving(directory: Path) -> AsyncIterator[Api]:
             await server.stop(timeout_s=2.0)
 
 
-async def test_appends_are_answered_with_the_next_offset(api: Api) -> None:
+async def test_appends_get_a_response_with_the_next_offset(api: Api) -> None:
     assert (await api.append(0, b"one\n")).json() == {"offset": 4}
     assert (await api.append(0, b"one\ntwo\n", end="true")).json() == {"offset": 8}
-    refused = await api.append(100, b"three\n")
-    assert refused.status_code == 409
-    assert refused.json()["error"]["details"] == {"offset": 8}
-    answer = await api.client.get(PATH)
-    assert answer.content == b"one\ntwo\n"
-    assert answer.headers["decube-log-complete"] == "true"
+    rejected = await api.append(100, b"three\n")
+    assert rejected.status_code == 409
+    assert rejected.json()["error"]["details"] == {"offset": 8}
+    response = await api.client.get(PATH)
+    assert response.content == b"one\ntwo\n"
+    assert response.headers["decube-log-complete"] == "true"
 
 
 async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:
@@ -108,8 +108,8 @@ async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:
         {"run": str(RUN + 1), "attempt": 1, "offset": 5, "content": "b25lCg=="},
         {"run": "17", "attempt": 1, "offset": 0},
     ]
-    answer = await api.client.post("/api/v1/executors/a/logs", json={"appends": appends})
-    first, second, third = answer.json()["outcomes"]
+    response = await api.client.post("/api/v1/executors/a/logs", json={"appends": appends})
+    first, second, third = response.json()["outcomes"]
     assert first == {"offset": 4}
     assert (second["offset"], second["code"]) == (0, "conflict")
     assert (third["offset"], third["code"]) == (0, "invalid")
@@ -118,10 +118,10 @@ async def test_an_executor_appends_to_many_logs_at_once(api: Api) -> None:
 
 async def test_a_server_names_the_one_that_has_the_log(api: Api) -> None:
     api.runs[str(RUN)] = RunState(1, is_over=False, server="node-2")
-    answer = await api.client.get(PATH)
-    assert answer.status_code == 404
-    assert answer.json()["error"]["message"] == f"the log of run {RUN} is on server node-2"
-    assert answer.json()["error"]["details"]["server"] == "node-2"
+    response = await api.client.get(PATH)
+    assert response.status_code == 404
+    assert response.json()["error"]["message"] == f"the log of run {RUN} is on server node-2"
+    assert response.json()["error"]["details"]["server"] == "node-2"
 
 
 @pytest.mark.parametrize(
@@ -142,8 +142,8 @@ async def test_a_part_of_a_log_can_be_read(
     api: Api, query: str, headers: dict[str, str], status: int, content: bytes
 ) -> None:
     await api.append(0, b"0123\n567\n")
-    answer = await api.client.get(f"{PATH}?{query}", headers=headers)
-    assert (answer.status_code, answer.content) == (status, content)
+    response = await api.client.get(f"{PATH}?{query}", headers=headers)
+    assert (response.status_code, response.content) == (status, content)
 
 
 @pytest.mark.parametrize(
@@ -161,15 +161,15 @@ async def test_the_log_of_an_unknown_run_is_not_found(api: Api) -> None:
 async def test_bytes_are_served_as_they_are(api: Api) -> None:
     content = bytes(range(256)) + b"\r50%\r100%\n\x1b[31mno end of line"
     await api.append(0, content)
-    answer = await api.client.get(PATH)
-    assert answer.content == content
-    assert answer.headers["x-content-type-options"] == "nosniff"
+    response = await api.client.get(PATH)
+    assert response.content == content
+    assert response.headers["x-content-type-options"] == "nosniff"
 
 
 async def test_a_follower_gets_new_bytes_until_the_end(api: Api) -> None:
     await api.append(0, b"one\n")
-    async with api.client.stream("GET", f"{PATH}?follow=true") as answer:
-        chunks = answer.aiter_raw()
+    async with api.client.stream("GET", f"{PATH}?follow=true") as response:
+        chunks = response.aiter_raw()
         assert await anext(chunks) == b"one\n"
         await api.append(4, b"two\n", end="true")
         assert [chunk async for chunk in chunks] == [b"two\n"]
@@ -177,8 +177,8 @@ async def test_a_follower_gets_new_bytes_until_the_end(api: Api) -> None:
 
 async def test_a_plain_stream_breaks_off_when_the_server_stops(api: Api) -> None:
     await api.append(0, b"one\n")
-    async with api.client.stream("GET", f"{PATH}?follow=true") as answer:
-        chunks = answer.aiter_raw()
+    async with api.client.stream("GET", f"{PATH}?follow=true") as response:
+        chunks = response.aiter_raw()
         assert await anext(chunks) == b"one\n"
         stopping = asyncio.create_task(api.server.stop(timeout_s=2.0))
         with pytest.raises(httpx2.RemoteProtocolError):
@@ -209,15 +209,15 @@ async def test_a_stopped_stream_is_not_an_error(
 
 async def test_a_browser_continues_events_where_it_lost_them(api: Api) -> None:
     await api.append(0, "ä\nb\r\nc".encode())
-    async with api.client.stream("GET", PATH, headers=EVENTS) as answer:
-        assert answer.headers["content-type"] == "text/event-stream"
-        first = await anext(answer.aiter_text())
+    async with api.client.stream("GET", PATH, headers=EVENTS) as response:
+        assert response.headers["content-type"] == "text/event-stream"
+        first = await anext(response.aiter_text())
     assert first == "id: 1:7\ndata: ä\ndata: b\ndata: c\n\n"
     await api.append(7, b"d\xc3", end="false")
     await api.append(9, b"\xa4", end="true")
     again = {**EVENTS, "last-event-id": "1:7"}
-    answer = await api.client.get(PATH, headers=again)
-    assert answer.text == "id: 1:10\ndata: dä\n\nevent: end\ndata:\n\n"
+    response = await api.client.get(PATH, headers=again)
+    assert response.text == "id: 1:10\ndata: dä\n\nevent: end\ndata:\n\n"
     finished = await api.client.get(PATH, headers={**EVENTS, "last-event-id": "1:10"})
     assert finished.status_code == 204
 
@@ -226,7 +226,7 @@ async def test_a_websocket_gets_text_and_the_reason_of_its_end(api: Api) -> None
     await api.append(0, b"one\n")
     async with connected(api) as connection:
         await connection.send(handshake(PATH, str(api.address)))
-        status, headers, _ = await connection.answer()
+        status, headers, _ = await connection.response()
         assert (status, headers["sec-websocket-accept"]) == (101, ACCEPT)
         client = WebSocketClient(connection)
         assert await client.read() == (TEXT, b"one\n")
@@ -243,7 +243,7 @@ async def test_a_websocket_gets_text_and_the_reason_of_its_end(api: Api) -> None
 async def test_a_websocket_ends_when_the_client_closes_it(api: Api) -> None:
     async with connected(api) as connection:
         await connection.send(handshake(PATH, str(api.address)))
-        await connection.answer()
+        await connection.response()
         client = WebSocketClient(connection)
         await client.send(CLOSE, b"\x03\xe8")
         assert await client.read() == (CLOSE, b"\x03\xe8")
@@ -258,7 +258,7 @@ async def test_only_known_pages_open_a_websocket(api: Api, origin: str, status: 
     async with connected(api) as connection:
         host = str(api.address)
         await connection.send(handshake(PATH, host, Origin=origin.format(host=host)))
-        assert (await connection.answer())[0] == status
+        assert (await connection.response())[0] == status
 
 
 async def test_the_routes_are_described(api: Api) -> None:
@@ -268,7 +268,7 @@ async def test_the_routes_are_described(api: Api) -> None:
 
 async def test_a_head_request_has_the_length(api: Api) -> None:
     await api.append(0, b"0123456789")
-    answer = await api.client.head(PATH)
-    assert (answer.headers["content-length"], answer.content) == ("10", b"")
+    response = await api.client.head(PATH)
+    assert (response.headers["content-length"], response.content) == ("10", b"")
     assert (await api.client.head(f"{PATH}?follow=true")).status_code == 200
     assert (await api.logs.reader.state(LOG)).size == 10

@@ -115,18 +115,18 @@ def test_a_client_publishes_describes_and_lists_jobs(octavius: Octavius) -> None
     listing = pb.RequestToGetJobList(client_info=octavius.info)
     assert octavius.metadata.List(listing).jobs == ["hello-friend"]
 
-    with pytest.raises(grpc.RpcError) as refused:
+    with pytest.raises(grpc.RpcError) as rejected:
         octavius.metadata.Post(post)
-    assert refused.value.code() is grpc.StatusCode.ALREADY_EXISTS
-    assert refused.value.details() == "in etcd database: key already present"
-    with pytest.raises(grpc.RpcError) as refused:
+    assert rejected.value.code() is grpc.StatusCode.ALREADY_EXISTS
+    assert rejected.value.details() == "in etcd database: key already present"
+    with pytest.raises(grpc.RpcError) as rejected:
         octavius.execute(nme="Bob")
-    assert refused.value.details().startswith("job data not as per metadata: ")
+    assert rejected.value.details().startswith("job data not as per metadata: ")
     absent = pb.RequestToExecute(client_info=octavius.info, job_name="absent")
-    with pytest.raises(grpc.RpcError) as refused:
+    with pytest.raises(grpc.RpcError) as rejected:
         octavius.jobs.Execute(absent)
-    assert refused.value.code() is grpc.StatusCode.NOT_FOUND
-    assert refused.value.details() == "job with absent name not found"
+    assert rejected.value.code() is grpc.StatusCode.NOT_FOUND
+    assert rejected.value.details() == "job with absent name not found"
 
 
 def test_an_executor_runs_a_job_and_its_secrets_are_masked(octavius: Octavius) -> None:
@@ -213,10 +213,10 @@ def test_calls_without_a_token_or_a_registration_are_rejected(octavius: Octavius
         (octavius.jobs.Get, pb.ExecutorID(ID=EXECUTOR), "PERMISSION_DENIED"),
         (octavius.jobs.Get, pb.ExecutorID(), "PERMISSION_DENIED"),
     ):
-        with pytest.raises(grpc.RpcError) as refused:
+        with pytest.raises(grpc.RpcError) as rejected:
             call(request)
-        assert refused.value.code().name == code, request
-    assert refused.value.details() == "executor not registered"
+        assert rejected.value.code().name == code, request
+    assert rejected.value.details() == "executor not registered"
 
 
 def test_access_control_decides_about_tokens_in_messages(node: NodeProcess, tmp_path: Path) -> None:
@@ -237,10 +237,10 @@ def test_access_control_decides_about_tokens_in_messages(node: NodeProcess, tmp_
         stubs.MetadataServicesStub(channel).Post(post)
         execute = pb.RequestToExecute(job_name="hello-friend", job_data={"name": "Bob"})
         execute.client_info.access_token = json.loads(eve.stdout)["token"]
-        with pytest.raises(grpc.RpcError) as refused:
+        with pytest.raises(grpc.RpcError) as rejected:
             jobs.Execute(execute)
-        assert refused.value.code() is grpc.StatusCode.PERMISSION_DENIED
-        assert "only members of web may" in refused.value.details()
+        assert rejected.value.code() is grpc.StatusCode.PERMISSION_DENIED
+        assert "only members of web may" in rejected.value.details()
         execute.client_info.access_token = admin
         assert jobs.Execute(execute).status
 

@@ -142,8 +142,8 @@ async def test_a_job_is_published_and_run(proctor: Proctor) -> None:
     rest = with_local_token(RestClient(proctor.node.rest_address, 30))
     path = "/api/v1/executors/e1"
     session = rest.call("POST", f"{path}/sessions", body={"instance": "a"})["session"]
-    wanted = {"session": session, "free": 1}
-    (taken,) = rest.call("POST", f"{path}/work", body=wanted)["assignments"]
+    expected = {"session": session, "free": 1}
+    (taken,) = rest.call("POST", f"{path}/work", body=expected)["assignments"]
     assert taken["environment"]["KEY"] == "correct horse"
     append = {"run": str(run), "attempt": 1, "offset": 0, "content": "b25lCnR3bw==", "end": True}
     rest.call("POST", f"{path}/logs", body={"appends": [append]})
@@ -206,7 +206,7 @@ def test_a_wrong_schedule_gets_the_text_of_proctor(
 
 
 def test_null_is_an_empty_value(proctor: Proctor) -> None:
-    """Metadata with null for a text or for env_vars was refused, which Proctor accepts."""
+    """Metadata with null for a text or for env_vars was rejected, which Proctor accepts."""
     job = {**METADATA, "contributors": None, "env_vars": None, "authorized_groups": None}
     assert proctor.call("POST", "/metadata", [job]).status == 201
     (stored,) = proctor.call("GET", "/metadata").json()
@@ -239,7 +239,7 @@ async def test_the_first_version_has_its_own_routes(proctor: Proctor) -> None:
     assert proctor.call("GET", f"/jobs/execute/{name}/status") == TextResponse(200, "FAILED")
     assert (await proctor.log(f"job_name={name}", "/jobs/logs"))[0] == []
 
-    wanted = {
+    expected = {
         "name": "hello",
         "args": {"name": "Ann"},
         "notification_emails": "ops@example.com",
@@ -247,10 +247,10 @@ async def test_the_first_version_has_its_own_routes(proctor: Proctor) -> None:
         "tags": "a",
         "group_name": "web",
     }
-    schedule = proctor.call("POST", "/jobs/schedule", wanted).json()
-    assert schedule == {**wanted, "id": schedule["id"], "time": "0 0 3 * * *"}
+    schedule = proctor.call("POST", "/jobs/schedule", expected).json()
+    assert schedule == {**expected, "id": schedule["id"], "time": "0 0 3 * * *"}
     assert proctor.call("GET", "/jobs/schedule").json() == [schedule]
-    assert proctor.call("POST", "/jobs/schedule", {**wanted, "time": "x"}) == TextResponse(
+    assert proctor.call("POST", "/jobs/schedule", {**expected, "time": "x"}) == TextResponse(
         400, "Cron expression invalid"
     )
     path = f"/jobs/schedule/{schedule['id']}"

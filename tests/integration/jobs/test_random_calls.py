@@ -100,7 +100,7 @@ def test_no_call_is_an_error_of_the_server(server: Server, path: str) -> None:
         suppress_health_check=list(HealthCheck),
     )
     @given(server.messages(method.input_type))
-    def answered(fields: dict[str, Any]) -> None:
+    def gets_a_response(fields: dict[str, Any]) -> None:
         # These would wait.
         fields.pop("follow", None)
         fields.pop("wait_seconds", None)
@@ -109,4 +109,4 @@ def test_no_call_is_an_error_of_the_server(server: Server, path: str) -> None:
         response = start(content, metadata=server.metadata, timeout=SECONDS_MAX)
         assert response.code() not in FAILURES, (fields, response.details())
 
-    answered()
+    gets_a_response()

@@ -72,7 +72,7 @@ def executor(node: NodeProcess, tmp_path: Path) -> Iterator[ExecutorProcess]:
 def test_a_job_outlives_a_crash_of_the_server_and_its_store(
     node: NodeProcess, tmp_path: Path
 ) -> None:
-    """A request that waited for the run's end got an answer at once from a new process."""
+    """A request that waited for the run's end got a response at once from a new process."""
     file = tmp_path / "end"
     with client(node) as api:
         api.post("jobs", json=JOB)
@@ -128,8 +128,8 @@ async def test_a_job_outlives_the_promotion_of_a_standby(tmp_path: Path) -> None
             wait_until((tmp_path / f"end.{run_id}.1").exists, "the job runs")
             await replicas.wait_until_equal()
             with client(standby) as api:
-                refused = api.post("runs", json=body)
-            assert "only the primary accepts jobs" in refused.text
+                rejected = api.post("runs", json=body)
+            assert "only the primary accepts jobs" in rejected.text
             primary.kill()
             executor.kill()
             standby.promote()

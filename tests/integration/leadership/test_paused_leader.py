@@ -1,4 +1,4 @@
-"""The store refuses writes of a leader that was paused until after the end of its lease."""
+"""The store rejects writes of a leader that was paused until after the end of its lease."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ async def test_a_leader_that_was_paused_beyond_its_lease_cannot_write(
             async with asyncio.timeout(WAIT_S_MAX):
                 await written.wait()
             paused.send_signal(signal.SIGCONT)
-            answer = await asyncio.to_thread(ask_to_write, paused)
-            assert answer == {"is_leader": False, "refused": "b"}
+            response = await asyncio.to_thread(ask_to_write, paused)
+            assert response == {"is_leader": False, "refused": "b"}
             kept = await store.range(RangeRequest(range=KeyRange(KEY)))
             assert kept.kvs[0].value == b"b"
             assert other.is_leader

@@ -47,7 +47,7 @@ async def test_a_command_that_is_killed_while_it_copies_continues(
     source = fresh_etcd()
     await fill(source, 50_000)
     writer = Writer(await contents(source))
-    writing = asyncio.create_task(writer.write_until_refused(source))
+    writing = asyncio.create_task(writer.write_until_rejected(source))
     async with remote(target) as store:
         for keys in (5_000, 20_000, 40_000):
             async with Migrating.start(source, target, "--yes") as migrating:

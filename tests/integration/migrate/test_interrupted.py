@@ -51,7 +51,7 @@ async def test_it_continues_after_each_interruption(
     source = fresh_etcd()
     await fill(source)
     writer = Writer(await contents(source))
-    writing = asyncio.create_task(writer.write_until_refused(source))
+    writing = asyncio.create_task(writer.write_until_rejected(source))
     for count in (1, 2, 3, 5, 7):
         await writer.has_written()
         with pytest.raises(CrashError):
@@ -78,7 +78,7 @@ async def test_deletes_are_found_after_history_and_leases_are_lost(
     assert await contents(target) == await contents(source)
 
 
-async def test_a_target_with_other_data_is_refused(
+async def test_a_target_with_other_data_is_rejected(
     fresh_etcd: Callable[[], str], target: str
 ) -> None:
     source, another = fresh_etcd(), fresh_etcd()
@@ -130,14 +130,14 @@ async def test_writes_at_the_target_survive_a_crash_after_the_switch(
     await fill(source, 300)
     with pytest.raises(CrashError):
         await migrate(source, target, observer=CrashingAfterSwitch())
-    wanted = await contents(target) | {b"key-000001": (b"new", 0)}
+    expected = await contents(target) | {b"key-000001": (b"new", 0)}
     async with remote(source) as store, remote(target) as moved:
         await moved.txn(Txn(success=(Put(b"key-000001", b"new"),)))
         # The operator empties the old store.
         await store.txn(Txn(success=(Delete(KeyRange(b"\0", b"\0")),)))
     observer = await migrate(source, target)
     assert "copied" not in observer.stages
-    assert await contents(target) == wanted
+    assert await contents(target) == expected
     assert observer.stages["finished"]["ignored_deletes"] == 300
 
 
@@ -233,10 +233,10 @@ async def test_writes_at_the_target_survive_a_start_after_a_copy(
         await migrate(source, target, copy)
         assert await contents(target) == await contents(source)
         await moved.txn(Txn(success=(Put(b"key-000001", b"new"), Put(b"only here", b"v"))))
-    wanted = await contents(target)
+    expected = await contents(target)
     with pytest.raises(Conflict, match="clients have written to the target: key-000001, only here"):
         await migrate(source, target)
-    assert await contents(target) == wanted
+    assert await contents(target) == expected
 
 
 @pytest.mark.parametrize("is_compacted", [False, True])
@@ -252,9 +252,9 @@ async def test_writes_at_the_target_survive_a_start_after_an_interruption(
         done = await moved.txn(Txn(success=(Put(b"key-000001", b"new"),)))
         if is_compacted:
             await moved.compact(done.revision)
-    with pytest.raises(Conflict) as refused:
+    with pytest.raises(Conflict) as rejected:
         await migrate(source, target)
-    assert refused.value.message == "clients have written to the target: key-000001"
+    assert rejected.value.message == "clients have written to the target: key-000001"
     assert (await contents(target))[b"key-000001"] == (b"new", 0)
 
 
@@ -278,7 +278,7 @@ async def test_a_source_with_active_writers_is_not_switched(
 ) -> None:
     source = fresh_etcd()
     await fill(source, 300)
-    writing = asyncio.create_task(Writer({}).write_until_refused(source))
+    writing = asyncio.create_task(Writer({}).write_until_rejected(source))
     options = MigrationOptions(prefixes=PrefixMapping(), makes_read_only=False, switch_s_max=0.5)
     with pytest.raises(Unavailable, match="was undone"):
         await migrate(source, target, options)
@@ -295,12 +295,12 @@ async def test_only_a_prefix_moves(fresh_etcd: Callable[[], str], target: str) -
     )
     await migrate(source, target, options)
     found = await contents(target)
-    wanted = {
+    expected = {
         b"moved/" + key[8:]: value
         for key, value in (await contents(source)).items()
         if key.startswith(b"key-0001")
     }
-    assert len(wanted) == 100
-    assert found == wanted | {b"present": (b"v", 0)}
+    assert len(expected) == 100
+    assert found == expected | {b"present": (b"v", 0)}
     async with remote(source) as store:
         await store.txn(Txn(success=(Put(b"key-000100", b"still writable"),)))

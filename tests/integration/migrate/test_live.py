@@ -27,7 +27,7 @@ async def test_a_store_moves_there_and_back_while_a_client_writes(
     writer = Writer(await contents(etcd), compacts=compacts)
     async with embedded() as store, serving(store) as decube:
         for source, target in ((etcd, decube), (decube, another)):
-            writing = asyncio.create_task(writer.write_until_refused(source))
+            writing = asyncio.create_task(writer.write_until_rejected(source))
             await writer.has_written()
             observer = await migrate(source, target)
             await writing
@@ -83,9 +83,9 @@ async def test_older_versions_of_etcd_move_there_and_back(
         newer, back = fresh_etcd(), tmp_path / "back"
         back.mkdir()
         await fill(older.etcd_address, 300)
-        wanted = await contents(older.etcd_address)
+        expected = await contents(older.etcd_address)
         await migrate(older.etcd_address, newer)
         with EtcdProcess(back, version=version) as another:
             another.ensure_started()
             await migrate(newer, another.etcd_address)
-            assert await contents(another.etcd_address) == wanted
+            assert await contents(another.etcd_address) == expected

@@ -6,7 +6,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.etcd.migration import EVERYTHING, Stages, fill, migrate
 from tests.support.peers import peer
 from tests.support.store.backends import embedded
@@ -123,15 +123,15 @@ async def test_the_target_gets_the_users_as_they_are_at_the_switch(
 
 
 async def test_the_revision_rises_exactly_over_tls(tmp_path: Path) -> None:
-    authority = TestAuthority(tmp_path)
-    pair = authority.issue("server")
+    ca = TestCa(tmp_path)
+    pair = ca.issue("server")
     tls = ListenerTls(
         cert_file=pair.cert_file,
         key_file=pair.key_file,
-        ca_file=authority.ca_file,
+        ca_file=ca.ca_file,
         client_auth="require",
     )
-    client = TlsOptions(ca_file=authority.ca_file, cert_file=pair.cert_file, key_file=pair.key_file)
+    client = TlsOptions(ca_file=ca.ca_file, cert_file=pair.cert_file, key_file=pair.key_file)
     async with embedded() as served:
         listener = await served.serve_etcd(EtcdListenerOptions(address="127.0.0.1:0", tls=tls))
         store = RemoteStore(RemoteOptions(endpoints=(listener.address,), tls=client))

@@ -50,14 +50,14 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 def call(server: Orchestrator, token: str, path: str) -> tuple[int, dict[str, Any]]:
     """Send a request with a token, as a program in a pod does."""
-    authority = server.kubeconfig.with_name("ca.crt")
+    ca = server.kubeconfig.with_name("ca.crt")
     host, port = server.kubernetes_address.split(":")
-    context = ssl.create_default_context(cafile=str(authority))
+    context = ssl.create_default_context(cafile=str(ca))
     connection = http.client.HTTPSConnection(host, int(port), context=context, timeout=20)
     try:
         connection.request("GET", path, headers={"Authorization": f"Bearer {token}"})
-        answer = connection.getresponse()
-        return answer.status, json.loads(answer.read())
+        response = connection.getresponse()
+        return response.status, json.loads(response.read())
     finally:
         connection.close()
 
@@ -66,8 +66,8 @@ def review(server: Orchestrator, token: str, *audiences: str) -> dict[str, Any]:
     spec = {"token": token, "audiences": audiences}
     item = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec}
     options = ("--validate=false", "-o", "json")
-    answer = server.kubectl("create", "-f-", *options, given=json.dumps(item))
-    status: dict[str, Any] = json.loads(answer)["status"]
+    response = server.kubectl("create", "-f-", *options, given=json.dumps(item))
+    status: dict[str, Any] = json.loads(response)["status"]
     return status
 
 
@@ -81,11 +81,11 @@ def test_a_token_identifies_its_account(server: Orchestrator) -> None:
         "system:serviceaccounts:default",
         "system:authenticated",
     ]
-    code, refusal = call(server, token[:-4] + "AAAA", "/api")
-    assert (code, refusal["reason"]) == (401, "Unauthorized")
+    code, rejection = call(server, token[:-4] + "AAAA", "/api")
+    assert (code, rejection["reason"]) == (401, "Unauthorized")
 
 
-def test_a_token_for_others_is_refused(server: Orchestrator) -> None:
+def test_a_token_for_others_is_rejected(server: Orchestrator) -> None:
     token = server.kubectl("create", "token", "robot", "--audience=vault").strip()
     assert call(server, token, "/api")[0] == 401
     assert review(server, token, "vault", "other")["audiences"] == ["vault"]
@@ -128,7 +128,7 @@ def test_others_can_check_a_token(server: Orchestrator) -> None:
 
 
 def test_a_token_needs_an_account_and_a_sensible_duration(server: Orchestrator) -> None:
-    refusal = server.kubectl("create", "token", "nobody", is_ok=False)
-    assert 'serviceaccounts "nobody" not found' in refusal
-    refusal = server.kubectl("create", "token", "robot", "--duration=1m", is_ok=False)
-    assert "may not specify a duration less than 10 minutes" in refusal
+    rejection = server.kubectl("create", "token", "nobody", is_ok=False)
+    assert 'serviceaccounts "nobody" not found' in rejection
+    rejection = server.kubectl("create", "token", "robot", "--duration=1m", is_ok=False)
+    assert "may not specify a duration less than 10 minutes" in rejection

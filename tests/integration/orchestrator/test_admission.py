@@ -24,14 +24,14 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
 
 def create(server: Orchestrator, *items: dict[str, Any]) -> dict[str, Any]:
     """Create objects in one namespace, and return the last one."""
-    answer = ""
+    response = ""
     for item in items:
-        answer = server.kubectl("create", "-o", "json", "-f-", given=json.dumps(item))
-    created: dict[str, Any] = json.loads(answer)
+        response = server.kubectl("create", "-o", "json", "-f-", given=json.dumps(item))
+    created: dict[str, Any] = json.loads(response)
     return created
 
 
-def refusal(server: Orchestrator, item: dict[str, Any]) -> str:
+def rejection(server: Orchestrator, item: dict[str, Any]) -> str:
     return server.kubectl("create", "-f-", given=json.dumps(item), is_ok=False)
 
 
@@ -53,7 +53,7 @@ def test_a_pod_uses_its_account(server: Orchestrator) -> None:
     assert spec["imagePullSecrets"] == secrets
     assert "volumes" not in spec
     assert create(server, pod("usual"))["spec"]["volumes"][0]["name"].startswith("kube-api-access-")
-    text = refusal(server, pod("nobody", serviceAccountName="nobody"))
+    text = rejection(server, pod("nobody", serviceAccountName="nobody"))
     assert 'serviceaccount "nobody" not found' in text
 
 
@@ -62,12 +62,12 @@ def test_a_pod_has_the_priority_of_its_class(server: Orchestrator) -> None:
     made = create(server, important, pod("first", priorityClassName="important"))
     assert made["spec"]["priority"] == 1000
     assert made["spec"]["preemptionPolicy"] == "PreemptLowerPriority"
-    assert "no PriorityClass with name x was found" in refusal(
+    assert "no PriorityClass with name x was found" in rejection(
         server, pod("second", priorityClassName="x")
     )
-    assert "must not be provided in pod spec" in refusal(server, pod("third", priority=5))
+    assert "must not be provided in pod spec" in rejection(server, pod("third", priority=5))
     above = new("PriorityClass", "above", "scheduling.k8s.io/v1", value=2_000_000_000)
-    assert "maximum allowed value of a user defined priority is 1000000000" in refusal(
+    assert "maximum allowed value of a user defined priority is 1000000000" in rejection(
         server, above
     )
 
@@ -83,9 +83,9 @@ def test_containers_keep_to_the_limits_of_their_namespace(server: Orchestrator) 
             "limits": {"cpu": "1"},
             "requests": {"cpu": "1"},
         }
-        text = refusal(server, pod("nobody", {"cpu": "3"}, serviceAccountName="nobody"))
+        text = rejection(server, pod("nobody", {"cpu": "3"}, serviceAccountName="nobody"))
         assert "error looking up service account" in text
-        text = refusal(server, pod("large", {"cpu": "3"}))
+        text = rejection(server, pod("large", {"cpu": "3"}))
         assert "maximum cpu usage per Container is 2, but request is 3" in text
     finally:
         server.kubectl("config", "set-context", "--current", "--namespace=default")
@@ -116,11 +116,11 @@ def test_a_namespace_keeps_to_its_quota(server: Orchestrator) -> None:
         wait_until(lambda: used() == empty, "the quota is counted")
         create(server, pod("first", {"cpu": "1500m"}), pod("second", {"cpu": "1"}))
         assert used() == {**empty, "cpu": "2500m", "pods": "2"}
-        text = refusal(server, pod("third", {"cpu": "1"}))
+        text = rejection(server, pod("third", {"cpu": "1"}))
         assert "exceeded quota: team, requested: cpu=1, used: cpu=2500m, limited: cpu=3" in text
-        assert "failed quota: team: must specify cpu for: main" in refusal(server, pod("fourth"))
+        assert "failed quota: team: must specify cpu for: main" in rejection(server, pod("fourth"))
         server.kubectl("create", "configmap", "a")
-        text = refusal(server, new("ConfigMap", "b"))
+        text = rejection(server, new("ConfigMap", "b"))
         assert "requested: count/configmaps=1, used: count/configmaps=2" in text
         server.kubectl("delete", "pod", "first", "--now")
         server.kubectl("delete", "configmap", "a")

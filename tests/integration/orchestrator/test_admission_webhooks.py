@@ -6,7 +6,7 @@ import json
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.orchestrator.webhook_server import WebhookServer, patch
 from tests.support.waiting import wait_until
@@ -49,9 +49,9 @@ class Cluster:
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
-    authority = TestAuthority(tmp_path_factory.mktemp("certificates"))
+    ca = TestCa(tmp_path_factory.mktemp("certificates"))
     with (
-        WebhookServer(authority) as webhooks,
+        WebhookServer(ca) as webhooks,
         Orchestrator(tmp_path_factory.mktemp("orchestrator")) as server,
     ):
         server.ensure_started()

@@ -89,5 +89,5 @@ def test_only_approvers_of_a_signer_decide(server: Orchestrator) -> None:
 def test_nobody_becomes_an_administrator_by_a_request(server: Orchestrator) -> None:
     key = ec.generate_private_key(ec.SECP256R1())
     manifest = request_for(key, "mallory", "system:masters")
-    refused = server.kubectl("create", "-f", "-", given=manifest, is_ok=False)
-    assert "signer with system:masters group is not allowed" in refused
+    rejected = server.kubectl("create", "-f", "-", given=manifest, is_ok=False)
+    assert "signer with system:masters group is not allowed" in rejected

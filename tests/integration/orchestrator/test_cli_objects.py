@@ -139,8 +139,8 @@ def test_fields_of_another_program_are_changed_only_with_force(
 ) -> None:
     shared = "{apiVersion: v1, kind: ConfigMap, metadata: {name: shared}, data: {a: %s}}"
     server.kubectl("apply", "--server-side", "-f", "-", given=shared % "one")
-    refused = cli("apply", "-f", "-", typed=shared % "two")
-    assert (refused.returncode, "--force-conflicts" in refused.stderr) == (5, True)
+    rejected = cli("apply", "-f", "-", typed=shared % "two")
+    assert (rejected.returncode, "--force-conflicts" in rejected.stderr) == (5, True)
     forced = cli("apply", "-f", "-", "--force-conflicts", typed=shared % "two")
     assert forced.stdout == "configmap/shared configured\n"
 

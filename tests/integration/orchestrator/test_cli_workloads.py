@@ -39,7 +39,7 @@ def test_a_deployment_is_run_scaled_changed_and_restored(cli: InnerCli) -> None:
     assert printed(cli, "rollout", "restart", "deploy/web") == f"{web} restarted"
     assert printed(cli, "rollout", "status", "deploy/web", "-o", "name") == web
     history = json.loads(cli("rollout", "history", "deploy/web", "-o", "json").stdout)
-    assert [one["revision"] for one in history[web]] == [1, 2]
+    assert [rollout["revision"] for rollout in history[web]] == [1, 2]
     undone = printed(cli, "rollout", "undo", "deploy/web")
     assert undone == f"{web} rolled back to revision 1"
     assert printed(cli, "rollout", "pause", "deploy/web") == f"{web} paused"
@@ -50,8 +50,8 @@ def test_a_node_is_drained_only_with_the_options_that_its_pods_need(cli: InnerCl
     printed(cli, "run", "alone")
     printed(cli, "wait", "pod/alone", "--for", "condition=Ready")
     node = json.loads(cli("get", "pod/alone", "-o", "json").stdout)["spec"]["nodeName"]
-    refused = cli("drain", node)
-    assert (refused.returncode, "--force for alone" in refused.stderr) == (2, True)
+    rejected = cli("drain", node)
+    assert (rejected.returncode, "--force for alone" in rejected.stderr) == (2, True)
     assert "SchedulingDisabled" not in cli("get", "node", node).stdout
     drained = cli("drain", node, "--force", "-o", "json")
     assert "default/alone" in json.loads(drained.stdout)["evicted"]

@@ -87,13 +87,13 @@ def widget(name: str, **spec: Any) -> str:  # noqa: ANN401 - any JSON
 
 
 def test_lists_select_by_fields_of_the_definition(server: Orchestrator) -> None:
-    """Definitions with such fields were refused, so cert-manager could not be installed."""
+    """Definitions with such fields were rejected, so cert-manager could not be installed."""
     for name, size in (("one", "small"), ("two", "large")):
         server.kubectl("create", "-f", "-", given=widget(name, size=size))
     by_size = ("get", "widgets", "-o", "name", "--field-selector")
     assert server.kubectl(*by_size, "spec.size=large") == "widget.example.com/two\n"
-    refused = server.kubectl(*by_size, "spec.replicas=1", is_ok=False)
-    assert "field label not supported: spec.replicas" in refused
+    rejected = server.kubectl(*by_size, "spec.replicas=1", is_ok=False)
+    assert "field label not supported: spec.replicas" in rejected
     server.kubectl("delete", "widgets", "one", "two")
 
 
@@ -115,17 +115,17 @@ def test_objects_are_applied_scaled_and_shown(server: Orchestrator) -> None:
     assert server.kubectl("get", "widget", "a", path) == "3 large"
 
 
-def test_unknown_fields_are_refused_or_left_out(server: Orchestrator) -> None:
+def test_unknown_fields_are_rejected_or_left_out(server: Orchestrator) -> None:
     given = widget("b", colour="red")
-    refused = server.kubectl("create", "-f", "-", given=given, is_ok=False)
-    assert 'unknown field "spec.colour"' in refused
+    rejected = server.kubectl("create", "-f", "-", given=given, is_ok=False)
+    assert 'unknown field "spec.colour"' in rejected
     server.kubectl("create", "--validate=ignore", "-f", "-", given=given)
     assert server.kubectl("get", "wd", "b", "-o=jsonpath={.spec}") == '{"replicas":1}'
 
 
-def test_rules_refuse_objects(server: Orchestrator) -> None:
-    refused = server.kubectl("create", "-f", "-", given=widget("e", size="huge"), is_ok=False)
-    assert "spec: Invalid value: it does not fit" in refused
+def test_rules_reject_objects(server: Orchestrator) -> None:
+    rejected = server.kubectl("create", "-f", "-", given=widget("e", size="huge"), is_ok=False)
+    assert "spec: Invalid value: it does not fit" in rejected
 
 
 def test_items_with_keys_have_their_own_managers(server: Orchestrator) -> None:
@@ -164,8 +164,8 @@ def test_an_update_needs_the_version_that_it_replaces(server: Orchestrator) -> N
     )
     server.kubectl("create", "-f-", given=item)
     path = "/apis/example.com/v1/namespaces/default/widgets/put"
-    refusal = server.kubectl("replace", "--raw", path, "-f-", given=item, is_ok=False)
-    assert "must be specified for an update" in refusal
+    rejection = server.kubectl("replace", "--raw", path, "-f-", given=item, is_ok=False)
+    assert "must be specified for an update" in rejection
     server.kubectl("delete", "widget", "put")
 
 

@@ -56,8 +56,8 @@ def test_only_administrators_write_the_secret_of_a_join_token(server: Orchestrat
 def test_a_node_gets_a_certificate_only_for_itself(server: Orchestrator) -> None:
     request = request_of(KEY)
     assert "CERTIFICATE" in post(server, CERTIFICATES, {"node": "one", "request": request}, *NODE)
-    refused = post(server, CERTIFICATES, {"node": "two", "request": request}, *NODE, is_ok=False)
-    assert 'cannot get a certificate of node "two"' in refused
+    rejected = post(server, CERTIFICATES, {"node": "two", "request": request}, *NODE, is_ok=False)
+    assert 'cannot get a certificate of node "two"' in rejected
 
 
 @pytest.mark.parametrize(
@@ -76,5 +76,5 @@ def test_a_node_does_not_reach_other_pods(server: Orchestrator, path: str) -> No
 def test_the_name_of_a_node_without_its_group_is_not_an_agent(server: Orchestrator) -> None:
     """Such a user received the exec and log requests for the node's pods."""
     path = "/decube/v1/agents/one/tasks"
-    refused = server.kubectl("--as=system:node:one", "get", "--raw", path, is_ok=False)
-    assert "is not the agent" in refused
+    rejected = server.kubectl("--as=system:node:one", "get", "--raw", path, is_ok=False)
+    assert "is not the agent" in rejected

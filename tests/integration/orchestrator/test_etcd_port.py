@@ -39,9 +39,9 @@ def kv(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cli]:
 )
 def test_objects_need_an_administrator(kv: Cli, command: tuple[str, ...]) -> None:
     """Everybody could write a pod that runs as root on a node."""
-    refused = kv("kv", *command)
-    assert refused.returncode != 0
-    assert "objects of the Kubernetes API" in refused.stderr
+    rejected = kv("kv", *command)
+    assert rejected.returncode != 0
+    assert "objects of the Kubernetes API" in rejected.stderr
 
 
 def test_the_owner_uses_other_keys_and_reads_pods(kv: Cli) -> None:

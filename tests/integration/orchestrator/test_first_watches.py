@@ -54,7 +54,7 @@ async def write_others(api: KubernetesClient, name: str) -> None:
 
 
 async def test_from_a_list(api: KubernetesClient) -> None:
-    """The watch was refused: "too old resource version"."""
+    """The watch was rejected: "too old resource version"."""
     _, version = await api.list(NETWORK_POLICIES, {})
     await write_others(api, "after-the-list")
     policy = {"metadata": {"name": "a"}, "spec": {"podSelector": {}}}

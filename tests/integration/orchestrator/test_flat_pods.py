@@ -93,12 +93,12 @@ def test_records_are_never_run_scheduled_or_evicted(server: Orchestrator) -> Non
         eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "placed"}}
         binding = {"apiVersion": "v1", "kind": "Binding", "target": {"name": "simulated-0"}}
         for name, part, body in (("placed", "eviction", eviction), ("waiting", "binding", binding)):
-            refused = server.kubectl(
+            rejected = server.kubectl(
                 *("create", "--raw", path.format(name, part), "-f", "-"),
                 given=json.dumps(body),
                 is_ok=False,
             )
-            assert {"eviction": "only a record", "binding": "no containers"}[part] in refused
+            assert {"eviction": "only a record", "binding": "no containers"}[part] in rejected
 
 
 def test_a_record_outlives_its_missing_owner(server: Orchestrator) -> None:
@@ -137,12 +137,12 @@ def test_records_use_no_quota_and_get_no_address(server: Orchestrator) -> None:
     server.kubectl("wait", used, "quota/one", "-n", "limited", "--timeout=30s")
     server.kubectl("run", "real", "-n", "limited", "--image=x")
     patch = ("--subresource=status", "-p", '{"status":{"podIP":"10.0.0.9"}}')
-    refused = server.kubectl("patch", "pod", "record", "-n", "limited", *patch, is_ok=False)
-    assert "has no addresses" in refused
+    rejected = server.kubectl("patch", "pod", "record", "-n", "limited", *patch, is_ok=False)
+    assert "has no addresses" in rejected
 
 
 def test_a_node_with_a_record_is_drained(server: Orchestrator) -> None:
-    """`kubectl drain --force` failed, because the server refused to evict the record."""
+    """`kubectl drain --force` failed, because the server rejected the eviction of the record."""
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}
     server.kubectl("create", "-f", "-", given=json.dumps(node))
     decube(server, "pods", "create", "kept", "--node-name", "n1")

@@ -56,8 +56,8 @@ def test_a_release_is_installed_upgraded_rolled_back_and_uninstalled(server: Orc
 
 def test_a_failed_hook_stops_a_release(server: Orchestrator) -> None:
     arguments = ("--set=migration=fail", "--namespace=other", "--create-namespace", *WAIT)
-    refused = server.run("helm", "install", "shop", CHART, *arguments, is_ok=False)
-    assert "failed pre-install" in refused
+    rejected = server.run("helm", "install", "shop", CHART, *arguments, is_ok=False)
+    assert "failed pre-install" in rejected
     found = json.loads(server.run("helm", "list", "-A", "-o", "json"))
     assert [(entry["name"], entry["status"]) for entry in found] == [("shop", "failed")]
     assert server.kubectl("get", "deployments", "--namespace=other", "-o", "name") == ""

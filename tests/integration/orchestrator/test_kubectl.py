@@ -71,8 +71,8 @@ def test_a_secret_is_not_readable_in_the_store(server: Orchestrator) -> None:
 
 
 def test_other_users_need_a_role(server: Orchestrator) -> None:
-    refused = server.kubectl("get", "pods", "--as=bob", is_ok=False)
-    assert 'User "bob" cannot list resource "pods"' in refused
+    rejected = server.kubectl("get", "pods", "--as=bob", is_ok=False)
+    assert 'User "bob" cannot list resource "pods"' in rejected
     server.kubectl("create", "clusterrolebinding", "bob", "--clusterrole=view", "--user=bob")
     wait_until(
         lambda: "yes" in server.kubectl("auth", "can-i", "list", "pods", "--as=bob"), "bob may look"
@@ -88,9 +88,9 @@ def test_users_can_list_what_they_may_do(server: Orchestrator) -> None:
         lines = server.kubectl("auth", "can-i", "--list", "--as=eve", *options).splitlines()
         return [line.split() for line in lines]
 
-    wanted = ["pods/log", "[]", "[]", "[get]"]
-    wait_until(lambda: wanted in listed(), "eve may read logs")
-    assert wanted not in listed("-n", "kube-system")
+    expected = ["pods/log", "[]", "[]", "[get]"]
+    wait_until(lambda: expected in listed(), "eve may read logs")
+    assert expected not in listed("-n", "kube-system")
     assert ["*.*", "[]", "[]", "[*]"] in [
         line.split() for line in server.kubectl("auth", "can-i", "--list").splitlines()
     ]
@@ -121,10 +121,10 @@ def test_both_versions_show_the_same_events(server: Orchestrator) -> None:
     assert "Created pod: told-" in server.kubectl("describe", "rs", "told")
 
 
-def test_a_mistake_is_refused_by_name(server: Orchestrator) -> None:
+def test_a_mistake_is_rejected_by_name(server: Orchestrator) -> None:
     wrong = REPLICA_SET.replace('"replicas"', '"replica"')
-    refused = server.kubectl("create", "-f", "-", given=wrong, is_ok=False)
-    assert 'unknown field "spec.replica"' in refused
+    rejected = server.kubectl("create", "-f", "-", given=wrong, is_ok=False)
+    assert 'unknown field "spec.replica"' in rejected
 
 
 def test_a_workload_is_scaled(server: Orchestrator) -> None:
@@ -134,10 +134,10 @@ def test_a_workload_is_scaled(server: Orchestrator) -> None:
         lambda: server.kubectl("get", "pods", "-l", "app=scaled", "-o", "name").count("pod/") == 2,
         "two pods",
     )
-    refused = server.kubectl(
+    rejected = server.kubectl(
         "scale", "rs", "scaled", "--current-replicas=5", "--replicas=1", is_ok=False
     )
-    assert "Expected replicas to be 5, was 2" in refused
+    assert "Expected replicas to be 5, was 2" in rejected
 
 
 def test_a_node_is_drained(server: Orchestrator) -> None:

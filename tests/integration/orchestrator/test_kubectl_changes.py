@@ -1,4 +1,4 @@
-"""The ways in which kubectl changes objects, and what the API refuses of them."""
+"""The ways in which kubectl changes objects, and what the API rejects of them."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def test_a_field_is_explained(server: Orchestrator) -> None:
     assert "Number of desired pods" in server.kubectl("explain", "deployment.spec.replicas")
 
 
-def test_a_large_object_is_refused(server: Orchestrator) -> None:
+def test_a_large_object_is_rejected(server: Orchestrator) -> None:
     container = {"name": "a", "image": "a", "args": ["x" * 1_600_000]}
     pod = {"kind": "Pod", "apiVersion": "v1", "metadata": {"name": "large"}}
     text = json.dumps({**pod, "spec": {"containers": [container]}})

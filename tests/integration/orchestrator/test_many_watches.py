@@ -50,8 +50,8 @@ def pod(name: str, text: str) -> dict[str, Any]:
 
 def open_watches(server: Orchestrator) -> int:
     """Return the number of watches by the server's metrics."""
-    with urllib.request.urlopen(f"http://{server.rest_address}/metrics") as answer:
-        text = answer.read().decode()
+    with urllib.request.urlopen(f"http://{server.rest_address}/metrics") as response:
+        text = response.read().decode()
     return sum(int(float(number)) for number in WATCHES_OF_PODS.findall(text))
 
 

@@ -43,7 +43,7 @@ def run(server: Orchestrator, name: str, node: str) -> None:
 def taints(server: Orchestrator, node: str) -> set[str]:
     found = "jsonpath={range .spec.taints[*]}{.key}:{.effect} {end}"
     text = server.kubectl("get", "node", node, "-o", found)
-    return {one.removeprefix("node.kubernetes.io/") for one in text.split()}
+    return {taint.removeprefix("node.kubernetes.io/") for taint in text.split()}
 
 
 def test_a_node_that_is_not_ready_loses_its_pods(server: Orchestrator) -> None:

@@ -46,8 +46,8 @@ def call(server: Orchestrator, path: str, body: object = None) -> tuple[int, Any
     url = f"http://{server.rest_address}{path}"
     request = urllib.request.Request(url, data, {"Content-Type": "application/json"})
     try:
-        with urllib.request.urlopen(request, timeout=30) as answer:  # noqa: S310 - http
-            return answer.status, json.load(answer)
+        with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 - http
+            return response.status, json.load(response)
     except urllib.error.HTTPError as error:
         return error.code, json.load(error)
 
@@ -89,12 +89,12 @@ def test_heartbeats_survive_a_restart(server: Orchestrator) -> None:
             "state": "Ready",
             "lastHeartbeat": sent["lastHeartbeat"],
         }
-        refused = call(server, "/api/v1/nodes/heartbeat", {**HEARTBEAT, "name": "x"})
+        rejected = call(server, "/api/v1/nodes/heartbeat", {**HEARTBEAT, "name": "x"})
         text = 'node "x" is not registered in apiserver config'
-        assert refused == (403, {"error": text})
+        assert rejected == (403, {"error": text})
         for wrong in ({**HEARTBEAT, "capacity": 0}, {"name": "node-a"}, []):
-            status, answer = call(server, "/api/v1/nodes/heartbeat", wrong)
-            assert (status, list(answer)) == (400, ["error"])
+            status, response = call(server, "/api/v1/nodes/heartbeat", wrong)
+            assert (status, list(response)) == (400, ["error"])
         server.stop()
         server.ensure_started()
         assert call(server, "/api/v1/nodes") == (200, {"items": [sent, unseen]})
@@ -110,5 +110,5 @@ def test_heartbeats_pass_admission_and_spare_nodes_with_agents(server: Orchestra
         server.kubectl("apply", "-f", "-", given=OBJECTS)
         wait_until(lambda: call(server, "/api/v1/nodes")[0] == 200, "the role is in effect")
         assert "no new nodes" in call(server, "/api/v1/nodes/heartbeat", HEARTBEAT)[1]["error"]
-        refused = call(server, "/api/v1/nodes/heartbeat", {**HEARTBEAT, "name": "node-b"})
-        assert refused == (409, {"error": 'node "node-b" has an agent, which reports its status'})
+        rejected = call(server, "/api/v1/nodes/heartbeat", {**HEARTBEAT, "name": "node-b"})
+        assert rejected == (409, {"error": 'node "node-b" has an agent, which reports its status'})

@@ -74,8 +74,8 @@ def test_users_grant_only_what_they_may_do(server: Orchestrator) -> None:
         "apply", "--server-side", "--as=ann", "-f-", given=more, is_ok=False
     )
     everything = listed(binding("dan", "ClusterRole", "cluster-admin"))
-    refusal = server.kubectl("create", "--as=ann", "-f-", given=everything, is_ok=False)
-    assert "is attempting to grant RBAC permissions not currently held" in refusal
+    rejection = server.kubectl("create", "--as=ann", "-f-", given=everything, is_ok=False)
+    assert "is attempting to grant RBAC permissions not currently held" in rejection
     missing = listed(binding("dan", "Role", "later"))
     assert "not found" in server.kubectl("create", "--as=ann", "-f-", given=missing, is_ok=False)
     server.kubectl("create", "--as=cleo", "-f-", given=everything)
@@ -97,8 +97,8 @@ def test_the_roles_of_a_namespace_allow_to_read_it(server: Orchestrator) -> None
 def test_the_permission_to_read_does_not_run_commands(server: Orchestrator) -> None:
     """A WebSocket needed only the verb `get`."""
     path = "/api/v1/namespaces/team/pods/any/exec?command=sh"
-    refusal = server.kubectl("get", "--raw", path, "--as=bob", is_ok=False)
-    assert 'cannot create resource "pods/exec"' in refusal
+    rejection = server.kubectl("get", "--raw", path, "--as=bob", is_ok=False)
+    assert 'cannot create resource "pods/exec"' in rejection
 
 
 def test_an_impersonated_user_has_all_its_properties(server: Orchestrator) -> None:

@@ -44,8 +44,8 @@ def test_a_namespace_enforces_its_standard(server: Orchestrator) -> None:
     assert 'violate the new PodSecurity enforce level "restricted:latest"' in found
     assert "old: privileged, allowPrivilegeEscalation != false" in found
     server.kubectl("label", "pod", "old", "may=stay")
-    for refused in (("set", "image", "pod/old", "old=new"), ("debug", "old", "--image=any")):
-        assert "violates PodSecurity" in server.kubectl(*refused, is_ok=False)
+    for rejected in (("set", "image", "pod/old", "old=new"), ("debug", "old", "--image=any")):
+        assert "violates PodSecurity" in server.kubectl(*rejected, is_ok=False)
     found = warnings(server, "create", "deployment", "web", "--image=any")
     assert 'would violate PodSecurity "restricted:latest"' in found
     wait_until(lambda: "violates PodSecurity" in server.kubectl("events"), "its pods are refused")
@@ -109,8 +109,8 @@ def test_a_scale_is_shown_with_its_numbers(server: Orchestrator) -> None:
     assert shown[:7] == ["NAME", "DESIRED", "AVAILABLE", "AGE", "none", "0", "0"]
 
 
-def test_a_pod_that_claims_devices_is_refused(server: Orchestrator) -> None:
+def test_a_pod_that_claims_devices_is_rejected(server: Orchestrator) -> None:
     """It ran without them."""
     spec = json.dumps({"spec": {"resourceClaims": [{"name": "gpu", "resourceClaimName": "gpu"}]}})
-    refusal = server.kubectl("run", "gpu", "--image=any", f"--overrides={spec}", is_ok=False)
-    assert "does not allocate devices" in refusal
+    rejection = server.kubectl("run", "gpu", "--image=any", f"--overrides={spec}", is_ok=False)
+    assert "does not allocate devices" in rejection

@@ -44,8 +44,8 @@ def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Orchestrator]:
             yield opened
 
 
-def test_the_client_understands_all_answers(server: Orchestrator) -> None:
-    """The version of the server lacked fields, which the client refused."""
+def test_the_client_understands_all_responses(server: Orchestrator) -> None:
+    """The version of the server lacked fields, which the client rejected."""
     done = subprocess.run(
         [require("kopf").with_name("python"), HERE / "client.py"],
         env=server.client_environment(),

@@ -61,8 +61,8 @@ def is_finished(server: Orchestrator, image: str) -> bool:
         for pod in pods
         if pod["status"]["phase"] == "Running"
     ]
-    wanted = [(f"web-{number}", image) for number in range(DEPLOYMENTS)] * REPLICAS
-    return len(pods) == len(found) and sorted(found) == sorted(wanted)
+    expected = [(f"web-{number}", image) for number in range(DEPLOYMENTS)] * REPLICAS
+    return len(pods) == len(found) and sorted(found) == sorted(expected)
 
 
 def kill_during_rollouts(server: Orchestrator, kills: int) -> None:

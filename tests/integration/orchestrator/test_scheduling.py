@@ -68,8 +68,8 @@ def test_another_scheduler_binds_its_pods(server: Orchestrator, tmp_path: Path) 
     command = ("create", "--raw", "/api/v1/namespaces/default/pods/foreign/binding", "-f")
     assert "Success" in server.kubectl(*command, str(file))
     assert node_of(server, "foreign") == "node-1"
-    refused = server.kubectl(*command, str(file), is_ok=False)
-    assert 'pod foreign is already assigned to node "node-1"' in refused
+    rejected = server.kubectl(*command, str(file), is_ok=False)
+    assert 'pod foreign is already assigned to node "node-1"' in rejected
     old = ("create", "--raw", "/api/v1/namespaces/default/bindings", "-f")
-    refused = server.kubectl(*old, str(file), is_ok=False)
-    assert 'pod foreign is already assigned to node "node-1"' in refused
+    rejected = server.kubectl(*old, str(file), is_ok=False)
+    assert 'pod foreign is already assigned to node "node-1"' in rejected

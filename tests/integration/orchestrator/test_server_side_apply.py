@@ -39,9 +39,9 @@ def test_two_managers_of_an_object(server: Orchestrator) -> None:
     assert applied in server.kubectl(*APPLY, given=config_map("a", x="1"))
     assert server.kubectl("get", "configmap", "a", "-o", "jsonpath={.data}") == '{"x":"1"}'
     other = (*APPLY, "--field-manager=other")
-    refused = server.kubectl(*other, given=config_map("a", x="2"), is_ok=False)
-    assert 'Apply failed with 1 conflict: conflict with "kubectl": .data.x' in refused
-    assert "--force-conflicts" in refused
+    rejected = server.kubectl(*other, given=config_map("a", x="2"), is_ok=False)
+    assert 'Apply failed with 1 conflict: conflict with "kubectl": .data.x' in rejected
+    assert "--force-conflicts" in rejected
     assert applied in server.kubectl(*other, "--force-conflicts", given=config_map("a", x="2"))
     assert managers(server, "a") == {"other": "Apply"}
 

@@ -50,7 +50,9 @@ def test_an_exposed_deployment_has_endpoints(server: Orchestrator) -> None:
     def addresses() -> list[str]:
         items = found(server, "endpointslices", "-l", "kubernetes.io/service-name=web")["items"]
         endpoints = [endpoint for item in items for endpoint in item["endpoints"] or ()]
-        return sorted(one["addresses"][0] for one in endpoints if one["conditions"]["ready"])
+        return sorted(
+            endpoint["addresses"][0] for endpoint in endpoints if endpoint["conditions"]["ready"]
+        )
 
     wait_until(lambda: len(addresses()) == 3, "all pods are ready endpoints")
     pods = found(server, "pods", "-l", "app=web")["items"]
@@ -66,7 +68,7 @@ def test_an_exposed_deployment_has_endpoints(server: Orchestrator) -> None:
     wait_until(
         lambda: (
             server.kubectl("get", "endpoints", "web", "--no-headers").split()[1]
-            == ",".join(f"{one}:80" for one in addresses())
+            == ",".join(f"{ip}:80" for ip in addresses())
         ),
         "the Endpoints have the same addresses",
     )
@@ -125,7 +127,7 @@ def test_a_load_balancer_has_the_addresses_of_the_nodes(server: Orchestrator) ->
 
     def addresses() -> list[str]:
         balancer = found(server, "service", "shop")["status"]["loadBalancer"]
-        return [one["ip"] for one in balancer.get("ingress", ())]
+        return [ingress["ip"] for ingress in balancer.get("ingress", ())]
 
     wait_until(lambda: addresses() == sorted(nodes), "it has the addresses")
     server.kubectl("patch", "service", "shop", "-p", '{"spec":{"type":"ClusterIP"}}')

@@ -41,7 +41,7 @@ def servers(tmp_path: Path) -> Iterator[list[Orchestrator]]:
 
 
 def test_a_paused_leader_makes_no_extra_pods(servers: list[Orchestrator]) -> None:
-    """What it planned before the pause is refused by the store."""
+    """What it planned before the pause is rejected by the store."""
     first, second = servers
     with second.simulated_nodes(2):
         second.kubectl("create", "deployment", "web", "--image=a", "--replicas=40")

@@ -56,16 +56,16 @@ def test_an_annotation_lets_a_pod_fail(server: Orchestrator) -> None:
     server.kubectl("wait", "--for=jsonpath={.status.phase}=Failed", "pod/broken", "--timeout=50s")
 
 
-def test_a_node_refuses_a_pod_whose_port_is_taken(server: Orchestrator) -> None:
-    """Both pods ran, while a StatefulSet replaces one that a real node has refused."""
+def test_a_node_rejects_a_pod_whose_port_is_taken(server: Orchestrator) -> None:
+    """Both pods ran, while a StatefulSet replaces one that a real node has rejected."""
     ports = [{"containerPort": 80, "hostPort": 8080}]
     container = {"name": "a", "image": "a", "ports": ports}
     spec = {"nodeName": "simulated-0", "containers": [container]}
     for name, phase in (("first", "Running"), ("second", "Failed")):
         item = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
         server.kubectl("create", "-f", "-", given=json.dumps(item))
-        wanted = f"--for=jsonpath={{.status.phase}}={phase}"
-        server.kubectl("wait", wanted, f"pod/{name}", "--timeout=50s")
+        expected = f"--for=jsonpath={{.status.phase}}={phase}"
+        server.kubectl("wait", expected, f"pod/{name}", "--timeout=50s")
     assert "NodePorts" in server.kubectl("get", "pod", "second")
     server.kubectl("delete", "pod", "first", "second")
 
@@ -87,16 +87,16 @@ def test_a_stateful_set_gets_volumes(server: Orchestrator) -> None:
     server.kubectl("wait", "--for=delete", "pv", "--all", "--timeout=50s")
 
 
-def test_logs_of_simulated_pods_are_refused_with_the_reason(server: Orchestrator) -> None:
+def test_logs_of_simulated_pods_are_rejected_with_the_reason(server: Orchestrator) -> None:
     """The message named an agent, which people who simulate nodes have never heard of."""
     server.kubectl("run", "silent", "--image=a")
     server.kubectl("wait", "--for=condition=ready", "pod/silent", "--timeout=50s")
-    refused = server.kubectl("logs", "silent", is_ok=False)
-    assert "log is not available: pod silent is on the simulated node" in refused
+    rejected = server.kubectl("logs", "silent", is_ok=False)
+    assert "log is not available: pod silent is on the simulated node" in rejected
 
 
 def test_a_running_pod_can_be_examined(server: Orchestrator) -> None:
-    """`kubectl debug` was refused, because a pod could not get another container."""
+    """`kubectl debug` was rejected, because a pod could not get another container."""
     server.kubectl("run", "quiet", "--image=a")
     server.kubectl("wait", "--for=condition=ready", "pod/quiet", "--timeout=50s")
     server.kubectl("debug", "quiet", "--image=tools", "--container=look", "--profile=general")
@@ -104,8 +104,8 @@ def test_a_running_pod_can_be_examined(server: Orchestrator) -> None:
     server.kubectl("wait", f"--for={running}", "pod/quiet", "--timeout=50s")
     removal = '[{"op": "remove", "path": "/spec/ephemeralContainers"}]'
     patch = ("patch", "pod", "quiet", "--type=json", "--patch", removal)
-    refused = server.kubectl(*patch, "--subresource=ephemeralcontainers", is_ok=False)
-    assert 'existing ephemeral containers "look" may not be removed' in refused
+    rejected = server.kubectl(*patch, "--subresource=ephemeralcontainers", is_ok=False)
+    assert 'existing ephemeral containers "look" may not be removed' in rejected
     assert "pod updates may not change" in server.kubectl(*patch, is_ok=False)
 
 

@@ -46,6 +46,6 @@ def test_simulated_pods_get_no_reviews(tmp_path: Path) -> None:
             label = "--selector=kubernetes.io/service-name=hook"
             server.kubectl("wait", ready, "endpointslices", label, "--timeout=50s")
             server.kubectl("create", "-f", "-", given=json.dumps(configuration))
-            refused = server.kubectl("create", "configmap", "a", is_ok=False)
+            rejected = server.kubectl("create", "configmap", "a", is_ok=False)
     network.close()
-    assert 'service "hook" leads to a simulated pod, to which this server sends nothing' in refused
+    assert 'service "hook" leads to a simulated pod, to which this server sends nothing' in rejected

@@ -9,7 +9,7 @@ from contextlib import closing
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.etcd.secured_port import SecuredPort
 from tests.support.network.loopback_only import LoopbackOnly
 
@@ -35,7 +35,7 @@ def port(
     servers: list[ServerProcess],
 ) -> SecuredPort:
     """Return an etcd port with TLS and users."""
-    opened = SecuredPort(request.param, tmp_path, TestAuthority(tmp_path))
+    opened = SecuredPort(request.param, tmp_path, TestCa(tmp_path))
     servers.append(opened.server)
     opened.open()
     return opened

@@ -53,7 +53,7 @@ def test_routes_follow_the_keys(
     def put(name: str, value: str) -> None:
         port.etcdctl("put", f"traefik/http/{name}", value)
 
-    def answer() -> bytes:
+    def fetch() -> bytes:
         try:
             with urllib.request.urlopen(f"http://{web}/", timeout=5) as response:
                 return bytes(response.read())
@@ -68,9 +68,9 @@ def test_routes_follow_the_keys(
         put("routers/all/service", "web")
         put("services/web/loadBalancer/servers/0/url", f"http://{first}")
         traefik.ensure_started()
-        wait_until(lambda: answer() == b"first", "the routes are read")
+        wait_until(lambda: fetch() == b"first", "the routes are read")
         port.restart()
         put("services/web/loadBalancer/servers/0/url", f"http://{second}")
-        wait_until(lambda: answer() == b"second", "the service has another address")
+        wait_until(lambda: fetch() == b"second", "the service has another address")
         port.etcdctl("del", "traefik/http/routers/", "--prefix")
-        wait_until(lambda: answer() == b"404", "there is no route")
+        wait_until(lambda: fetch() == b"404", "there is no route")

@@ -53,9 +53,9 @@ def test_secrets_survive_a_restart_of_the_store(
     with httpx2.Client(base_url=f"http://{address}/v1/", timeout=60) as client:
 
         def call(method: str, path: str, **body: object) -> Any:  # noqa: ANN401 - JSON
-            answer = client.request(method, path, json=body or None)
-            assert answer.is_success, f"{path}: {answer.text}"
-            return answer.json() if answer.content else {}
+            response = client.request(method, path, json=body or None)
+            assert response.is_success, f"{path}: {response.text}"
+            return response.json() if response.content else {}
 
         def is_active() -> bool:
             return client.get("sys/health").is_success

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.access.authentication import authenticating
 from tests.support.store.backends import remote
-from tests.support.waiting import wait_until_refused
+from tests.support.waiting import wait_until_rejected
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
 from decube.kit.errors import Unauthenticated, Unavailable
@@ -29,7 +29,7 @@ async def test_a_standby_honours_a_revocation(two: Replicas) -> None:
         revoked, kept = [await primary.tokens.create(ADA) for _ in range(2)]
         await standby.tokens.cache.wait_until(kept.token.metadata.resource_version)
         await primary.tokens.revoke(revoked.token.metadata.name)
-        await wait_until_refused(Unauthenticated, lambda: standby.user(revoked.text))
+        await wait_until_rejected(Unauthenticated, lambda: standby.user(revoked.text))
 
         for pair in (("a", "b"), ("b", "a")):
             two.network(*pair).cut()
@@ -47,4 +47,4 @@ async def test_a_standby_honours_a_revocation(two: Replicas) -> None:
             with suppress(Unavailable):
                 await standby.user(kept.text)
 
-        await wait_until_refused(Unauthenticated, passing_time)
+        await wait_until_rejected(Unauthenticated, passing_time)

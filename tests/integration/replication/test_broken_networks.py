@@ -18,13 +18,13 @@ WRITES_A_ROUND = 60
 
 async def write(two: Replicas, ledger: Ledger, round_number: int) -> None:
     """Load the primary until it has acknowledged `WRITES_A_ROUND` more writes."""
-    wanted = ledger.writes + WRITES_A_ROUND
+    expected = ledger.writes + WRITES_A_ROUND
     load = asyncio.create_task(
         AcknowledgedLoad(ledger, clients=8).run(two["a"].etcd_address, round_number)
     )
     try:
         async with asyncio.timeout(60):
-            await ledger.wait_until_written(wanted)
+            await ledger.wait_until_written(expected)
     finally:
         load.cancel()
         await asyncio.gather(load, return_exceptions=True)

@@ -114,7 +114,7 @@ async def test_the_role_outlives_the_process_and_the_configuration(two: Replicas
 
 
 async def test_promoting_a_primary_is_a_conflict(two: Replicas) -> None:
-    refused = Cli({"DECUBE_ADDRESS": f"http://{two['a'].rest_address}"})(
+    rejected = Cli({"DECUBE_ADDRESS": f"http://{two['a'].rest_address}"})(
         "replication", "promote", "--yes"
     )
-    assert refused.returncode == 5, refused.stderr
+    assert rejected.returncode == 5, rejected.stderr

@@ -45,8 +45,8 @@ async def alone(two: Replicas) -> tuple[Replica, int]:
 async def test_revisions_are_applied_as_exactly_those(two: Replicas) -> None:
     b, now = await alone(two)
     sent = (entry("x", now + 1), entry("y", now + 1), entry("x", now + 2, deleted=True))
-    answer = replicate(b, *sent)
-    assert (answer.success, answer.applied_revision) == (True, now + 2)
+    response = replicate(b, *sent)
+    assert (response.success, response.applied_revision) == (True, now + 2)
     assert (b.get("x"), b.get("y")) == (None, "v")
     again = replicate(b, *sent)
     assert (again.success, again.applied_revision) == (True, now + 2), "repeats are ignored"
@@ -59,11 +59,11 @@ async def test_revisions_are_applied_as_exactly_those(two: Replicas) -> None:
     assert b.get("y") is None
 
 
-async def test_a_stranger_is_refused(two: Replicas) -> None:
+async def test_a_stranger_is_rejected(two: Replicas) -> None:
     for metadata in ((), (("authorization", "Bearer guessed"),)):
-        with pytest.raises(grpc.RpcError) as refused:
+        with pytest.raises(grpc.RpcError) as rejected:
             replicate(two["b"], entry("x", 2), metadata=metadata)
-        assert refused.value.code() == grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]
+        assert rejected.value.code() == grpc.StatusCode.UNAUTHENTICATED  # type: ignore[attr-defined]
 
 
 async def test_a_primary_and_a_fed_standby_take_nothing(two: Replicas) -> None:
@@ -73,12 +73,12 @@ async def test_a_primary_and_a_fed_standby_take_nothing(two: Replicas) -> None:
         a.put(key)
         await two.wait_until_equal()
     for node in (a, b):
-        answer = replicate(node, entry("x", 4))
-        assert (answer.success, answer.error_code) == (False, "conflict"), node.name
-        assert answer.applied_revision == 3
+        response = replicate(node, entry("x", 4))
+        assert (response.success, response.error_code) == (False, "conflict"), node.name
+        assert response.applied_revision == 3
 
 
-async def test_an_old_term_and_entries_that_cannot_be_are_refused(two: Replicas) -> None:
+async def test_an_old_term_and_entries_that_cannot_be_are_rejected(two: Replicas) -> None:
     b, _ = await alone(two)
     b.promote()
     b.demote()
@@ -91,6 +91,6 @@ async def test_an_old_term_and_entries_that_cannot_be_are_refused(two: Replicas)
         (entry("", now + 2), "entries[0].key"),
         (entry("x", 0), "entries[0].revision"),
     ):
-        answer = replicate(b, wrong)
-        assert (answer.success, answer.error_code) == (False, "invalid")
-        assert field in answer.error
+        response = replicate(b, wrong)
+        assert (response.success, response.error_code) == (False, "invalid")
+        assert field in response.error

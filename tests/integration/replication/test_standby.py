@@ -1,4 +1,4 @@
-"""What a standby has, answers itself, and has its primary do."""
+"""What a standby has, serves itself, and has its primary do."""
 
 from __future__ import annotations
 
@@ -109,7 +109,7 @@ async def test_any_node_can_be_asked_to_write(two: Replicas) -> None:
         assert local.json()["pod"]["resource_version"] == str(revision + 1)
 
 
-async def test_while_its_primary_is_away_a_standby_reads_and_refuses_to_write(
+async def test_while_its_primary_is_away_a_standby_reads_and_rejects_writes(
     two: Replicas,
 ) -> None:
     a, b = two["a"], two["b"]
@@ -118,14 +118,14 @@ async def test_while_its_primary_is_away_a_standby_reads_and_refuses_to_write(
     await wait_until(lambda: has_primary(b), two.describe)
     a.kill()
     assert b.get("key") == "value"
-    with pytest.raises(grpc.RpcError) as refused:
+    with pytest.raises(grpc.RpcError) as rejected:
         b.put("key", "other")
-    assert refused.value.code() == grpc.StatusCode.UNAVAILABLE  # type: ignore[attr-defined]
+    assert rejected.value.code() == grpc.StatusCode.UNAVAILABLE  # type: ignore[attr-defined]
     async with rest(b) as standby:
-        answer = await standby.post(PODS, json={"name": "web"})
-        assert answer.status_code == 503
-        assert answer.json()["error"]["code"] == "not_leader"
-        assert answer.json()["error"]["details"]["leader"] == a.rest_address
+        response = await standby.post(PODS, json={"name": "web"})
+        assert response.status_code == 503
+        assert response.json()["error"]["code"] == "not_leader"
+        assert response.json()["error"]["details"]["leader"] == a.rest_address
         listed = await standby.get(PODS, params={"consistency": "local"})
         assert listed.json()["count"] == 0
     await two.start("a")
@@ -145,8 +145,8 @@ async def test_a_call_waits_for_a_session_that_is_made_anew(two: Replicas) -> No
 async def test_a_write_waits_a_moment_for_a_primary_that_was_cut_off(two: Replicas) -> None:
     """A write without a primary waits for its return.
 
-    A write that is in flight while the connection closes can have been executed: it is refused with
-    503 and that reason. The test took every 503 for a failure.
+    A write that is in flight while the connection closes can have been executed: it is rejected
+    with 503 and that reason. The test took every 503 for a failure.
     """
     b = two["b"]
     await wait_until(lambda: has_primary(b), two.describe)
@@ -171,32 +171,32 @@ async def test_a_write_waits_a_moment_for_a_primary_that_was_cut_off(two: Replic
     assert created.status_code == 201, created.text
 
 
-def require_clear_result(answer: httpx2.Response) -> None:
-    """Check that a write was executed, or refused with what is known about it.
+def require_clear_result(response: httpx2.Response) -> None:
+    """Check that a write was executed, or rejected with what is known about it.
 
     It is not executed if the connection closed before it was sent, or if the primary takes longer
     to return than a write waits.
     """
-    if answer.status_code != 201:
-        assert answer.status_code == 503, answer.text
-        error = answer.json()["error"]
+    if response.status_code != 201:
+        assert response.status_code == 503, response.text
+        error = response.json()["error"]
         assert error["code"] == "not_leader" or "may have executed" in error["message"]
 
 
-async def test_a_restore_on_a_standby_is_refused_with_the_primarys_address(two: Replicas) -> None:
+async def test_a_restore_on_a_standby_is_rejected_with_the_primarys_address(two: Replicas) -> None:
     a, b = two["a"], two["b"]
     await wait_until(lambda: has_primary(b), two.describe)
     async with rest(b) as standby:
         created = await standby.post("/api/v1/snapshots", json={"name": "of the standby"})
         snapshot = created.json()["snapshot"]
         path = f"/api/v1/snapshots/{snapshot['id']}/restore"
-        refused = await standby.post(path, json={})
+        rejected = await standby.post(path, json={})
         # One of the primary, whose location is another.
         of_other = "/api/v1/snapshots/snap-20260131T120000000Z-1f2e3d4c/restore"
-        refused_of_other = await standby.post(of_other, json={})
-    for answer in (refused, refused_of_other):
-        assert answer.status_code == 503, answer.text
-        assert answer.json()["error"]["details"]["leader"] == a.rest_address
+        rejected_of_other = await standby.post(of_other, json={})
+    for response in (rejected, rejected_of_other):
+        assert response.status_code == 503, response.text
+        assert response.json()["error"]["details"]["leader"] == a.rest_address
     with grpc.insecure_channel(b.grpc_address) as channel, pytest.raises(grpc.RpcError) as failed:
         DeCubeServiceStub(channel).RestoreSnapshot(
             decube_pb2.RestoreSnapshotRequest(snapshot_id=snapshot["id"]), timeout=20
@@ -278,11 +278,11 @@ async def test_a_standby_does_not_start_without_its_role(two: Replicas) -> None:
     listeners = ("NODE_LISTEN_ADDRESS", "API_REST_ADDRESS", "API_GRPC_ADDRESS")
     anywhere = {f"DECUBE_{listener}": "127.0.0.1:0" for listener in listeners}
     alone = Cli({**anywhere, "DECUBE_NODE_DATA_DIR": str(b.directory / "data")})
-    refused = await asyncio.to_thread(alone, "up")
-    assert refused.returncode == 2, refused.stderr
-    assert "replication.role" in refused.stderr
-    assert "decube replication promote" in refused.stderr
-    assert "Traceback" not in refused.stderr
+    rejected = await asyncio.to_thread(alone, "up")
+    assert rejected.returncode == 2, rejected.stderr
+    assert "replication.role" in rejected.stderr
+    assert "decube replication promote" in rejected.stderr
+    assert "Traceback" not in rejected.stderr
     await two.start("b")
     await two.wait_until_role("b", "standby")
 

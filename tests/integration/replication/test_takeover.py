@@ -40,10 +40,10 @@ async def test_a_standby_that_never_reached_its_primary_takes_over_only_by_force
     await asyncio.to_thread(new.ensure_started)
     cli = Cli({"DECUBE_ADDRESS": f"http://{new.rest_address}"})
     await wait_until(lambda: "refused" in new.state()["missing"], lambda: str(new.state()))
-    refused = cli("replication", "promote", "--yes")
-    assert refused.returncode == 5, refused.stderr
-    assert "never received a copy" in refused.stderr
-    assert old.peer_address in refused.stderr
+    rejected = cli("replication", "promote", "--yes")
+    assert rejected.returncode == 5, rejected.stderr
+    assert "never received a copy" in rejected.stderr
+    assert old.peer_address in rejected.stderr
     assert "never received a copy" in cli("replication", "status").stdout
     snapshot = cli("snapshots", "create", "of-nothing")
     assert (snapshot.returncode, "no data to save" in snapshot.stderr) == (5, True)
@@ -70,9 +70,9 @@ async def test_rest_and_grpc_promote_a_standby_without_a_copy_only_by_force(
 ) -> None:
     _, alone = pair
     await asyncio.to_thread(alone.ensure_started)
-    refused = httpx2.post(f"http://{alone.rest_address}/api/v1/replication/promote", timeout=20)
-    assert refused.status_code == 409, refused.text
-    assert "?force=true" in refused.json()["error"]["details"]["hint"]
+    rejected = httpx2.post(f"http://{alone.rest_address}/api/v1/replication/promote", timeout=20)
+    assert rejected.status_code == 409, rejected.text
+    assert "?force=true" in rejected.json()["error"]["details"]["hint"]
     with grpc.insecure_channel(alone.grpc_address) as channel:
         server = DeCubeServiceStub(channel)
         assert not server.GetReplicationStatus(pb.GetReplicationStatusRequest()).has_copy

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.integration.rest.test_pods import refusal
+from tests.integration.rest.test_pods import rejection
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi
@@ -29,13 +29,13 @@ RULE = {"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}
         ),
     ],
 )
-async def test_a_wrong_role_is_refused_by_field(
+async def test_a_wrong_role_is_rejected_by_field(
     api: RestApi, role: dict[str, object], field: str
 ) -> None:
     """A label that is not a text caused an internal error."""
     response = await api.client.put(ROLE, json={**NAMES, **role})
     assert response.json()["error"]["details"]["field"].startswith(field.partition("[...]")[0])
-    refusal(response, response.status_code, "invalid")
+    rejection(response, response.status_code, "invalid")
     assert response.status_code in (400, 422)
     assert (await api.client.get(ROLE)).status_code == 404
 
@@ -45,6 +45,6 @@ async def test_only_an_administrators_token_turns_access_control_on(api: RestApi
     assert (await api.client.put(access, json={"is_on": True})).status_code == 401
     created = (await api.client.post(f"{access}/tokens", json={"name": "bob"})).json()
     headers = {"Authorization": f"Bearer {created['token']}"}
-    refused = await api.client.put(access, json={"is_on": True}, headers=headers)
-    assert refused.status_code == 403
+    rejected = await api.client.put(access, json={"is_on": True}, headers=headers)
+    assert rejected.status_code == 403
     assert (await api.client.get(access)).json()["is_on"] is False

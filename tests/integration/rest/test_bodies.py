@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.integration.rest.test_pods import PODS, create, refusal
+from tests.integration.rest.test_pods import PODS, create, rejection
 
 if TYPE_CHECKING:
     from tests.support.api import RestApi
@@ -24,11 +24,11 @@ JSON = {"Content-Type": "application/json"}
         (b"{'name': 'a'}", 1, 2),
     ],
 )
-async def test_malformed_json_is_refused_with_its_position(
+async def test_malformed_json_is_rejected_with_its_position(
     api: RestApi, body: bytes, line: int, column: int
 ) -> None:
     response = await api.client.post(PODS, content=body, headers=JSON)
-    error = refusal(response, 400, "invalid")
+    error = rejection(response, 400, "invalid")
     assert f"line {line}, column {column}" in error["message"]
     assert isinstance(error["details"]["position"], int)
 
@@ -41,17 +41,17 @@ async def test_malformed_json_is_refused_with_its_position(
         (b'{"name":"a","status":"1","st\\u0061tus":"2"}', "status"),
     ],
 )
-async def test_a_repeated_key_is_refused_by_name(api: RestApi, body: bytes, name: str) -> None:
+async def test_a_repeated_key_is_rejected_by_name(api: RestApi, body: bytes, name: str) -> None:
     response = await api.client.post(PODS, content=body, headers=JSON)
-    error = refusal(response, 400, "invalid")
+    error = rejection(response, 400, "invalid")
     assert error["message"] == f"'{name}' is given twice"
     assert error["details"]["field"] == name
     assert (await api.client.get(PODS)).json()["count"] == 0
 
 
-async def test_bytes_that_are_not_utf_8_are_refused(api: RestApi) -> None:
+async def test_bytes_that_are_not_utf_8_are_rejected(api: RestApi) -> None:
     response = await api.client.post(PODS, content=b'{"name":"\xff"}', headers=JSON)
-    assert "UTF-8" in refusal(response, 400, "invalid")["message"]
+    assert "UTF-8" in rejection(response, 400, "invalid")["message"]
 
 
 @pytest.mark.parametrize(
@@ -73,7 +73,7 @@ async def test_bytes_that_are_not_utf_8_are_refused(api: RestApi) -> None:
 async def test_the_error_for_another_shape_names_the_field(
     api: RestApi, body: object, field: str
 ) -> None:
-    error = refusal(await api.client.post(PODS, json=body), 422, "invalid")
+    error = rejection(await api.client.post(PODS, json=body), 422, "invalid")
     assert error["details"]["field"] == field
 
 
@@ -88,7 +88,7 @@ async def test_the_error_for_an_unknown_field_suggests_a_known_one(
         await api.client.post(PODS, json={"name": "b", wrong: "x"}),
         await api.client.put(f"{PODS}/a", json={wrong: "x"}),
     ):
-        error = refusal(response, 422, "invalid")
+        error = rejection(response, 422, "invalid")
         assert error["details"]["field"] == wrong
         assert f"did you mean {right}?" in error["message"]
 
@@ -113,23 +113,23 @@ async def test_the_error_for_an_unknown_field_suggests_a_known_one(
 async def test_the_error_for_an_invalid_value_names_the_field(
     api: RestApi, body: dict[str, object], field: str
 ) -> None:
-    error = refusal(await api.client.post(PODS, json=body), 400, "invalid")
+    error = rejection(await api.client.post(PODS, json=body), 400, "invalid")
     assert error["details"]["field"] == field
     assert (await api.client.get(PODS, params={"namespace": "*"})).json()["count"] == 0
 
 
-async def test_an_invalid_name_in_the_url_is_refused(api: RestApi) -> None:
-    error = refusal(await api.client.get(f"{PODS}/A_b"), 400, "invalid")
+async def test_an_invalid_name_in_the_url_is_rejected(api: RestApi) -> None:
+    error = rejection(await api.client.get(f"{PODS}/A_b"), 400, "invalid")
     assert error["details"]["field"] == "name"
 
 
 @pytest.mark.parametrize(
     "media_type", [None, "text/plain", "application/x-www-form-urlencoded", "text/json"]
 )
-async def test_another_media_type_is_refused(api: RestApi, media_type: str | None) -> None:
+async def test_another_media_type_is_rejected(api: RestApi, media_type: str | None) -> None:
     headers = {} if media_type is None else {"Content-Type": media_type}
     response = await api.client.post(PODS, content=b'{"name":"a"}', headers=headers)
-    error = refusal(response, 415, "unsupported_media_type")
+    error = rejection(response, 415, "unsupported_media_type")
     assert "application/json" in error["message"]
 
 
@@ -152,7 +152,7 @@ async def test_another_media_type_is_refused(api: RestApi, media_type: str | Non
 async def test_a_body_in_a_recognizable_encoding_is_accepted(
     api: RestApi, parameters: str, encoding: str
 ) -> None:
-    """A byte-order mark and files in UTF-16, both usual on Windows, were refused."""
+    """A byte-order mark and files in UTF-16, both usual on Windows, were rejected."""
     body = '{"name":"a","status":"gr\xfcn"}'.encode(encoding)
     headers = {"Content-Type": f"Application/JSON{parameters}"}
     response = await api.client.post(PODS, content=body, headers=headers)
@@ -169,35 +169,35 @@ async def test_a_body_in_a_recognizable_encoding_is_accepted(
         ({**JSON, "Content-Encoding": "gzip"}, 415, "uncompressed"),
     ],
 )
-async def test_another_encoding_is_refused_with_the_cause(
+async def test_another_encoding_is_rejected_with_the_cause(
     api: RestApi, headers: dict[str, str], status: int, text: str
 ) -> None:
     response = await api.client.post(PODS, content=b'{"name":"a"} ', headers=headers)
     code = {400: "invalid", 415: "unsupported_media_type"}[status]
-    assert text in refusal(response, status, code)["message"]
+    assert text in rejection(response, status, code)["message"]
 
 
 async def test_the_error_for_a_name_mentions_surrounding_spaces(api: RestApi) -> None:
-    error = refusal(await api.client.post(PODS, json={"name": "a "}), 400, "invalid")
+    error = rejection(await api.client.post(PODS, json={"name": "a "}), 400, "invalid")
     assert "starts or ends with a space" in error["message"]
 
 
-async def test_a_body_above_the_limit_is_refused(api: RestApi) -> None:
+async def test_a_body_above_the_limit_is_rejected(api: RestApi) -> None:
     body = b'{"name":"a","status":"' + b"x" * (1024 * 1024) + b'"}'
-    error = refusal(await api.client.post(PODS, content=body, headers=JSON), 413, "too_large")
+    error = rejection(await api.client.post(PODS, content=body, headers=JSON), 413, "too_large")
     assert error["details"]["limit_bytes"] == 1024 * 1024
 
 
-async def test_a_body_above_the_limit_in_chunks_is_refused(api: RestApi) -> None:
+async def test_a_body_above_the_limit_in_chunks_is_rejected(api: RestApi) -> None:
     async def chunks():  # type: ignore[no-untyped-def] # noqa: ANN202
         for _ in range(40):
             yield b"x" * 32_768
 
     response = await api.client.post(PODS, content=chunks(), headers=JSON)
-    refusal(response, 413, "too_large")
+    rejection(response, 413, "too_large")
 
 
-async def test_a_deeply_nested_body_is_refused(api: RestApi) -> None:
+async def test_a_deeply_nested_body_is_rejected(api: RestApi) -> None:
     body = b'{"labels":' + b'{"a":' * 50_000
     response = await api.client.post(PODS, content=body, headers=JSON)
     assert response.status_code in {400, 422}

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @pytest.mark.requires("chromium", "Swagger UI")
 async def test_a_visitor_creates_a_pod_from_the_docs_page(api: RestApi) -> None:
-    """Below a prefix the page stayed empty, and "Try it out" sent a body that was refused."""
+    """Below a prefix the page stayed empty, and "Try it out" sent a body that was rejected."""
     async with prefix_proxy(api.address) as url, async_playwright() as playwright:
         # Chromium's own sandbox does not work for root and in containers.
         browser = await playwright.chromium.launch(

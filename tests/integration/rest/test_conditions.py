@@ -6,7 +6,7 @@ import asyncio
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.integration.rest.test_pods import PODS, create, refusal
+from tests.integration.rest.test_pods import PODS, create, rejection
 
 if TYPE_CHECKING:
     import httpx2
@@ -29,7 +29,7 @@ async def test_a_conditional_update_happens_only_at_its_version(api: RestApi, ho
 
     first = await update(pod["resource_version"], "one")
     assert first.status_code == 200
-    error = refusal(await update(pod["resource_version"], "two"), 409, "conflict")
+    error = rejection(await update(pod["resource_version"], "two"), 409, "conflict")
     assert error["details"] == {"resource_version": first.json()["pod"]["resource_version"]}
     assert (await api.client.get(f"{PODS}/a")).json()["pod"]["status"] == "one"
 
@@ -37,7 +37,7 @@ async def test_a_conditional_update_happens_only_at_its_version(api: RestApi, ho
 async def test_a_conditional_delete_happens_only_at_its_version(api: RestApi) -> None:
     pod = await create(api, "a")
     other = {"If-Match": '"1"'}
-    refusal(await api.client.delete(f"{PODS}/a", headers=other), 409, "conflict")
+    rejection(await api.client.delete(f"{PODS}/a", headers=other), 409, "conflict")
     same = {"If-Match": f'"{pod["resource_version"]}"'}
     assert (await api.client.delete(f"{PODS}/a", headers=same)).json() == {"deleted": True}
 
@@ -49,16 +49,16 @@ async def test_if_match_of_any_version_is_no_condition(api: RestApi) -> None:
 
 
 @pytest.mark.parametrize("tag", ['"1', '"x"', '""', '"1" "2"', "1;2", ""])
-async def test_an_if_match_without_a_version_is_refused(api: RestApi, tag: str) -> None:
+async def test_an_if_match_without_a_version_is_rejected(api: RestApi, tag: str) -> None:
     response = await api.client.put(f"{PODS}/a", json={}, headers={"If-Match": tag})
-    assert refusal(response, 400, "invalid")["details"]["field"] == "If-Match"
+    assert rejection(response, 400, "invalid")["details"]["field"] == "If-Match"
 
 
-async def test_two_versions_that_differ_are_refused(api: RestApi) -> None:
+async def test_two_versions_that_differ_are_rejected(api: RestApi) -> None:
     response = await api.client.put(
         f"{PODS}/a", json={"resource_version": "1"}, headers={"If-Match": '"2"'}
     )
-    assert refusal(response, 400, "invalid")["details"]["field"] == "resource_version"
+    assert rejection(response, 400, "invalid")["details"]["field"] == "resource_version"
 
 
 @pytest.mark.parametrize(
@@ -66,11 +66,11 @@ async def test_two_versions_that_differ_are_refused(api: RestApi) -> None:
     ['"{}"', 'W/"{}"', '"999", "{}"', '"{}","999"', '"a,b" , W/"{}"', '"{}-gzip"', "{}", ',"{}",'],
 )
 async def test_an_update_accepts_every_form_of_its_etag(api: RestApi, tags: str) -> None:
-    """Lists were refused, and so was the weak tag that nginx makes when it compresses."""
+    """Lists were rejected, and so was the weak tag that nginx makes when it compresses."""
     pod = await create(api, "a")
     same = {"If-Match": tags.format(pod["resource_version"])}
     assert (await api.client.put(f"{PODS}/a", json={}, headers=same)).status_code == 200
-    error = refusal(await api.client.put(f"{PODS}/a", json={}, headers=same), 409, "conflict")
+    error = rejection(await api.client.put(f"{PODS}/a", json={}, headers=same), 409, "conflict")
     assert int(error["details"]["resource_version"]) > int(pod["resource_version"])
 
 
@@ -79,7 +79,7 @@ async def test_a_list_of_other_versions_prevents_a_write(api: RestApi) -> None:
     other = {"If-Match": '"998", "999"'}
     for method in ("PUT", "DELETE"):
         response = await api.client.request(method, f"{PODS}/a", json={}, headers=other)
-        error = refusal(response, 409, "conflict")
+        error = rejection(response, 409, "conflict")
         assert error["details"]["resource_version"] == pod["resource_version"]
 
 
@@ -92,7 +92,7 @@ async def test_if_none_match_prevents_a_write(api: RestApi, method: str) -> None
         response = await api.client.request(
             method, f"{PODS}/a", json={"status": "new"}, headers={"If-None-Match": tags}
         )
-        error = refusal(response, 412, "precondition_failed")
+        error = rejection(response, 412, "precondition_failed")
         assert error["details"]["resource_version"] == version
     assert (await api.client.get(f"{PODS}/a")).json()["pod"] == pod
     response = await api.client.request(
@@ -103,7 +103,7 @@ async def test_if_none_match_prevents_a_write(api: RestApi, method: str) -> None
 
 async def test_an_absent_pod_meets_if_none_match(api: RestApi) -> None:
     absent = {"If-None-Match": "*"}
-    refusal(await api.client.put(f"{PODS}/a", json={}, headers=absent), 404, "not_found")
+    rejection(await api.client.put(f"{PODS}/a", json={}, headers=absent), 404, "not_found")
     assert (await api.client.delete(f"{PODS}/a", headers=absent)).json() == {"deleted": False}
     created = await api.client.post(PODS, json={"name": "a"}, headers=absent)
     assert created.status_code == 201
@@ -113,13 +113,13 @@ async def test_concurrent_writes_all_check_if_none_match(api: RestApi) -> None:
     """A condition that one comparison cannot express is checked again after a conflict."""
     await create(api, "a")
     condition = {"If-None-Match": '"1"'}
-    answers = await asyncio.gather(
+    responses = await asyncio.gather(
         *(
             api.client.put(f"{PODS}/a", json={"status": str(number)}, headers=condition)
             for number in range(8)
         )
     )
-    assert [response.status_code for response in answers] == [200] * 8
+    assert [response.status_code for response in responses] == [200] * 8
 
 
 async def test_a_read_of_a_known_version_has_no_body(api: RestApi) -> None:
@@ -141,11 +141,11 @@ async def test_a_read_of_a_known_version_has_no_body(api: RestApi) -> None:
 async def test_if_match_is_checked_before_if_none_match(api: RestApi) -> None:
     version = (await create(api, "a"))["resource_version"]
     both = {"If-Match": '"1"', "If-None-Match": f'"{version}"'}
-    refusal(await api.client.get(f"{PODS}/a", headers=both), 412, "precondition_failed")
-    error = refusal(await api.client.put(f"{PODS}/a", json={}, headers=both), 409, "conflict")
+    rejection(await api.client.get(f"{PODS}/a", headers=both), 412, "precondition_failed")
+    error = rejection(await api.client.put(f"{PODS}/a", json={}, headers=both), 409, "conflict")
     assert error["details"]["resource_version"] == version
     absent = await api.client.get(f"{PODS}/b", headers=both)
-    refusal(absent, 404, "not_found")
+    rejection(absent, 404, "not_found")
 
 
 async def test_a_condition_that_no_resource_can_meet_prevents_a_write(api: RestApi) -> None:
@@ -159,13 +159,13 @@ async def test_a_condition_that_no_resource_can_meet_prevents_a_write(api: RestA
         await api.client.delete(path, headers=absent),
         await api.client.post(PODS, json={"name": "a"}, headers=match),
     ):
-        refusal(response, 412, "precondition_failed")
+        rejection(response, 412, "precondition_failed")
     assert (await api.client.delete(path, headers={"If-Match": "*"})).json() == {"deleted": True}
 
 
 @pytest.mark.parametrize("method", ["GET", "PUT", "DELETE"])
-async def test_a_malformed_condition_is_refused_by_name(api: RestApi, method: str) -> None:
+async def test_a_malformed_condition_is_rejected_by_name(api: RestApi, method: str) -> None:
     await create(api, "a")
     for field, value in (("If-Match", "x"), ("If-None-Match", "x"), ("If-None-Match", ",")):
         response = await api.client.request(method, f"{PODS}/a", json={}, headers={field: value})
-        assert refusal(response, 400, "invalid")["details"]["field"] == field
+        assert rejection(response, 400, "invalid")["details"]["field"] == field

@@ -41,13 +41,13 @@ async def test_a_connection_serves_several_requests(api: RestApi) -> None:
     async with connected(api) as client:
         for _ in range(3):
             await client.send(GET_HEALTH)
-            assert (await client.answer())[0] == 200
+            assert (await client.response())[0] == 200
 
 
-async def test_pipelined_requests_are_answered_in_order(api: RestApi) -> None:
+async def test_pipelined_requests_get_responses_in_order(api: RestApi) -> None:
     async with connected(api) as client:
         await client.send(GET_HEALTH + GET_HEALTH.replace(b"/health", b"/none") + GET_HEALTH)
-        assert [(await client.answer())[0] for _ in range(3)] == [200, 404, 200]
+        assert [(await client.response())[0] for _ in range(3)] == [200, 404, 200]
 
 
 @pytest.mark.parametrize(
@@ -67,13 +67,13 @@ async def test_an_incomplete_request_times_out(sent: bytes) -> None:
 
 async def test_a_request_that_arrives_byte_by_byte_times_out() -> None:
     async with rest_api(HURRIED) as api, connected(api) as client:
-        answering = asyncio.create_task(client.error())
+        responding = asyncio.create_task(client.error())
         for byte in b"GET /health HTTP/1.1\r\nX: " + b"x" * 10_000:
-            if answering.done():
+            if responding.done():
                 break
             await client.send(bytes([byte]))
-            await asyncio.wait({answering}, timeout=0.02)
-        assert (await answering)[0] == 408
+            await asyncio.wait({responding}, timeout=0.02)
+        assert (await responding)[0] == 408
 
 
 async def test_a_connection_that_sends_nothing_is_closed() -> None:
@@ -128,9 +128,9 @@ async def test_connections_above_the_limit_get_a_503() -> None:
         async with connected(api) as first, connected(api) as second:
             for client in (first, second):
                 await client.send(GET_HEALTH)
-                assert (await client.answer())[0] == 200
+                assert (await client.response())[0] == 200
             async with connected(api) as third:
-                status, headers, body = await third.answer()
+                status, headers, body = await third.response()
                 assert status == 503
                 assert headers["retry-after"] == "1"
                 assert json.loads(body)["error"]["code"] == "unavailable"
@@ -151,7 +151,7 @@ async def test_connections_above_the_limit_get_a_503() -> None:
 async def test_malformed_http_gets_an_error_in_the_common_shape(api: RestApi, sent: bytes) -> None:
     async with connected(api) as client:
         await client.send(sent)
-        status, headers, body = await client.answer()
+        status, headers, body = await client.response()
         assert (status, json.loads(body)["error"]["code"]) == (400, "invalid")
         assert re.fullmatch("[0-9a-f]{24}", headers["x-request-id"])
         assert await client.is_closed()
@@ -166,7 +166,7 @@ async def test_malformed_http_gets_an_error_in_the_common_shape(api: RestApi, se
         b"GET /health HTTP/1.1\r\n" + b"".join(b"X-%d: y\r\n" % n for n in range(5_000)) + b"\r\n",
     ],
 )
-async def test_a_head_above_the_limit_is_refused(api: RestApi, sent: bytes) -> None:
+async def test_a_head_above_the_limit_is_rejected(api: RestApi, sent: bytes) -> None:
     async with connected(api) as client:
         await client.send(sent)
         status, error = await client.error()
@@ -204,6 +204,6 @@ async def test_a_stop_waits_for_a_running_request(api: RestApi) -> None:
         await api.client.get("/health")
         stopping = asyncio.create_task(api.server.stop(timeout_s=10.0))
         await client.send(b'{"name":"a"}')
-        assert (await client.answer())[0] == 201
+        assert (await client.response())[0] == 201
         assert await client.is_closed()
         await stopping

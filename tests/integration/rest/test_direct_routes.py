@@ -1,4 +1,4 @@
-"""Routes that are served without the framework answer as those that are served with it."""
+"""Routes that are served without the framework respond like those that are served with it."""
 
 from __future__ import annotations
 
@@ -91,10 +91,10 @@ async def _pieces() -> AsyncIterator[bytes]:
         (500, {"content": b'{"text": "defect"}', "headers": JSON | {"x-request-id": "1"}}),
     ],
 )
-async def test_a_direct_route_answers_like_the_framework(
+async def test_a_direct_route_responds_like_the_framework(
     client: httpx2.AsyncClient, status: int, request_: dict[str, Any]
 ) -> None:
-    answers = []
+    responses = []
     for kind in ("direct", "framed"):
         given = {"method": "POST", "url": f"/{kind}/Ann%20B/greet", **request_}
         if callable(given.get("content")):
@@ -105,9 +105,9 @@ async def test_a_direct_route_answers_like_the_framework(
             for name, value in response.headers.items()
             if name not in ("date", "x-request-id")
         }
-        answers.append((response.status_code, headers, response.content))
-    assert answers[0] == answers[1]
-    assert answers[0][0] == status
+        responses.append((response.status_code, headers, response.content))
+    assert responses[0] == responses[1]
+    assert responses[0][0] == status
 
 
 async def test_requests_to_a_direct_route_are_counted(

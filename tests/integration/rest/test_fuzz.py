@@ -84,22 +84,22 @@ schema = schemathesis.openapi.from_dict(json.loads(_document()))
     suppress_health_check=list(HealthCheck),
 )
 def test_every_response_is_described(case: Case, base_url: str) -> None:
-    excluded = [positive_data_acceptance] if _may_be_refused(case) else []
+    excluded = [positive_data_acceptance] if _may_be_rejected(case) else []
     if isinstance(case.query, dict) and "watch" in case.query:
         del case.query["watch"]  # endless, with its own tests
         excluded.append(negative_data_rejection)  # it can have been the only invalid value
     name = case.path_parameters.get("name") if case.path_parameters else None
     if isinstance(name, str) and len(name) % 2:
         case.path_parameters["name"] = KNOWN_POD
-    wanted = case.path_parameters.get("id") if case.path_parameters else None
-    if isinstance(wanted, str) and case.method != "DELETE" and sum(wanted.encode()) % 2:
+    expected = case.path_parameters.get("id") if case.path_parameters else None
+    if isinstance(expected, str) and case.method != "DELETE" and sum(expected.encode()) % 2:
         known = known_snapshot if "snapshots" in case.operation.path else known_lease
         case.path_parameters["id"] = known[0]
     case.call_and_validate(base_url=base_url, timeout=WAIT_S_MAX, excluded_checks=excluded)
 
 
-def _may_be_refused(case: Case) -> bool:
-    """Return whether a rule that no schema can express may refuse a valid request."""
+def _may_be_rejected(case: Case) -> bool:
+    """Return whether a rule that no schema can express may reject a valid request."""
     # Several snapshots can have the name, and an archive comes from another server. Keys and values
     # may be encoded, and a revision may be in the future.
     if "/snapshots/{id}" in case.operation.label or "/api/v1/key" in case.operation.label:

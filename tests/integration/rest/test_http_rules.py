@@ -19,7 +19,7 @@ LAST = HEALTH + b"Connection: close\r\n\r\n"
 
 
 async def test_http_1_1_needs_exactly_one_host(api: RestApi) -> None:
-    """A request without `Host`, or with two, was answered."""
+    """A request without `Host`, or with two, got a response."""
     for hosts in (b"", HOST * 2, b"Host: localhost, localhost\r\n", b"Host: a@localhost\r\n"):
         async with connected(api) as client:
             await client.send(b"GET /health HTTP/1.1\r\n" + hosts + b"\r\n")
@@ -28,7 +28,7 @@ async def test_http_1_1_needs_exactly_one_host(api: RestApi) -> None:
             assert "host" in error["message"]
     async with connected(api) as client:
         await client.send(b"GET /health HTTP/1.0\r\n\r\n")
-        assert (await client.answer())[0] == 200
+        assert (await client.response())[0] == 200
 
 
 async def test_an_absolute_target_replaces_the_host(api: RestApi) -> None:
@@ -41,7 +41,7 @@ async def test_an_absolute_target_replaces_the_host(api: RestApi) -> None:
     ):
         async with connected(api) as client:
             await client.send(b"GET " + target + b" HTTP/1.1\r\n" + HOST + b"\r\n")
-            assert (await client.answer())[0] == status
+            assert (await client.response())[0] == status
 
 
 async def test_a_watch_of_http_1_0_is_not_chunked(api: RestApi) -> None:
@@ -58,7 +58,7 @@ async def test_a_watch_of_http_1_0_is_not_chunked(api: RestApi) -> None:
         assert await client.rest() == b""
 
 
-async def test_a_body_that_cannot_be_accepted_is_refused_before_it_is_sent(api: RestApi) -> None:
+async def test_a_body_that_cannot_be_accepted_is_rejected_before_it_is_sent(api: RestApi) -> None:
     """The server asked for the body although its headers were already wrong."""
     for headers, status in (
         (b"Content-Type: text/plain\r\nContent-Length: 10\r\n", 415),
@@ -66,22 +66,22 @@ async def test_a_body_that_cannot_be_accepted_is_refused_before_it_is_sent(api: 
     ):
         async with connected(api) as client:
             await client.send(POST + headers + b"Expect: 100-continue\r\n\r\n")
-            answered, fields, _ = await client.answer()
-            assert (answered, fields["connection"]) == (status, "close")
+            actual_status, fields, _ = await client.response()
+            assert (actual_status, fields["connection"]) == (status, "close")
             assert await client.is_closed()
 
 
 async def test_a_client_that_expects_100_continue_gets_it(api: RestApi) -> None:
     async with connected(api) as client:
         await client.send(POST + JSON + b"Content-Length: 12\r\nExpect: 100-continue\r\n\r\n")
-        assert (await client.answer())[0] == 100
+        assert (await client.response())[0] == 100
         await client.send(b'{"name":"a"}')
-        assert (await client.answer())[0] == 201
+        assert (await client.response())[0] == 201
         await client.send(HEALTH + b"\r\n")
-        assert (await client.answer())[0] == 200
+        assert (await client.response())[0] == 200
 
 
-async def test_unsupported_framing_is_refused(api: RestApi) -> None:
+async def test_unsupported_framing_is_rejected(api: RestApi) -> None:
     """A gzip transfer coding was ignored, and chunks were accepted from HTTP/1.0."""
     for sent, status in (
         (POST + JSON + b"Transfer-Encoding: gzip, chunked\r\n\r\n0\r\n\r\n", 501),
@@ -94,13 +94,13 @@ async def test_unsupported_framing_is_refused(api: RestApi) -> None:
     ):
         async with connected(api) as client:
             await client.send(sent)
-            answered, fields, _ = await client.answer()
-            assert answered == status
+            actual_status, fields, _ = await client.response()
+            assert actual_status == status
             assert "date" in fields
             assert await client.is_closed()
 
 
-async def test_a_malformed_request_is_refused_with_the_cause(api: RestApi) -> None:
+async def test_a_malformed_request_is_rejected_with_the_cause(api: RestApi) -> None:
     for sent, reason in (
         (HEALTH + b"X: a\r\n b\r\n\r\n", "whitespace after header value"),
         (POST + b"Content-Length: 2\r\nContent-Length: 2\r\n\r\n{}", "duplicate Content-Length"),
@@ -119,14 +119,14 @@ async def test_an_upgrade_is_ignored(api: RestApi) -> None:
     body = JSON + b"Content-Length: 12\r\n\r\n" + b'{"name":"a"}'
     async with connected(api) as client:
         await client.send(HEALTH + upgrade + b"\r\n" + POST + upgrade + body + LAST)
-        assert [(await client.answer())[0] for _ in range(3)] == [200, 201, 200]
+        assert [(await client.response())[0] for _ in range(3)] == [200, 201, 200]
 
 
 async def test_an_error_does_not_overtake_earlier_responses(api: RestApi) -> None:
     """The 400 for a malformed request was sent first, as if it belonged to the one before."""
     async with connected(api) as client:
         await client.send(HEALTH + b"\r\n" + b"garbage\r\n\r\n")
-        assert (await client.answer())[0] == 200
+        assert (await client.response())[0] == 200
         assert await client.is_closed()
 
 
@@ -136,7 +136,7 @@ async def test_repeated_header_lines_are_one_list(api: RestApi) -> None:
     path = f"DELETE {PODS}/a HTTP/1.1\r\n".encode()
     async with connected(api) as client:
         await client.send(path + HOST + b'If-Match: "999"\r\nIf-Match: "' + version + b'"\r\n\r\n')
-        assert (await client.answer())[0] == 200
+        assert (await client.response())[0] == 200
         await client.send(POST + JSON * 2 + b"Content-Length: 2\r\n\r\n{}")
         status, error = await client.error()
         assert (status, error["details"]["field"]) == (400, "content-type")
@@ -145,5 +145,5 @@ async def test_repeated_header_lines_are_one_list(api: RestApi) -> None:
 async def test_options_of_the_server_names_all_methods(api: RestApi) -> None:
     async with connected(api) as client:
         await client.send(b"OPTIONS * HTTP/1.1\r\n" + HOST + b"\r\n")
-        status, fields, _ = await client.answer()
+        status, fields, _ = await client.response()
         assert (status, fields["allow"]) == (204, "GET, HEAD, POST, PUT, DELETE, OPTIONS")

@@ -42,8 +42,8 @@ async def test_the_servers_own_keys_are_hidden_from_strangers(api: RestApi) -> N
     assert await listed(api, prefix="/decube/pods/") == []
     assert await listed(api, prefix="/d") == []
     for method in ("GET", "DELETE"):
-        refused = await api.client.request(method, KEY, params={"key": "/decube/pods/default/web"})
-        assert (refused.status_code, refused.json()["error"]["code"]) == (403, "denied")
+        rejected = await api.client.request(method, KEY, params={"key": "/decube/pods/default/web"})
+        assert (rejected.status_code, rejected.json()["error"]["code"]) == (403, "denied")
 
 
 async def test_earlier_versions_are_readable_until_a_compaction(api: RestApi) -> None:

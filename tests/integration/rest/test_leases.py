@@ -26,7 +26,7 @@ async def create(api: RestApi, holder: str = "a", **fields: object) -> dict[str,
     return lease
 
 
-def refusal(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
+def rejection(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
     assert response.status_code == status, response.text
     error: dict[str, Any] = response.json()["error"]
     assert error["code"] == code
@@ -63,16 +63,16 @@ async def test_an_expired_lease_is_deleted_with_its_name(api: RestApi) -> None:
         "/decube/lease-names/leader",
     }
     path = f"{LEASES}/{lease['id']}"
-    refusal(await api.client.get(path), 404, "not_found")
-    refusal(await api.client.post(f"{path}/renew"), 404, "not_found")
-    refusal(await api.client.post(f"{path}/renew", json={"ttl_seconds": 60}), 404, "not_found")
+    rejection(await api.client.get(path), 404, "not_found")
+    rejection(await api.client.post(f"{path}/renew"), 404, "not_found")
+    rejection(await api.client.post(f"{path}/renew", json={"ttl_seconds": 60}), 404, "not_found")
     assert (await api.client.delete(path)).json() == {"deleted": False}
 
 
 async def test_the_error_for_a_held_name_has_its_holder_and_expiry(api: RestApi) -> None:
     held = await create(api, "a", name="leader", ttl_seconds=60)
     response = await api.client.post(LEASES, json={"holder": "b", "name": "leader"})
-    error = refusal(response, 409, "already_exists")
+    error = rejection(response, 409, "already_exists")
     assert error["message"].startswith("lease name leader is held by a until 2")
     details = error["details"]
     assert (details["holder"], details["id"], details["name"]) == ("a", held["id"], "leader")
@@ -134,19 +134,19 @@ async def test_lists_are_filtered_and_paged(api: RestApi) -> None:
 async def test_the_error_for_an_invalid_lease_names_the_field(
     api: RestApi, body: dict[str, Any], status: int, field: str
 ) -> None:
-    error = refusal(await api.client.post(LEASES, json=body), status, "invalid")
+    error = rejection(await api.client.post(LEASES, json=body), status, "invalid")
     assert error["details"]["field"] == field
     assert await api.store.leases() == ()
 
 
-async def test_a_renewal_with_an_invalid_ttl_is_refused(api: RestApi) -> None:
+async def test_a_renewal_with_an_invalid_ttl_is_rejected(api: RestApi) -> None:
     lease = await create(api)
     response = await api.client.post(f"{LEASES}/{lease['id']}/renew", json={"ttl_seconds": 1})
-    assert refusal(response, 400, "invalid")["details"]["field"] == "ttl_seconds"
+    assert rejection(response, 400, "invalid")["details"]["field"] == "ttl_seconds"
 
 
 @pytest.mark.parametrize(("method", "path"), [("GET", ABSENT), ("POST", f"{ABSENT}/renew")])
 async def test_an_unknown_lease_is_not_found(api: RestApi, method: str, path: str) -> None:
-    error = refusal(await api.client.request(method, path), 404, "not_found")
+    error = rejection(await api.client.request(method, path), 404, "not_found")
     assert "lease-0000000000000043" in error["message"]
     assert (await api.client.delete(ABSENT)).json() == {"deleted": False}

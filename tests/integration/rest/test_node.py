@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import msgspec
 import pytest
-from tests.integration.rest.test_pods import PODS, create, refusal
+from tests.integration.rest.test_pods import PODS, create, rejection
 from tests.support.api import ANY_PORT, NODE, rest_api
 from tests.support.tools import require
 
@@ -83,12 +83,12 @@ async def test_clients_cannot_add_labels_to_metrics(api: RestApi) -> None:
 
 async def test_an_unknown_route_is_not_found(api: RestApi) -> None:
     for path in ("/api", "/api/v1/pods/a/b", "/docs/../../etc/passwd", "/%00"):
-        refusal(await api.client.get(path), 404, "unknown_route")
+        rejection(await api.client.get(path), 404, "unknown_route")
 
 
 async def test_the_error_for_an_unsupported_method_names_the_allowed_ones(api: RestApi) -> None:
     response = await api.client.patch(f"{PODS}/a")
-    error = refusal(response, 405, "method_not_allowed")
+    error = rejection(response, 405, "method_not_allowed")
     assert {"GET", "PUT", "DELETE"} <= set(error["details"]["allowed"])
     assert set(response.headers["allow"].split(", ")) == set(error["details"]["allowed"])
 
@@ -130,8 +130,8 @@ async def test_names_of_loopback_are_accepted(api: RestApi, host: str) -> None:
 @pytest.mark.parametrize(
     "host", ["evil.example", "evil.example:8080", "localhost.evil.example", "10.0.0.1", "[::2]"]
 )
-async def test_other_names_are_refused_on_loopback(api: RestApi, host: str) -> None:
-    refusal(await api.client.get("/health", headers={"Host": host}), 421, "wrong_host")
+async def test_other_names_are_rejected_on_loopback(api: RestApi, host: str) -> None:
+    rejection(await api.client.get("/health", headers={"Host": host}), 421, "wrong_host")
 
 
 async def test_an_allowed_host_is_accepted() -> None:

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 NOT_DESCRIBED = re.compile(r"/docs.*|/web/.*|/openapi\.json")
 # Codes are valid once, and this server knows no identity provider.
-REFUSALS = {
+REJECTIONS = {
     "signIn": HTTPStatus.UNAUTHORIZED,
     "startSignIn": HTTPStatus.NOT_FOUND,
     "finishSignIn": HTTPStatus.NOT_FOUND,
@@ -80,7 +80,7 @@ async def test_the_schema_of_keys_agrees_with_their_check(
 
 
 async def test_every_example_can_be_sent_unchanged(api: RestApi) -> None:
-    """The page at `/docs` offered bodies like `{"name": "string"}`, which the server refuses."""
+    """The page at `/docs` offered bodies like `{"name": "string"}`, which the server rejects."""
     document = (await api.client.get("/openapi.json")).json()
     operations = [
         (method, path, operation)
@@ -103,8 +103,8 @@ async def test_every_example_can_be_sent_unchanged(api: RestApi) -> None:
         response = await api.client.request(
             method, path.format(**parameters), params=query, json=body
         )
-        if refusal := REFUSALS.get(operation["operationId"]):
-            assert response.status_code == refusal
+        if rejection := REJECTIONS.get(operation["operationId"]):
+            assert response.status_code == rejection
             continue
         if response.status_code == HTTPStatus.CONFLICT:
             # This one is only possible with access control.

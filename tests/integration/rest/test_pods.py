@@ -24,7 +24,7 @@ async def create(api: RestApi, name: str, **fields: object) -> dict[str, Any]:
     return pod
 
 
-def refusal(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
+def rejection(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
     """Check that a response has the common shape of errors; return the error."""
     assert response.status_code == status, response.text
     assert response.headers["content-type"] == "application/json"
@@ -62,14 +62,14 @@ async def test_the_pod_of_the_quick_start_is_created_and_found(api: RestApi) -> 
 
 async def test_the_error_for_an_existing_pod_has_its_version(api: RestApi) -> None:
     pod = await create(api, "a")
-    error = refusal(await api.client.post(PODS, json={"name": "a"}), 409, "already_exists")
+    error = rejection(await api.client.post(PODS, json={"name": "a"}), 409, "already_exists")
     assert error["details"] == {"resource_version": pod["resource_version"]}
 
 
 async def test_an_absent_pod_is_not_found(api: RestApi) -> None:
-    error = refusal(await api.client.get(f"{PODS}/a"), 404, "not_found")
+    error = rejection(await api.client.get(f"{PODS}/a"), 404, "not_found")
     assert error["message"] == "pod default/a not found"
-    refusal(await api.client.put(f"{PODS}/a", json={}), 404, "not_found")
+    rejection(await api.client.put(f"{PODS}/a", json={}), 404, "not_found")
 
 
 async def test_a_deletion_returns_whether_the_pod_existed(api: RestApi) -> None:
@@ -108,19 +108,19 @@ async def test_a_pod_that_was_read_can_be_sent_back(api: RestApi) -> None:
     pod = await create(api, "a", status="new")
     assert (await api.client.put(f"{PODS}/a", json={**pod, "status": "x"})).status_code == 200
     stale = await api.client.put(f"{PODS}/a", json={**pod, "status": "y"})
-    refusal(stale, 409, "conflict")
+    rejection(stale, 409, "conflict")
 
 
 async def test_a_pod_keeps_its_name_and_namespace(api: RestApi) -> None:
     await create(api, "a")
     for field in ("name", "namespace"):
         response = await api.client.put(f"{PODS}/a", json={field: "other"})
-        assert refusal(response, 400, "invalid")["details"]["field"] == field
+        assert rejection(response, 400, "invalid")["details"]["field"] == field
 
 
-async def test_a_new_pod_with_a_version_is_refused(api: RestApi) -> None:
+async def test_a_new_pod_with_a_version_is_rejected(api: RestApi) -> None:
     response = await api.client.post(PODS, json={"name": "a", "resource_version": "7"})
-    assert refusal(response, 400, "invalid")["details"]["field"] == "resource_version"
+    assert rejection(response, 400, "invalid")["details"]["field"] == "resource_version"
 
 
 async def test_an_empty_list_is_not_null(api: RestApi) -> None:
@@ -177,7 +177,7 @@ async def test_a_page_of_a_compacted_list_is_gone(api: RestApi) -> None:
     last = await create(api, "p9")
     await api.store.compact(Revision(int(last["resource_version"])))
     params = {"limit": "2", "continue": first["continue"]}
-    refusal(await api.client.get(PODS, params=params), 410, "compacted")
+    rejection(await api.client.get(PODS, params=params), 410, "compacted")
 
 
 @pytest.mark.parametrize(
@@ -198,53 +198,53 @@ async def test_a_page_of_a_compacted_list_is_gone(api: RestApi) -> None:
         ({"lable_selector": "a"}, "lable_selector"),
     ],
 )
-async def test_an_invalid_parameter_is_refused_by_name(
+async def test_an_invalid_parameter_is_rejected_by_name(
     api: RestApi, params: dict[str, str], field: str
 ) -> None:
-    error = refusal(await api.client.get(PODS, params=params), 400, "invalid")
+    error = rejection(await api.client.get(PODS, params=params), 400, "invalid")
     assert error["details"]["field"] == field
 
 
 async def test_usual_spellings_of_parameters_are_accepted(api: RestApi) -> None:
-    """`watch=True` and a space after a value were refused."""
+    """`watch=True` and a space after a value were rejected."""
     await create(api, "a", namespace="team")
     for value in ("False", "no", " 0 ", "off"):
         query = {"watch": value, "namespace": " team ", "limit": "5 ", "consistency": "Strong"}
         response = await api.client.get(PODS, params=query)
         assert response.json()["count"] == 1, response.text
     for value in ("True", "YES", "on"):
-        refused = await api.client.get(PODS, params={"watch": value, "limit": "1"})
-        assert "watch=true" in refusal(refused, 400, "invalid")["message"]
+        rejected = await api.client.get(PODS, params={"watch": value, "limit": "1"})
+        assert "watch=true" in rejection(rejected, 400, "invalid")["message"]
 
 
 async def test_the_error_for_a_parameter_without_a_value_says_so(api: RestApi) -> None:
-    error = refusal(await api.client.get(f"{PODS}?watch"), 400, "invalid")
+    error = rejection(await api.client.get(f"{PODS}?watch"), 400, "invalid")
     assert error["message"] == "watch has no value: write watch=true or watch=false"
 
 
 async def test_the_error_for_an_unknown_parameter_suggests_a_known_one(api: RestApi) -> None:
-    error = refusal(await api.client.get(PODS, params={"lable_selector": "a"}), 400, "invalid")
+    error = rejection(await api.client.get(PODS, params={"lable_selector": "a"}), 400, "invalid")
     assert "did you mean label_selector?" in error["message"]
 
 
-async def test_a_repeated_parameter_is_refused(api: RestApi) -> None:
+async def test_a_repeated_parameter_is_rejected(api: RestApi) -> None:
     response = await api.client.get(f"{PODS}?namespace=a&namespace=b")
-    assert "given twice" in refusal(response, 400, "invalid")["message"]
+    assert "given twice" in rejection(response, 400, "invalid")["message"]
 
 
 async def test_concurrent_updates_all_succeed(api: RestApi) -> None:
     await create(api, "a")
-    answers = await asyncio.gather(
+    responses = await asyncio.gather(
         *(api.client.put(f"{PODS}/a", json={"status": str(n)}) for n in range(20))
     )
-    assert {response.status_code for response in answers} == {200}
-    versions = {response.json()["pod"]["resource_version"] for response in answers}
+    assert {response.status_code for response in responses} == {200}
+    versions = {response.json()["pod"]["resource_version"] for response in responses}
     assert len(versions) == 20
 
 
 async def test_the_error_for_a_damaged_row_names_the_key(api: RestApi) -> None:
     await api.store.txn(Txn(success=(Put(b"/decube/pods/default/a", b"garbage"),)))
-    error = refusal(await api.client.get(f"{PODS}/a"), 500, "corrupt")
+    error = rejection(await api.client.get(f"{PODS}/a"), 500, "corrupt")
     assert error["details"]["key"] == "/decube/pods/default/a"
     assert (await api.client.get(PODS)).json()["unreadable"] == 1
     assert (await api.client.delete(f"{PODS}/a")).json() == {"deleted": True}
@@ -259,21 +259,21 @@ async def test_a_row_with_an_invalid_name_is_listed_and_can_be_deleted(
     listed = (await api.client.get(PODS)).json()
     assert (listed["unreadable"], listed["unreadable_names"]) == (1, [f"default/{name}"])
     path = f"{PODS}/{quote(name, safe='')}"
-    refusal(await api.client.get(path), 400, "invalid")
+    rejection(await api.client.get(path), 400, "invalid")
     assert (await api.client.delete(path)).json() == {"deleted": True}
-    refusal(await api.client.delete(path), 400, "invalid")
+    rejection(await api.client.delete(path), 400, "invalid")
     assert (await api.client.get(PODS)).json()["unreadable"] == 0
 
 
 @pytest.mark.parametrize("consistency", ["strong", "local"])
 async def test_reads_accept_a_consistency(api: RestApi, consistency: str) -> None:
     await create(api, "a")
-    wanted = {"consistency": consistency}
-    assert (await api.client.get(f"{PODS}/a", params=wanted)).json()["found"]
-    assert (await api.client.get(PODS, params=wanted)).json()["count"] == 1
+    expected = {"consistency": consistency}
+    assert (await api.client.get(f"{PODS}/a", params=expected)).json()["found"]
+    assert (await api.client.get(PODS, params=expected)).json()["count"] == 1
 
 
 @pytest.mark.parametrize("path", [PODS, f"{PODS}/a"])
-async def test_an_unknown_consistency_is_refused(api: RestApi, path: str) -> None:
+async def test_an_unknown_consistency_is_rejected(api: RestApi, path: str) -> None:
     response = await api.client.get(path, params={"consistency": "eventual"})
-    assert refusal(response, 400, "invalid")["details"]["field"] == "consistency"
+    assert rejection(response, 400, "invalid")["details"]["field"] == "consistency"

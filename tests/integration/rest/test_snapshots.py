@@ -36,7 +36,7 @@ async def created(api: RestApi, **body: object) -> dict[str, Any]:
     return snapshot
 
 
-def refused(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
+def rejected(response: httpx2.Response, status: int, code: str) -> dict[str, Any]:
     assert response.status_code == status, response.text
     error: dict[str, Any] = response.json()["error"]
     assert error["code"] == code
@@ -104,10 +104,10 @@ async def test_lists_have_pages_with_the_newest_first(api: RestApi) -> None:
 
 async def test_an_absent_snapshot_is_not_found(api: RestApi) -> None:
     for path in ("", "/status", "/archive"):
-        refused(await api.client.get(f"{SNAPSHOTS}/{ABSENT}{path}"), 404, "not_found")
-        refused(await api.client.get(f"{SNAPSHOTS}/x{path}"), 404, "not_found")
+        rejected(await api.client.get(f"{SNAPSHOTS}/{ABSENT}{path}"), 404, "not_found")
+        rejected(await api.client.get(f"{SNAPSHOTS}/x{path}"), 404, "not_found")
     for path in ("verify", "restore"):
-        refused(await api.client.post(f"{SNAPSHOTS}/{ABSENT}/{path}"), 404, "not_found")
+        rejected(await api.client.post(f"{SNAPSHOTS}/{ABSENT}/{path}"), 404, "not_found")
     for name in (ABSENT, "x"):
         response = await api.client.delete(f"{SNAPSHOTS}/{name}")
         assert response.json() == {"deleted": False}
@@ -116,7 +116,7 @@ async def test_an_absent_snapshot_is_not_found(api: RestApi) -> None:
 async def test_a_deleted_snapshot_is_not_found(api: RestApi) -> None:
     path = f"{SNAPSHOTS}/{(await created(api))['id']}"
     assert (await api.client.delete(path)).json() == {"deleted": True}
-    refused(await api.client.get(path), 404, "not_found")
+    rejected(await api.client.get(path), 404, "not_found")
 
 
 @pytest.mark.parametrize(
@@ -127,13 +127,13 @@ async def test_a_deleted_snapshot_is_not_found(api: RestApi) -> None:
         ({"metadata": {"-": "v"}}, "metadata"),
     ],
 )
-async def test_invalid_names_metadata_and_parameters_are_refused(
+async def test_invalid_names_metadata_and_parameters_are_rejected(
     api: RestApi, body: dict[str, object], field: str
 ) -> None:
-    error = refused(await api.client.post(SNAPSHOTS, json=body), 400, "invalid")
+    error = rejected(await api.client.post(SNAPSHOTS, json=body), 400, "invalid")
     assert error["details"]["field"] == field
-    refused(await api.client.get(f"{SNAPSHOTS}?continue=x"), 400, "invalid")
-    refused(await api.client.get(f"{SNAPSHOTS}?limit=1001"), 400, "invalid")
+    rejected(await api.client.get(f"{SNAPSHOTS}?continue=x"), 400, "invalid")
+    rejected(await api.client.get(f"{SNAPSHOTS}?limit=1001"), 400, "invalid")
 
 
 async def test_a_verification_returns_the_checked_sizes(api: RestApi) -> None:
@@ -162,7 +162,7 @@ async def test_a_downloaded_archive_can_be_uploaded(api: RestApi) -> None:
     assert names == [f"{snapshot['id']}/manifest.json", f"{snapshot['id']}/chunk-0"]
     assert packed_bytes(read) == len(archive.content)
 
-    refused(
+    rejected(
         await api.client.put(f"{path}/archive", content=archive.content, headers=TAR),
         409,
         "already_exists",
@@ -219,7 +219,7 @@ async def test_an_upload_that_stalls_times_out_and_leaves_nothing() -> None:
         assert (await api.client.get(SNAPSHOTS)).json()["count"] == 0
 
 
-async def test_a_damaged_archive_is_refused_and_leaves_nothing(api: RestApi) -> None:
+async def test_a_damaged_archive_is_rejected_and_leaves_nothing(api: RestApi) -> None:
     snapshot = await created(api)
     path = f"{SNAPSHOTS}/{snapshot['id']}"
     whole = (await api.client.get(f"{path}/archive")).content
@@ -234,11 +234,11 @@ async def test_a_damaged_archive_is_refused_and_leaves_nothing(api: RestApi) -> 
         (json.dumps(snapshot).encode(), 400, "invalid"),
     ):
         response = await api.client.put(f"{path}/archive", content=content, headers=TAR)
-        refused(response, status, code)
-        refused(await api.client.get(path), 404, "not_found")
+        rejected(response, status, code)
+        rejected(await api.client.get(path), 404, "not_found")
     response = await api.client.put(f"{SNAPSHOTS}/{ABSENT}/archive", content=whole, headers=TAR)
-    refused(response, 400, "invalid")
-    refused(await api.client.put(f"{path}/archive", content=whole), 415, "unsupported_media_type")
+    rejected(response, 400, "invalid")
+    rejected(await api.client.put(f"{path}/archive", content=whole), 415, "unsupported_media_type")
     assert (await api.client.get(SNAPSHOTS)).json()["count"] == 0
 
 

@@ -7,7 +7,7 @@ import json
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
-from tests.integration.rest.test_pods import PODS, create, refusal
+from tests.integration.rest.test_pods import PODS, create, rejection
 from tests.support.api import ANY_PORT, WAIT_S_MAX, rest_api
 
 from decube.serving.rest.dependencies import RestOptions
@@ -114,7 +114,7 @@ async def test_an_idle_watch_gets_bookmarks() -> None:
                 assert line["resource_version"] == pod["resource_version"]
 
 
-async def test_a_watch_from_a_compacted_version_is_refused(api: RestApi) -> None:
+async def test_a_watch_from_a_compacted_version_is_rejected(api: RestApi) -> None:
     first = await create(api, "a")
     last = await create(api, "b")
     await create(api, "c")
@@ -122,7 +122,7 @@ async def test_a_watch_from_a_compacted_version_is_refused(api: RestApi) -> None
     response = await api.client.get(
         PODS, params={"watch": "true", "resource_version": first["resource_version"]}
     )
-    refusal(response, 410, "compacted")
+    rejection(response, 410, "compacted")
 
 
 async def test_a_watch_contains_one_namespace_or_all(api: RestApi) -> None:
@@ -156,7 +156,7 @@ async def test_a_watch_ends_with_an_error_line_when_the_store_closes(api: RestAp
 async def test_a_closed_store_is_unavailable(api: RestApi) -> None:
     await api.store.close()
     response = await api.client.get(f"{PODS}/a")
-    refusal(response, 503, "closed")
+    rejection(response, 503, "closed")
     assert int(response.headers["retry-after"]) >= 1
     assert (await api.client.get("/health")).status_code == 200
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.integration.rest.test_pods import PODS, refusal
+from tests.integration.rest.test_pods import PODS, rejection
 from tests.support.api import ANY_PORT, rest_api
 
 from decube.serving.rest.dependencies import RestOptions
@@ -47,8 +47,8 @@ async def test_pages_of_configured_origins_may_call() -> None:
         assert "access-control-allow-origin" not in other.headers
         none = await api.client.get(PODS)
         # Otherwise a cache gives one origin the response to another.
-        for answered in (response, asked, other, none):
-            assert answered.headers.get_list("vary") == ["Origin"]
+        for responded in (response, asked, other, none):
+            assert responded.headers.get_list("vary") == ["Origin"]
 
 
 async def test_responses_are_equal_when_every_origin_is_allowed() -> None:
@@ -66,7 +66,7 @@ async def test_configured_headers_may_be_sent() -> None:
         assert asked.status_code == 204
         assert asked.headers["access-control-allow-headers"] == "x-token"
         assert asked.headers["access-control-allow-origin"] == "*"
-        error = refusal(
+        error = rejection(
             await api.client.options(PODS, headers=preflight("GET", "x-other")), 400, "invalid"
         )
         assert "x-other" in error["message"]
@@ -79,7 +79,7 @@ async def test_authorization_may_be_sent_by_default() -> None:
         assert "authorization" in asked.headers["access-control-allow-headers"]
 
 
-async def test_a_refused_preflight_is_an_error_of_the_api() -> None:
+async def test_a_rejected_preflight_is_an_error_of_the_api() -> None:
     """The response was plain text without the cause."""
     async with rest_api(RestOptions(listen=ANY_PORT, cors_origins=(ORIGIN,))) as api:
         for headers, field in (
@@ -88,7 +88,7 @@ async def test_a_refused_preflight_is_an_error_of_the_api() -> None:
             ({**preflight("GET"), "Origin": "https://other.example"}, "Origin"),
         ):
             asked = await api.client.options(PODS, headers=headers)
-            assert refusal(asked, 400, "invalid")["details"]["field"] == field
+            assert rejection(asked, 400, "invalid")["details"]["field"] == field
             assert asked.headers["vary"] == "Origin"
 
 

@@ -36,14 +36,14 @@ PROCESS_AND_NETWORK = (
     "kill_again",
     "blackhole",
     "pauses",
-    "lose_answers",
+    "lose_responses",
     "delay",
 )
 DISK = ("slow_disk", "failing_disk", "kill")
 # Five mixes with each pair of five faults are 100 histories.
 OF_ENGINES = {
     "disk": (disk_target, (*DISK, "pause", "cut")),
-    "tikv": (tikv_target, ("kill", "pause", "cut", "blackhole", "lose_answers")),
+    "tikv": (tikv_target, ("kill", "pause", "cut", "blackhole", "lose_responses")),
 }
 OPERATIONS_MIN = 100
 
@@ -72,7 +72,7 @@ async def test_the_validators_accept_a_real_etcd(trials: Trials, mix: str) -> No
     "plan",
     [
         Plan("etcd", ("kill", "cut")),
-        Plan("kubernetes", ("pause", "lose_answers")),
+        Plan("kubernetes", ("pause", "lose_responses")),
         Plan("etcd-delete", ("kill_again",)),
     ],
     ids=lambda plan: f"{plan.mix}-{'-'.join(plan.faults)}",

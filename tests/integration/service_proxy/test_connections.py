@@ -90,7 +90,9 @@ def cluster(machines: Cluster) -> Cluster:
     return machines
 
 
-def answers(place: Pod | MachineNetwork, address: str, port: int, times: int = 40) -> Counter[str]:
+def responses(
+    place: Pod | MachineNetwork, address: str, port: int, times: int = 40
+) -> Counter[str]:
     return Counter(ask(place, address, port)[0] for _ in range(times))
 
 
@@ -98,7 +100,7 @@ def test_connections_are_spread_over_all_endpoints(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(0, 1, 2)),))
     every = {pod.address for pod in cluster.pods[:3]}
     for place in (cluster.pods[3], cluster.pods[0], *cluster.network.machines):
-        assert set(answers(place, ADDRESS, 80)) == every
+        assert set(responses(place, ADDRESS, 80)) == every
 
 
 def test_a_service_grows_and_shrinks(cluster: Cluster) -> None:
@@ -107,7 +109,7 @@ def test_a_service_grows_and_shrinks(cluster: Cluster) -> None:
     for chosen in ((0, 1, 2), (3,), (0, 1, 2, 3)):
         cluster.apply(slices=(slice_of("web", *cluster.endpoints(*chosen)),))
         desired = {cluster.pods[index].address for index in chosen}
-        assert answers(cluster.network.machines[0], ADDRESS, 80).keys() == desired
+        assert responses(cluster.network.machines[0], ADDRESS, 80).keys() == desired
 
 
 def test_pods_see_the_address_of_other_pods(cluster: Cluster) -> None:
@@ -126,7 +128,7 @@ def test_more_endpoints_than_usual_are_all_used(cluster: Cluster) -> None:
     part = slice_of("web", *(endpoint(address, "node-1") for address in addresses))
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(1)),))
     cluster.apply(slices=(part,))
-    assert answers(cluster.pods[2], ADDRESS, 80, 1000).keys() == set(addresses)
+    assert responses(cluster.pods[2], ADDRESS, 80, 1000).keys() == set(addresses)
 
 
 def test_a_service_without_endpoints_rejects_at_once(cluster: Cluster) -> None:
@@ -139,9 +141,9 @@ def test_a_service_without_endpoints_rejects_at_once(cluster: Cluster) -> None:
 def test_an_ending_pod_serves_until_another_is_ready(cluster: Cluster) -> None:
     ending = cluster.endpoints(0, ready=False, terminating=True)
     cluster.apply(service(), slices=(slice_of("web", *ending),))
-    assert answers(cluster.pods[3], ADDRESS, 80).keys() == {cluster.pods[0].address}
+    assert responses(cluster.pods[3], ADDRESS, 80).keys() == {cluster.pods[0].address}
     cluster.apply(slices=(slice_of("web", *ending, *cluster.endpoints(1)),))
-    assert answers(cluster.pods[3], ADDRESS, 80).keys() == {cluster.pods[1].address}
+    assert responses(cluster.pods[3], ADDRESS, 80).keys() == {cluster.pods[1].address}
 
 
 def test_node_ports_respond_on_each_node(cluster: Cluster) -> None:
@@ -150,7 +152,7 @@ def test_node_ports_respond_on_each_node(cluster: Cluster) -> None:
     cluster.apply(service(type="NodePort", ports=ports), slices=(part,))
     pod, (first, second) = cluster.pods[0].address, cluster.network.machines
     assert ask(cluster.outside, first.address, 30080) == (pod, cluster.outside.address)
-    # The answer must return through the machine that has changed the address.
+    # The response must return through the machine that has changed the address.
     assert ask(cluster.outside, second.address, 30080) == (pod, second.address)
     for place in (*cluster.network.machines, *cluster.pods):
         assert ask(place, first.address, 30080)[0] == ask(place, second.address, 30080)[0] == pod
@@ -162,7 +164,7 @@ def test_a_local_policy_keeps_outside_clients_on_their_node(cluster: Cluster) ->
     cluster.apply(made, slices=(slice_of("web", *cluster.endpoints(0, 1)),))
     first, second = cluster.network.machines
     own = {pod.address for pod in cluster.pods[:2]}
-    assert answers(cluster.outside, first.address, 30080).keys() == own
+    assert responses(cluster.outside, first.address, 30080).keys() == own
     assert ask(cluster.outside, first.address, 30080)[1] == cluster.outside.address
     with pytest.raises(TimeoutError):
         ask(cluster.outside, second.address, 30080)
@@ -174,7 +176,7 @@ def test_an_internal_local_policy_uses_only_own_pods(cluster: Cluster) -> None:
     made = service(internalTrafficPolicy="Local")
     cluster.apply(made, slices=(slice_of("web", *cluster.endpoints(0, 2)),))
     for client, server in ((1, 0), (3, 2)):
-        found = answers(cluster.pods[client], ADDRESS, 80)
+        found = responses(cluster.pods[client], ADDRESS, 80)
         assert found.keys() == {cluster.pods[server].address}
 
 
@@ -185,8 +187,8 @@ def test_a_load_balancer_serves_its_port_on_nodes_and_its_address(cluster: Clust
     cluster.apply(made, slices=(slice_of("web", *cluster.endpoints(0, 2)),))
     first, second = cluster.network.machines
     every = {cluster.pods[0].address, cluster.pods[2].address}
-    assert answers(cluster.outside, first.address, 80).keys() == every
-    assert answers(cluster.pods[1], "192.0.2.1", 80).keys() == every
+    assert responses(cluster.outside, first.address, 80).keys() == every
+    assert responses(cluster.pods[1], "192.0.2.1", 80).keys() == every
     with pytest.raises(TimeoutError):
         ask(second, first.address, 80)
 
@@ -200,7 +202,7 @@ def test_external_ips_reach_pods(cluster: Cluster) -> None:
 def test_a_client_keeps_its_endpoint(cluster: Cluster) -> None:
     made = service(sessionAffinity="ClientIP")
     cluster.apply(made, slices=(slice_of("web", *cluster.endpoints(0, 1, 2, 3)),))
-    chosen = {pod.address: answers(pod, ADDRESS, 80) for pod in cluster.pods}
+    chosen = {pod.address: responses(pod, ADDRESS, 80) for pod in cluster.pods}
     assert all(len(found) == 1 for found in chosen.values())
 
 

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-async def answer_at(port: int) -> tuple[int, int] | None:
+async def response_at(port: int) -> tuple[int, int] | None:
     """Return the status and the number of endpoints, None if the port is closed."""
     with suppress(ConnectionError):
         reader, writer = await asyncio.open_connection("127.0.0.1", port)
@@ -41,7 +41,7 @@ async def answer_at(port: int) -> tuple[int, int] | None:
 
 async def wait_for(port: int, expected: tuple[int, int] | None) -> None:
     async with asyncio.timeout(WAIT_S_MAX):
-        while await answer_at(port) != expected:  # noqa: ASYNC110 - the port has no event
+        while await response_at(port) != expected:  # noqa: ASYNC110 - the port has no event
             await asyncio.sleep(0.02)
 
 

@@ -41,7 +41,7 @@ def network() -> Iterator[PodNetwork]:
     made.close()
 
 
-async def wait_until_answered(client: Pod, expected: str) -> None:
+async def wait_for_response(client: Pod, expected: str) -> None:
     async with asyncio.timeout(WAIT_S_MAX):
         while True:
             with suppress(OSError):
@@ -61,10 +61,10 @@ async def check(access: ClientConfig, machine: str, pods: list[Pod]) -> None:
     nodes = SharedInformer(Informer(api, NODES))
     running = ServiceProxy(nodes, objects, "one", NodeProblems(), SystemClock())
     proxy = asyncio.gather(nodes.run(), objects.run(), running.run())
-    await wait_until_answered(pods[0], pods[0].address)
+    await wait_for_response(pods[0], pods[0].address)
     part["endpoints"] = [endpoint(pods[1].address, "one")]
     await api.call("PUT", ENDPOINT_SLICES.path("default", "web-a"), part)
-    await wait_until_answered(pods[0], pods[1].address)
+    await wait_for_response(pods[0], pods[1].address)
     proxy.cancel()
     await asyncio.wait([proxy])
     api.close()

@@ -34,8 +34,8 @@ async def check(client: Pod, pods: list[Pod]) -> None:
 
     desired.update_services(changes(service(ports=PORTS)))
     await lead_to(*pods)
-    answers = {(await asyncio.to_thread(ask, client, ADDRESS, 80))[0] for _ in range(4)}
-    assert answers == {pod.address for pod in pods}
+    responses = {(await asyncio.to_thread(ask, client, ADDRESS, 80))[0] for _ in range(4)}
+    assert responses == {pod.address for pod in pods}
     await lead_to(pods[1])
     assert await asyncio.to_thread(datagram) == pods[1].address
     await lead_to()

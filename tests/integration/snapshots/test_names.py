@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 def test_rest_accepts_a_unique_name_and_lists_the_ids_of_an_ambiguous_one(
     node: NodeProcess,
 ) -> None:
-    """REST refused the names that its list shows."""
+    """REST rejected the names that its list shows."""
     node.ensure_started()
     url = f"http://{node.rest_address}/api/v1/snapshots"
     with httpx2.Client(timeout=WAIT_S_MAX) as client:
@@ -25,8 +25,8 @@ def test_rest_accepts_a_unique_name_and_lists_the_ids_of_an_ambiguous_one(
         found = client.get(f"{url}/before%20upgrade").json()["snapshot"]
         assert found["id"] == ids[0]
         assert client.post(f"{url}/before%20upgrade/restore").json()["success"]
-        refused = client.post(f"{url}/daily/restore")
-        assert refused.status_code == 400
-        assert all(name in refused.json()["error"]["message"] for name in ids[1:])
+        rejected = client.post(f"{url}/daily/restore")
+        assert rejected.status_code == 400
+        assert all(name in rejected.json()["error"]["message"] for name in ids[1:])
         assert client.delete(f"{url}/before%20upgrade").json() == {"deleted": True}
         assert client.delete(f"{url}/before%20upgrade").json() == {"deleted": False}

@@ -41,9 +41,9 @@ def api(node: NodeProcess) -> httpx2.Client:
 
 
 def create_snapshot(client: httpx2.Client) -> dict[str, Any]:
-    answer = client.post(SNAPSHOTS)
-    assert answer.status_code == 201, answer.text
-    snapshot: dict[str, Any] = answer.json()["snapshot"]
+    response = client.post(SNAPSHOTS)
+    assert response.status_code == 201, response.text
+    snapshot: dict[str, Any] = response.json()["snapshot"]
     return snapshot
 
 
@@ -80,9 +80,9 @@ async def test_a_restore_in_place_ends_watches_as_compacted(node: NodeProcess) -
             assert last >= MORE_WRITES
             watch = WatchRequest(range=KEYS, start_revision=Revision(last + 1))
             async with store.watch(watch) as batches:
-                answer = client.post(f"{SNAPSHOTS}/{snapshot['id']}/restore")
-                assert answer.status_code == 200, answer.text
-                restored = int(answer.json()["restored_revision"])
+                response = client.post(f"{SNAPSHOTS}/{snapshot['id']}/restore")
+                assert response.status_code == 200, response.text
+                restored = int(response.json()["restored_revision"])
                 with pytest.raises(Compacted) as ended:
                     async with asyncio.timeout(WAIT_S_MAX):
                         await anext(batches)
@@ -108,10 +108,10 @@ async def test_a_damaged_snapshot_is_not_restored(node: NodeProcess) -> None:
             watch = WatchRequest(range=KEYS, start_revision=Revision(last + 1))
             async with store.watch(watch) as batches:
                 for body in ({}, {"skip_hash_check": True}):
-                    answer = client.post(f"{SNAPSHOTS}/{snapshot['id']}/restore", json=body)
-                    assert answer.status_code == 422
-                    assert answer.json()["error"]["code"] == "damaged"
-                    assert "chunk-0" in answer.json()["error"]["message"]
+                    response = client.post(f"{SNAPSHOTS}/{snapshot['id']}/restore", json=body)
+                    assert response.status_code == 422
+                    assert response.json()["error"]["code"] == "damaged"
+                    assert "chunk-0" in response.json()["error"]["message"]
                 assert await put(store, "key", b"later") == last + 1
                 assert (await anext(batches)).revision == last + 1
             assert await contents(store) == {b"test/key": b"later"}
@@ -172,9 +172,9 @@ async def test_the_restore_of_an_encrypted_snapshot_requires_its_key(
         await put(store, "key", b"in plain sight")
         with api(node) as client:
             path = f"{SNAPSHOTS}/{create_snapshot(client)['id']}"
-            refused = client.post(f"{path}/restore")
-            assert refused.status_code == 403
-            error = refused.json()["error"]
+            rejected = client.post(f"{path}/restore")
+            assert rejected.status_code == 403
+            error = rejected.json()["error"]
             assert "is encrypted, and there is no key" in error["message"]
             assert "snapshot.encryption.identity_file" in error["details"]["hint"]
     chunks = (node.directory / "data" / "snapshots").rglob("chunk-*")

@@ -105,7 +105,7 @@ async def counted(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, byte
 def location_at(
     url: str, monkeypatch: pytest.MonkeyPatch, *, max_retries: int, place: str = "s3://backups"
 ) -> Location:
-    """Open a location at a server that does not answer."""
+    """Open a location at a server that does not respond."""
     for name in ("REQUEST_LIMITS", "UPLOAD_LIMITS"):
         monkeypatch.setattr(bucket, name, getattr(bucket, name)._replace(retries_max=max_retries))
     monkeypatch.setenv("AWS_ENDPOINT_URL", url)

@@ -13,7 +13,7 @@ import pytest
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import rsa
 from tests.support.clouds.s3 import BUCKET
-from tests.support.clouds.s3_faults import S3Faults, answer, error
+from tests.support.clouds.s3_faults import S3Faults, error, http_response
 from tests.support.network.tcp_proxy import TcpProxy
 from tests.support.store.snapshots import noise, stored, stream
 from tests.support.waiting import WAIT_S_MAX, wait_until
@@ -66,7 +66,7 @@ def page(*names: str, truncated: str = "false", token: str = "") -> bytes:
         f"<CommonPrefixes><Prefix>p/snapshots/{name}/</Prefix></CommonPrefixes>"
         for name in names
     )
-    return answer(
+    return http_response(
         "200 OK",
         f"<ListBucketResult><IsTruncated>{truncated}</IsTruncated>{contents}"
         f"<NextContinuationToken>{token}</NextContinuationToken></ListBucketResult>",
@@ -120,7 +120,7 @@ async def test_objects_are_deleted_one_by_one_if_the_server_cannot_delete_severa
     assert s3.object_keys() == []
 
 
-REFUSALS: dict[str, tuple[bytes, type[DecubeError], str]] = {
+REJECTIONS: dict[str, tuple[bytes, type[DecubeError], str]] = {
     "clock": (error("403 Forbidden", "RequestTimeTooSkewed"), Unavailable, "the clocks of this"),
     "quota": (error("403 Forbidden", "QuotaExceeded"), Exhausted, "there is no room"),
     "bucket quota": (
@@ -144,13 +144,13 @@ REFUSALS: dict[str, tuple[bytes, type[DecubeError], str]] = {
 }
 
 
-@pytest.mark.parametrize("reason", REFUSALS)
-async def test_the_cause_of_a_refusal_is_reported(
+@pytest.mark.parametrize("reason", REJECTIONS)
+async def test_the_cause_of_a_rejection_is_reported(
     server: S3Faults, location: Location, reason: str
 ) -> None:
     """Quotas and clocks were reported as missing permissions, others as internal errors."""
-    refused, kind, text = REFUSALS[reason]
-    server.rule = lambda _: refused
+    rejected, kind, text = REJECTIONS[reason]
+    server.rule = lambda _: rejected
     with pytest.raises(kind, match=text):
         await location.list_folders("snapshots")
     if reason != "error in a 200":
@@ -159,16 +159,16 @@ async def test_the_cause_of_a_refusal_is_reported(
 
 
 async def test_the_region_of_a_bucket_is_named(server: S3Faults, location: Location) -> None:
-    server.rule = lambda _: REFUSALS["region"][0]
+    server.rule = lambda _: REJECTIONS["region"][0]
     with pytest.raises(Invalid, match="is in the region eu-west-3") as caught:
         await location.list_objects("snapshots")
     assert caught.value.details["hint"] == "set AWS_REGION=eu-west-3"
 
 
-async def test_an_upload_whose_last_answer_is_an_error_fails(
+async def test_an_upload_whose_last_response_is_an_error_fails(
     server: S3Faults, location: Location
 ) -> None:
-    """The error was inside an answer with status 200, and was reported as an internal one."""
+    """The error was inside a response with status 200, and was reported as an internal one."""
     server.rule = lambda r: (
         error("200 OK", "InternalError") if r.method == "POST" and "uploadId" in r.target else None
     )
@@ -273,10 +273,10 @@ async def test_the_bucket_is_in_the_host_name_if_that_is_set(
 async def test_the_address_of_google_storage_can_be_changed(
     server: S3Faults, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """An address without TLS was refused as `builder error`."""
+    """An address without TLS was rejected as `builder error`."""
     monkeypatch.setenv("GOOGLE_BASE_URL", server.url)
     monkeypatch.setenv("GOOGLE_SKIP_SIGNATURE", "true")
-    server.rule = lambda _: answer("404 Not Found")
+    server.rule = lambda _: http_response("404 Not Found")
     with pytest.raises(NotFound, match="gs://backups/p/snapshots/a/chunk-0 does not exist"):
         await open_location("gs://backups/p", os.environ).read(KEY, 0, 1)
     assert server.count("GET /backups/") == 1
@@ -305,7 +305,7 @@ async def test_a_renewed_key_of_google_is_used(
     def rule(request: S3Request) -> bytes:
         (token,) = re.findall(r"(?i)\nauthorization: Bearer ([\w-]+)", request.head)
         header = json.loads(base64.urlsafe_b64decode(token + "=="))
-        return answer("404 Not Found" if header["kid"] == "new" else "401 Unauthorized")
+        return http_response("404 Not Found" if header["kid"] == "new" else "401 Unauthorized")
 
     issue_key("old")
     monkeypatch.setenv("GOOGLE_BASE_URL", server.url)
@@ -313,9 +313,9 @@ async def test_a_renewed_key_of_google_is_used(
     server.rule = rule
     location = open_location("gs://backups/p", os.environ)
     issue_key("new")
-    with pytest.raises(Unauthenticated) as refused:
+    with pytest.raises(Unauthenticated) as rejected:
         await location.read(KEY, 0, 1)
-    assert "AWS" not in str(refused.value.details["hint"]), "the bucket is Google's"
+    assert "AWS" not in str(rejected.value.details["hint"]), "the bucket is Google's"
     with pytest.raises(NotFound):
         await location.read(KEY, 0, 1)
 

@@ -22,8 +22,8 @@ SNAPSHOTS = "/api/v1/snapshots"
 
 
 def listed(node: NodeProcess) -> list[dict[str, Any]]:
-    answer = httpx2.get(f"http://{node.rest_address}{SNAPSHOTS}", timeout=WAIT_S_MAX)
-    snapshots: list[dict[str, Any]] = answer.json()["snapshots"]
+    response = httpx2.get(f"http://{node.rest_address}{SNAPSHOTS}", timeout=WAIT_S_MAX)
+    snapshots: list[dict[str, Any]] = response.json()["snapshots"]
     return snapshots
 
 
@@ -101,7 +101,7 @@ async def test_location_and_compression_follow_the_settings(
         ("ENCRYPTION_IDENTITY_FILE", "/no/such", "snapshot.encryption.identity_file: cannot read"),
     ],
 )
-def test_invalid_settings_are_refused_at_the_start(
+def test_invalid_settings_are_rejected_at_the_start(
     node: NodeProcess, key: str, value: str, expected: str
 ) -> None:
     node.environment = {**node.environment, f"DECUBE_SNAPSHOT_{key}": value}
@@ -128,9 +128,9 @@ async def test_a_snapshot_of_an_etcd_is_not_restored_in_place(
         path = f"http://{node.rest_address}{SNAPSHOTS}/{snapshot['id']}"
         verified = httpx2.post(f"{path}/verify", timeout=WAIT_S_MAX).json()
         assert verified["valid"] is True
-        refused = httpx2.post(f"{path}/restore", timeout=WAIT_S_MAX)
-        assert refused.status_code == 400
-        error = refused.json()["error"]
+        rejected = httpx2.post(f"{path}/restore", timeout=WAIT_S_MAX)
+        assert rejected.status_code == 400
+        error = rejected.json()["error"]
         assert "backend etcd" in error["message"]
         assert "--to-endpoint" in error["details"]["hint"]
     finally:

@@ -131,8 +131,8 @@ async def soak(node: NodeProcess, plan: Plan, *, tidy: bool = True) -> Series:
 async def count(node: NodeProcess) -> int:
     async with grpc.aio.insecure_channel(node.etcd_address) as channel:
         everything = rpc_pb2.RangeRequest(key=PREFIX, range_end=PREFIX_END, count_only=True)
-        answer = await rpc_pb2_grpc.KVStub(channel).Range(everything, wait_for_ready=True)
-    return int(answer.count)
+        response = await rpc_pb2_grpc.KVStub(channel).Range(everything, wait_for_ready=True)
+    return int(response.count)
 
 
 @pytest.mark.slow

@@ -114,12 +114,12 @@ def test_a_process_with_an_unclosed_store_ends() -> None:
     assert run(DROP) == "written\n"
 
 
-async def test_a_second_owner_is_refused_with_the_pid_of_the_first(tmp_path: Path) -> None:
+async def test_a_second_owner_is_rejected_with_the_pid_of_the_first(tmp_path: Path) -> None:
     async with embedded(tmp_path) as store:
-        with pytest.raises(Unavailable) as refused:
+        with pytest.raises(Unavailable) as rejected:
             await EmbeddedStore.open(EmbeddedOptions(log_dir=tmp_path))
-        assert refused.value.details["reason"] == "locked"
-        assert refused.value.details["pid"] == store._pid
+        assert rejected.value.details["reason"] == "locked"
+        assert rejected.value.details["pid"] == store._pid
 
 
 async def test_a_reopened_store_has_all_data(tmp_path: Path) -> None:
@@ -144,10 +144,10 @@ async def test_a_directory_that_cannot_be_created_is_reported_with_the_cause(
     tmp_path: Path,
 ) -> None:
     (tmp_path / "file").write_text("in the way")
-    with pytest.raises((Unavailable, Denied)) as refused:
+    with pytest.raises((Unavailable, Denied)) as rejected:
         await EmbeddedStore.open(EmbeddedOptions(log_dir=tmp_path / "file" / "log"))
-    assert str(tmp_path / "file") in str(refused.value.details["path"])
-    assert "errno" in refused.value.details
+    assert str(tmp_path / "file") in str(rejected.value.details["path"])
+    assert "errno" in rejected.value.details
 
 
 async def test_a_cancelled_open_releases_the_directory(tmp_path: Path) -> None:
@@ -161,13 +161,13 @@ async def test_a_cancelled_open_releases_the_directory(tmp_path: Path) -> None:
         assert (await store.status()).revision == 1
 
 
-async def test_a_full_quota_refuses_writes_and_serves_reads() -> None:
+async def test_a_full_quota_rejects_writes_and_serves_reads() -> None:
     store = await EmbeddedStore.open(EmbeddedOptions(quota_bytes=100_000))
     scene = Scene(store, "embedded-memory")
     puts = [scene.put(f"{number}", b"x" * 10_000) for number in range(100)]
-    with pytest.raises(Exhausted) as refused:
+    with pytest.raises(Exhausted) as rejected:
         await asyncio.gather(*puts)
-    assert refused.value.details["reason"] == "quota"
+    assert rejected.value.details["reason"] == "quota"
     assert 0 < (await scene.list()).count < 100
     await store.close()
 
@@ -198,10 +198,10 @@ async def test_a_long_list_lets_other_tasks_run_between_its_pages() -> None:
 async def test_a_port_in_use_is_reported_with_its_address() -> None:
     async with embedded() as store:
         listener = await store.serve_etcd(EtcdListenerOptions(address="127.0.0.1:0"))
-        with pytest.raises(Unavailable) as refused:
+        with pytest.raises(Unavailable) as rejected:
             await store.serve_etcd(EtcdListenerOptions(address=listener.address))
-        assert refused.value.details["reason"] == "address_in_use"
-        assert refused.value.details["address"] == listener.address
+        assert rejected.value.details["reason"] == "address_in_use"
+        assert rejected.value.details["address"] == listener.address
         await listener.stop()
         await listener.stop()
         with pytest.raises(Invalid) as unresolved:

@@ -82,7 +82,7 @@ async def test_an_interrupted_fill_continues(fresh_etcd: Callable[[], str]) -> N
         assert found[b"leased"].lease == lease
 
 
-async def test_a_store_with_keys_is_refused(fresh_etcd: Callable[[], str]) -> None:
+async def test_a_store_with_keys_is_rejected(fresh_etcd: Callable[[], str]) -> None:
     pieces, _ = await dump_of_store()
     async with etcd(fresh_etcd) as store:
         await store.txn(Txn(success=(Put(b"precious", b"v"),)))
@@ -113,14 +113,14 @@ async def dump_of(*puts: Put) -> list[bytes]:
 
 async def largest_value(store: RemoteStore, key: bytes) -> int:
     """Return the size of the largest value that a put of this etcd accepts."""
-    accepted, refused = 1_500_000, 1_600_000
-    while refused - accepted > 1:
-        size = (accepted + refused) // 2
+    accepted, rejected = 1_500_000, 1_600_000
+    while rejected - accepted > 1:
+        size = (accepted + rejected) // 2
         try:
             await store.put(Put(key, b"x" * size))
             accepted = size
         except TooLarge:
-            refused = size
+            rejected = size
     await store.txn(Txn(success=(Delete(KeyRange(key)),)))
     return accepted
 
@@ -139,7 +139,7 @@ async def test_the_largest_value_that_a_put_accepts_is_restored(
 
 
 async def test_lower_limits_of_etcd_are_respected(fresh_etcd: Callable[..., str]) -> None:
-    """Batches of 127 keys and 1 MiB were refused, and nothing could be restored."""
+    """Batches of 127 keys and 1 MiB were rejected, and nothing could be restored."""
     pieces, lease = await dump_of_store()
     async with etcd(fresh_etcd, "--max-txn-ops=5", "--max-request-bytes=20000") as store:
         await check_sizes(store, stream(pieces))
@@ -149,7 +149,7 @@ async def test_lower_limits_of_etcd_are_respected(fresh_etcd: Callable[..., str]
         assert found[b"leased"].lease == lease
 
 
-async def test_a_key_that_etcd_refuses_is_found_before_the_first_write(
+async def test_a_key_that_etcd_rejects_is_found_before_the_first_write(
     fresh_etcd: Callable[..., str],
 ) -> None:
     """The fill stopped halfway, and left an etcd that was neither empty nor complete."""

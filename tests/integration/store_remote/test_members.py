@@ -47,7 +47,7 @@ def join(first: EtcdProcess, directory: Path, version: str, *flags: str) -> Etcd
 async def test_a_learner_that_is_listed_first_is_skipped(
     version: str, tmp_path: Path, servers: list[ServerProcess]
 ) -> None:
-    """Every call failed with 400: learners refuse calls with an error that blamed the caller.
+    """Every call failed with 400: learners reject calls with an error that blamed the caller.
 
     The error has the code `Unavailable` in 3.5 and `FailedPrecondition` in 3.7.
     """

@@ -120,9 +120,9 @@ async def test_after_a_compaction_a_resumed_watch_fails_with_compacted(
     last = await interrupted.far.put("a")
     await interrupted.served.compact(last)
     await interrupted.serve_again()
-    with pytest.raises(Compacted) as refused:
+    with pytest.raises(Compacted) as rejected:
         await take_events(interrupted.batches, 1)
-    assert refused.value.compact_revision == last
+    assert rejected.value.compact_revision == last
 
 
 async def version(scene: Scene) -> int:
@@ -146,11 +146,11 @@ async def scenes_and_network() -> AsyncIterator[tuple[Scene, Scene, TcpProxy]]:
         yield near, far, network
 
 
-async def test_a_write_whose_answer_is_lost_is_not_sent_again(
+async def test_a_write_whose_response_is_lost_is_not_sent_again(
     scenes_and_network: tuple[Scene, Scene, TcpProxy],
 ) -> None:
     near, far, network = scenes_and_network
-    network.answers_dropped = True
+    network.responses_dropped = True
     async with far.watch() as batches:
         writing = asyncio.create_task(near.put("a"))
         await take_events(batches, 1)
@@ -161,11 +161,11 @@ async def test_a_write_whose_answer_is_lost_is_not_sent_again(
     assert await version(near) == 2
 
 
-async def test_a_read_whose_answer_is_lost_is_repeated(
+async def test_a_read_whose_response_is_lost_is_repeated(
     scenes_and_network: tuple[Scene, Scene, TcpProxy],
 ) -> None:
     near, _, network = scenes_and_network
-    network.answers_dropped = True
+    network.responses_dropped = True
     network.forwarded.clear()
     reading = asyncio.create_task(version(near))
     async with asyncio.timeout(WAIT_S_MAX):
@@ -286,7 +286,7 @@ async def test_a_server_removes_the_watchers_of_closed_clients() -> None:
 async def test_a_watch_continues_when_its_channel_is_replaced() -> None:
     """It ended silently, and its consumer waited forever.
 
-    A server that refuses new calls on a connection can keep the streams on it. If the certificates
+    A server that rejects new calls on a connection can keep the streams on it. If the certificates
     were renewed, the next call replaces the channel with these streams.
     """
     async with embedded() as served, serving(served) as address, remote(address) as store:

@@ -24,8 +24,8 @@ if TYPE_CHECKING:
 SERVER_NAME = "etcd.test"
 
 
-class Authority:
-    """A certificate authority that openssl creates for one test."""
+class OpensslCa:
+    """A CA that openssl creates for one test."""
 
     def __init__(self, directory: Path, name: str) -> None:
         self.directory = directory
@@ -50,14 +50,14 @@ class Authority:
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> Authority:
-    return Authority(tmp_path, "authority")
+def ca(tmp_path: Path) -> OpensslCa:
+    return OpensslCa(tmp_path, "authority")
 
 
 @pytest.fixture
-def etcd(tmp_path: Path, authority: Authority) -> Iterator[TlsEtcd]:
-    """Start a real etcd with a certificate for `etcd.test`. It accepts clients of the authority."""
-    process = TlsEtcd(tmp_path, authority)
+def etcd(tmp_path: Path, ca: OpensslCa) -> Iterator[TlsEtcd]:
+    """Start a real etcd with a certificate for `etcd.test`. It accepts clients of the CA."""
+    process = TlsEtcd(tmp_path, ca)
     process.ensure_started()
     yield process
     process.kill()
@@ -71,8 +71,8 @@ def endpoint(etcd: TlsEtcd) -> str:
 class TlsEtcd(ServerProcess):
     """An etcd that requires client certificates."""
 
-    def __init__(self, directory: Path, authority: Authority) -> None:
-        certificate, key = authority.issue(SERVER_NAME)
+    def __init__(self, directory: Path, ca: OpensslCa) -> None:
+        certificate, key = ca.issue(SERVER_NAME)
         client, peers, plain = (f"127.0.0.1:{free_port()}" for _ in range(3))
         self.endpoint = f"https://{client}"
         command = [
@@ -86,7 +86,7 @@ class TlsEtcd(ServerProcess):
             f"--listen-metrics-urls=http://{plain}",
             f"--cert-file={certificate}",
             f"--key-file={key}",
-            f"--trusted-ca-file={authority.ca_file}",
+            f"--trusted-ca-file={ca.ca_file}",
             "--client-cert-auth",
             "--log-level=error",
         ]
@@ -103,17 +103,17 @@ async def connect(endpoint: str, tls: TlsOptions | None) -> None:
 
 
 async def test_a_connection_requires_trusted_certificates_on_both_sides(
-    endpoint: str, authority: Authority, tmp_path: Path
+    endpoint: str, ca: OpensslCa, tmp_path: Path
 ) -> None:
-    certificate, key = authority.issue("client.test")
+    certificate, key = ca.issue("client.test")
     trusted = TlsOptions(
-        ca_file=authority.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
+        ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
     )
     await connect(endpoint, trusted)
 
-    stranger = Authority(tmp_path, "stranger")
+    stranger = OpensslCa(tmp_path, "stranger")
     other_certificate, other_key = stranger.issue("stranger.test")
-    refused = {
+    rejected = {
         "without TLS options": None,
         "an authority that the store does not trust": TlsOptions(
             ca_file=stranger.ca_file,
@@ -122,40 +122,40 @@ async def test_a_connection_requires_trusted_certificates_on_both_sides(
             server_name=SERVER_NAME,
         ),
         "the wrong name": TlsOptions(
-            ca_file=authority.ca_file, cert_file=certificate, key_file=key, server_name="other.test"
+            ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name="other.test"
         ),
-        "no client certificate": TlsOptions(ca_file=authority.ca_file, server_name=SERVER_NAME),
+        "no client certificate": TlsOptions(ca_file=ca.ca_file, server_name=SERVER_NAME),
         "a client that etcd does not trust": TlsOptions(
-            ca_file=authority.ca_file,
+            ca_file=ca.ca_file,
             cert_file=other_certificate,
             key_file=other_key,
             server_name=SERVER_NAME,
         ),
     }
-    for tls in refused.values():
+    for tls in rejected.values():
         with pytest.raises(Unavailable):
             await connect(endpoint, tls)
 
 
 async def test_a_certificate_that_cannot_be_read_is_named(tmp_path: Path) -> None:
-    with pytest.raises(Invalid, match=r"no\.pem") as refused:
+    with pytest.raises(Invalid, match=r"no\.pem") as rejected:
         await connect("https://127.0.0.1:1", TlsOptions(ca_file=tmp_path / "no.pem"))
-    assert refused.value.field == "ca_file"
+    assert rejected.value.field == "ca_file"
 
 
 async def test_a_new_connection_uses_the_renewed_certificates(
-    etcd: TlsEtcd, authority: Authority, tmp_path: Path
+    etcd: TlsEtcd, ca: OpensslCa, tmp_path: Path
 ) -> None:
     """The store used the certificates of its start, and failed after they had expired."""
-    certificate, key = authority.issue("client.test")
+    certificate, key = ca.issue("client.test")
     tls = TlsOptions(
-        ca_file=authority.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
+        ca_file=ca.ca_file, cert_file=certificate, key_file=key, server_name=SERVER_NAME
     )
     store = await RemoteStore.connect(RemoteOptions(endpoints=(etcd.endpoint,), tls=tls))
     try:
-        # A new authority, for the server and its clients, in the same files.
+        # A new CA, for the server and its clients, in the same files.
         (tmp_path / "renewed").mkdir()
-        renewed = Authority(tmp_path / "renewed", "authority")
+        renewed = OpensslCa(tmp_path / "renewed", "authority")
         for name in (SERVER_NAME, "client.test"):
             renewed.issue(name)
         etcd.kill()
@@ -182,6 +182,6 @@ async def test_a_client_certificate_that_grpc_cannot_use_is_named(tmp_path: Path
         )
     )
     tls = TlsOptions(cert_file=key_file, key_file=key_file)
-    with pytest.raises(Invalid, match="Ed25519") as refused:
+    with pytest.raises(Invalid, match="Ed25519") as rejected:
         await connect("https://127.0.0.1:1", tls)
-    assert refused.value.field == "key_file"
+    assert rejected.value.field == "key_file"

@@ -104,12 +104,12 @@ async def test_a_user_has_the_permissions_of_its_role(address: str) -> None:
         await store.close()
 
 
-async def test_a_wrong_password_and_no_user_are_refused(address: str) -> None:
+async def test_a_wrong_password_and_no_user_are_rejected(address: str) -> None:
     wrong = Credentials(username="alice", password="guess")  # noqa: S106
-    with pytest.raises(Unauthenticated, match="invalid user ID or password") as refused:
+    with pytest.raises(Unauthenticated, match="invalid user ID or password") as rejected:
         await put(await connect(address, wrong), b"a1")
     shown = repr(RemoteOptions(endpoints=(address,), credentials=wrong))
-    assert "guess" not in repr(refused.value) + shown
+    assert "guess" not in repr(rejected.value) + shown
     with pytest.raises(Unauthenticated, match="user name is empty"):
         await put(await connect(address, None), b"a1")
 
@@ -216,7 +216,7 @@ async def test_a_user_that_etcd_rejects_at_runtime_is_an_outage(address: str) ->
         await store.close()
 
 
-async def test_with_authentication_an_etcd_that_does_not_answer_is_an_outage(
+async def test_with_authentication_an_etcd_that_does_not_respond_is_an_outage(
     address: str, etcd: EtcdProcess
 ) -> None:
     """Renewing a lease raised `InvalidStateError`, which ended the leading server."""
@@ -263,6 +263,6 @@ def test_a_server_uses_the_user_of_its_settings(
     assert ROOT.password not in node.last_output() + shown.stdout
 
     wrong = {"DECUBE_NODE_DATA_DIR": str(directory), "DECUBE_STORE_PASSWORD": "guess"}
-    refused = Cli({**settings, **wrong})("up")
-    assert refused.returncode == 10
-    assert "invalid user ID or password" in refused.stderr
+    rejected = Cli({**settings, **wrong})("up")
+    assert rejected.returncode == 10
+    assert "invalid user ID or password" in rejected.stderr

@@ -1,7 +1,7 @@
 """Two servers on one TiKV cluster lose no acknowledged write while the one that writes has faults.
 
 Clients of both servers write all the time. In each round the writer is killed, paused or cut off
-from the cluster, regions change their leaders, or answers are lost. Then both servers have each
+from the cluster, regions change their leaders, or responses are lost. Then both servers have each
 acknowledged write, and their watchers have seen all writes in the same order.
 """
 
@@ -63,8 +63,8 @@ def _round(servers: TikvServers, number: int, revision: int) -> CheckedLoad:
         written = load.ledger.written
         wait_until(lambda: len(written) > _WRITES_AFTER, "writes are accepted")
         servers.faults[number % len(servers.faults)]()
-        wanted = len(written) + _WRITES_AFTER
-        wait_until(lambda: len(written) > wanted, "writes are accepted again")
+        expected = len(written) + _WRITES_AFTER
+        wait_until(lambda: len(written) > expected, "writes are accepted again")
     for url in servers.urls:
         load.ledger.check(keys_at(url, load.prefix), url)
     return load

@@ -28,11 +28,11 @@ async def test_only_servers_reach_objects_while_access_control_is_on() -> None:
             await own.txn(Txn(success=(Put(SECRET_KEY, b"any"), Put(POD, b"2", lease))))
             with pytest.raises(Denied):
                 await anext(batches)
-        for refused in (ALL, RangeRequest(range=KeyRange(POD))):
+        for rejected in (ALL, RangeRequest(range=KeyRange(POD))):
             with pytest.raises(Denied):
-                await stranger.range(refused)
+                await stranger.range(rejected)
         with pytest.raises(Denied):
-            await stranger.txn(Txn(success=(refused,)))
+            await stranger.txn(Txn(success=(rejected,)))
         with pytest.raises(Denied):
             await stranger.txn(Txn(success=(Delete(ALL.range),)))
         with pytest.raises(Denied):
@@ -52,7 +52,7 @@ async def test_objects_of_the_kubernetes_api_are_protected_without_access_contro
         await own.txn(Txn(success=(Put(KUBERNETES_SECRET_KEY, b"any"), Put(POD, b"1"))))
         with pytest.raises(Denied):
             await stranger.range(RangeRequest(range=KeyRange(POD)))
-        for refused in (Put(POD, b"2"), Put(b"/decube/kubernetes/a", b"2")):
+        for rejected in (Put(POD, b"2"), Put(b"/decube/kubernetes/a", b"2")):
             with pytest.raises(Denied):
-                await stranger.txn(Txn(success=(refused,)))
+                await stranger.txn(Txn(success=(rejected,)))
         await own.close()

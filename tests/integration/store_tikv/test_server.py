@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 import pytest
 from tests.support.cli import InnerCli
 from tests.support.etcd.migration import contents, fill
-from tests.support.etcd_clusters.checked_load import RefusedError, call
+from tests.support.etcd_clusters.checked_load import RejectedError, call
 from tests.support.store.backends import embedded, remote, serving
 from tests.support.store.tikv import TikvNode, TikvStandIn
 from tests.support.waiting import wait_until
@@ -80,7 +80,7 @@ async def read_forever(store: Store) -> None:
         await store.range(RangeRequest(range=KeyRange(STATE_KEY)))
 
 
-async def test_a_migration_of_users_is_refused_before_the_copy(
+async def test_a_migration_of_users_is_rejected_before_the_copy(
     server: TikvNode, tmp_path: Path
 ) -> None:
     (passwords := tmp_path / "passwords").write_text("ada:secret\n")
@@ -95,7 +95,7 @@ async def test_a_migration_of_users_is_refused_before_the_copy(
 
 
 def test_a_feature_without_support_is_named(server: TikvNode) -> None:
-    with pytest.raises(RefusedError, match="UserAdd is not available"):
+    with pytest.raises(RejectedError, match="UserAdd is not available"):
         call(f"http://{server.etcd_address}", "auth/user/add", {"name": "ada", "password": "x"})
 
 
@@ -119,7 +119,7 @@ def test_a_cluster_with_api_version_2_is_named(tmp_path: Path) -> None:
         assert "storage.api-version = 1" in node.last_output()
 
 
-def test_a_cluster_that_does_not_answer_is_named(tmp_path: Path) -> None:
+def test_a_cluster_that_does_not_respond_is_named(tmp_path: Path) -> None:
     with socket.socket() as bound:
         bound.bind(("127.0.0.1", 0))
         address = "{}:{}".format(*bound.getsockname())

@@ -6,7 +6,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.access.tls_node import TlsNode
 from tests.support.peers import peer
 
@@ -60,19 +60,19 @@ async def test_a_user_needs_access_to_its_namespace_only(etcd_with_users: str) -
 
 
 async def test_the_client_has_a_certificate(tmp_path: Path, servers: list[ServerProcess]) -> None:
-    authority = TestAuthority(tmp_path)
+    ca = TestCa(tmp_path)
     node = TlsNode(
         tmp_path,
-        authority,
-        authority.issue("server"),
-        DECUBE_SECURITY_CA_FILE=str(authority.ca_file),
+        ca,
+        ca.issue("server"),
+        DECUBE_SECURITY_CA_FILE=str(ca.ca_file),
         DECUBE_SECURITY_CLIENT_AUTH="require",
     )
     servers.append(node)
     node.ensure_started()
-    address, client = f"https://{node.etcd_address}", authority.issue("client")
+    address, client = f"https://{node.etcd_address}", ca.issue("client")
     files = {"cert_file": client.cert_file, "key_file": client.key_file}
-    async with connect(address, address, ca_file=authority.ca_file, **files) as db:
+    async with connect(address, address, ca_file=ca.ca_file, **files) as db:
         await db.insert(Order(customer="ada"))
     with pytest.raises(Unavailable):
-        await connect(address, ca_file=authority.ca_file)
+        await connect(address, ca_file=ca.ca_file)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Literal
 
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec
-from tests.support.access.certificates import Pair, TestAuthority, replace_pair, self_signed
+from tests.support.access.certificates import Pair, TestCa, replace_pair, self_signed
 from tests.support.peers import etcdctl_of
 from tests.support.store.backends import embedded
 from tests.support.waiting import WAIT_S_MAX
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from decube.store.embedded import EtcdListener
 
 # etcdctl prints the reason for a failed connection only after this time.
-REFUSED_S = "2s"
+REJECTED_S = "2s"
 NO_HOST = "another.example"
 
 
@@ -35,7 +35,7 @@ class Served:
     """An etcd port over TLS, and the CA of its certificate."""
 
     listener: EtcdListener
-    authority: TestAuthority
+    ca: TestCa
     pair: Pair
 
     def command(self, *words: str, trusted: Path, client: Pair | None = None) -> list[str]:
@@ -49,60 +49,60 @@ class Served:
     async def run(
         self, *words: str, trusted: Path | None = None, client: Pair | None = None
     ) -> subprocess.CompletedProcess[str]:
-        line = self.command(*words, trusted=trusted or self.authority.ca_file, client=client)
+        line = self.command(*words, trusted=trusted or self.ca.ca_file, client=client)
         return await asyncio.to_thread(
             subprocess.run, line, capture_output=True, text=True, check=False, timeout=WAIT_S_MAX
         )
 
-    async def answers(self, trusted: Path | None = None, client: Pair | None = None) -> None:
+    async def responds(self, trusted: Path | None = None, client: Pair | None = None) -> None:
         done = await self.run("put", "key", "value", trusted=trusted, client=client)
         assert done.stdout == "OK\n", done.stderr
 
-    async def refuses(
+    async def rejects(
         self, reason: str, trusted: Path | None = None, client: Pair | None = None
     ) -> None:
-        put = ("put", "key", "value", f"--command-timeout={REFUSED_S}")
+        put = ("put", "key", "value", f"--command-timeout={REJECTED_S}")
         done = await self.run(*put, trusted=trusted, client=client)
         assert done.returncode != 0
         assert reason in done.stderr
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> TestAuthority:
-    return TestAuthority(tmp_path)
+def ca(tmp_path: Path) -> TestCa:
+    return TestCa(tmp_path)
 
 
 @pytest.fixture
-def other(tmp_path: Path) -> TestAuthority:
-    return TestAuthority(tmp_path, "other")
+def other(tmp_path: Path) -> TestCa:
+    return TestCa(tmp_path, "other")
 
 
 @asynccontextmanager
 async def serving(
-    authority: TestAuthority,
+    ca: TestCa,
     pair: Pair,
     client_auth: Literal["none", "request", "require"] = "none",
 ) -> AsyncIterator[Served]:
     tls = ListenerTls(
         cert_file=pair.cert_file,
         key_file=pair.key_file,
-        ca_file=authority.ca_file,
+        ca_file=ca.ca_file,
         client_auth=client_auth,
         reload_interval_s=0.05,
     )
     async with embedded() as store:
         listener = await store.serve_etcd(EtcdListenerOptions(address="127.0.0.1:0", tls=tls))
         try:
-            yield Served(listener, authority, pair)
+            yield Served(listener, ca, pair)
         finally:
             await listener.stop(0.0)
 
 
 async def test_a_trusted_port_serves_and_its_member_has_an_https_address(
-    authority: TestAuthority,
+    ca: TestCa,
 ) -> None:
-    async with serving(authority, authority.issue("server")) as served:
-        await served.answers()
+    async with serving(ca, ca.issue("server")) as served:
+        await served.responds()
         members = await served.run("member", "list")
         assert f"https://{served.listener.address}" in members.stdout
         status = served.listener.tls_status()
@@ -110,51 +110,47 @@ async def test_a_trusted_port_serves_and_its_member_has_an_https_address(
         assert status.reload_error is None
 
 
-async def test_clients_refuse_untrusted_expired_and_wrong_certificates(
-    authority: TestAuthority, other: TestAuthority
+async def test_clients_reject_untrusted_expired_and_wrong_certificates(
+    ca: TestCa, other: TestCa
 ) -> None:
     async def check(pair: Pair, reason: str, trusted: Path | None = None) -> None:
-        async with serving(authority, pair) as served:
-            await served.refuses(reason, trusted=trusted)
+        async with serving(ca, pair) as served:
+            await served.rejects(reason, trusted=trusted)
             status = served.listener.tls_status()
             assert status is not None
             assert status.handshake_failures > 0
 
     await asyncio.gather(
-        check(authority.issue("server"), "certificate signed by unknown authority", other.ca_file),
-        check(authority.expired(), "certificate has expired"),
-        check(
-            authority.issue("named", NO_HOST), f"certificate is valid for {NO_HOST}, not localhost"
-        ),
+        check(ca.issue("server"), "certificate signed by unknown authority", other.ca_file),
+        check(ca.expired(), "certificate has expired"),
+        check(ca.issue("named", NO_HOST), f"certificate is valid for {NO_HOST}, not localhost"),
     )
 
 
-async def test_a_required_client_certificate_is_checked(
-    authority: TestAuthority, other: TestAuthority
-) -> None:
-    async with serving(authority, authority.issue("server"), "require") as served:
-        await served.answers(client=authority.issue("client"))
+async def test_a_required_client_certificate_is_checked(ca: TestCa, other: TestCa) -> None:
+    async with serving(ca, ca.issue("server"), "require") as served:
+        await served.responds(client=ca.issue("client"))
         await asyncio.gather(
-            served.refuses("certificate required"),
-            served.refuses("unknown certificate authority", client=other.issue("stranger")),
-            served.refuses("expired certificate", client=authority.expired()),
+            served.rejects("certificate required"),
+            served.rejects("unknown certificate authority", client=other.issue("stranger")),
+            served.rejects("expired certificate", client=ca.expired()),
         )
 
 
 async def test_a_requested_client_certificate_can_be_missing_but_not_invalid(
-    authority: TestAuthority,
+    ca: TestCa,
 ) -> None:
-    async with serving(authority, authority.issue("server"), "request") as served:
-        await served.answers()
-        await served.answers(client=authority.issue("client"))
-        await served.refuses("expired certificate", client=authority.expired())
+    async with serving(ca, ca.issue("server"), "request") as served:
+        await served.responds()
+        await served.responds(client=ca.issue("client"))
+        await served.rejects("expired certificate", client=ca.expired())
 
 
 async def test_a_watch_continues_when_the_certificate_is_reloaded(
-    authority: TestAuthority, other: TestAuthority
+    ca: TestCa, other: TestCa
 ) -> None:
-    async with serving(authority, authority.issue("server")) as served:
-        line = served.command("watch", "key", trusted=authority.ca_file)
+    async with serving(ca, ca.issue("server")) as served:
+        line = served.command("watch", "key", trusted=ca.ca_file)
         watch = await asyncio.create_subprocess_exec(*line, stdout=subprocess.PIPE)
         assert watch.stdout is not None
         try:
@@ -162,14 +158,14 @@ async def test_a_watch_continues_when_the_certificate_is_reloaded(
                 seen = asyncio.create_task(watch.stdout.readline())
                 while not seen.done():
                     # Until one arrives after the start of the watch.
-                    await served.answers()
+                    await served.responds()
                     await asyncio.wait({seen}, timeout=0.1)
             replace_pair(served.pair, other.issue("next", duration=timedelta(days=9)))
             async with asyncio.timeout(WAIT_S_MAX):
                 renewed = ("put", "key", "renewed")
                 while (await served.run(*renewed, trusted=other.ca_file)).returncode != 0:
                     pass
-            await served.refuses("certificate signed by unknown authority")
+            await served.rejects("certificate signed by unknown authority")
             async with asyncio.timeout(WAIT_S_MAX):
                 while (await watch.stdout.readline()) != b"renewed\n":
                     pass
@@ -178,21 +174,17 @@ async def test_a_watch_continues_when_the_certificate_is_reloaded(
             await watch.wait()
 
 
-async def test_an_unusable_certificate_opens_no_port(
-    authority: TestAuthority, other: TestAuthority
-) -> None:
-    pair = Pair(authority.issue("server").cert_file, other.issue("stranger").key_file)
+async def test_an_unusable_certificate_opens_no_port(ca: TestCa, other: TestCa) -> None:
+    pair = Pair(ca.issue("server").cert_file, other.issue("stranger").key_file)
     with pytest.raises(Invalid, match=r"stranger\.key does not belong"):
-        async with serving(authority, pair):
+        async with serving(ca, pair):
             pass
 
 
-async def test_the_error_for_an_unsupported_curve_names_it(
-    authority: TestAuthority, tmp_path: Path
-) -> None:
+async def test_the_error_for_an_unsupported_curve_names_it(ca: TestCa, tmp_path: Path) -> None:
     pair = self_signed(tmp_path, ec.generate_private_key(ec.SECP521R1()))
     with pytest.raises(
         Invalid, match=r"the key in .*self\.key is on the curve P-521; supported are"
     ):
-        async with serving(authority, pair):
+        async with serving(ca, pair):
             pass

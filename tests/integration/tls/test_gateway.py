@@ -6,7 +6,7 @@ import json
 import subprocess
 from typing import TYPE_CHECKING
 
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.access.tls_node import TlsNode
 
 if TYPE_CHECKING:
@@ -18,15 +18,15 @@ if TYPE_CHECKING:
 def test_curl_uses_the_gateway_with_both_versions_of_http(
     tmp_path: Path, servers: list[ServerProcess]
 ) -> None:
-    authority = TestAuthority(tmp_path)
-    node = TlsNode(tmp_path, authority, authority.issue("server"))
+    ca = TestCa(tmp_path)
+    node = TlsNode(tmp_path, ca, ca.issue("server"))
     servers.append(node)
     node.ensure_started()
     for version, count in (("--http1.1", 1), ("--http2", 2)):
         for path in ("put", "range"):
-            command = ["curl", "-sS", "--fail-with-body", version, "--cacert", authority.ca_file]
+            command = ["curl", "-sS", "--fail-with-body", version, "--cacert", ca.ca_file]
             url = f"https://{node.etcd_address}/v3/kv/{path}"
-            answer = subprocess.run(
+            response = subprocess.run(
                 [*command, url, "-d", '{"key":"YQ=="}'], capture_output=True, text=True, check=True
             ).stdout
-        assert json.loads(answer)["kvs"][0]["version"] == str(count)
+        assert json.loads(response)["kvs"][0]["version"] == str(count)

@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING
 import grpc
 import pytest
 from grpc_health.v1 import health_pb2, health_pb2_grpc
-from tests.support.access.certificates import Pair, TestAuthority, listener_tls, replace_pair
+from tests.support.access.certificates import Pair, TestCa, listener_tls, replace_pair
 from tests.support.api import ANY_PORT, WAIT_S_MAX, grpc_server
 from tests.support.store.backends import embedded
 
@@ -38,7 +38,7 @@ class Served:
 
     port: int
     certificate: ServerCertificate
-    authority: TestAuthority
+    ca: TestCa
 
     @asynccontextmanager
     async def channel(
@@ -50,7 +50,7 @@ class Served:
         async with grpc.aio.secure_channel(target, credentials, options=options) as channel:
             yield channel
 
-    async def answers(self, trusted: Path, client: Pair | None = None) -> bool:
+    async def responds(self, trusted: Path, client: Pair | None = None) -> bool:
         async with self.channel(trusted, client) as channel:
             stub = decube_pb2_grpc.DeCubeServiceStub(channel)
             call = stub.ListPods(decube_pb2.ListPodsRequest(), timeout=WAIT_S_MAX)
@@ -60,7 +60,7 @@ class Served:
 
     async def shown(self) -> str:
         """Return the subject of the certificate that a new connection gets."""
-        context = ssl.create_default_context(cafile=self.authority.ca_file)
+        context = ssl.create_default_context(cafile=self.ca.ca_file)
         context.set_alpn_protocols(["h2"])
         _, writer = await asyncio.open_connection("127.0.0.1", self.port, ssl=context)
         subject = writer.get_extra_info("ssl_object").getpeercert()["subject"]
@@ -89,47 +89,47 @@ async def served(
     handshake_timeout_s: float = 15.0,
 ) -> AsyncIterator[Served]:
     """Serve gRPC with this certificate, or with a valid one."""
-    authority = TestAuthority(directory)
-    ca_file = None if client_auth == "none" else authority.ca_file
-    tls = listener_tls(pair or authority.issue("server"), ca_file, client_auth)
+    ca = TestCa(directory)
+    ca_file = None if client_auth == "none" else ca.ca_file
+    tls = listener_tls(pair or ca.issue("server"), ca_file, client_auth)
     # The earlier time allows certificates that expire after the start.
     certificate = ServerCertificate(tls, NOW if pair is None else NOW - timedelta(days=2))
     options = GrpcOptions(
         listen=ANY_PORT, certificate=certificate, handshake_timeout_s=handshake_timeout_s
     )
     async with embedded() as store, grpc_server(store, options) as server:
-        yield Served(server.address.port, certificate, authority)
+        yield Served(server.address.port, certificate, ca)
 
 
-async def test_clients_that_trust_the_authority_can_call(tmp_path: Path) -> None:
+async def test_clients_that_trust_the_ca_can_call(tmp_path: Path) -> None:
     async with served(tmp_path) as api:
-        assert await api.answers(api.authority.ca_file)
-        assert not await api.answers(TestAuthority(tmp_path, "stranger").ca_file)
+        assert await api.responds(api.ca.ca_file)
+        assert not await api.responds(TestCa(tmp_path, "stranger").ca_file)
 
 
-async def test_clients_refuse_a_wrong_name_and_an_expired_certificate(tmp_path: Path) -> None:
-    made = TestAuthority(tmp_path, "made")
+async def test_clients_reject_a_wrong_name_and_an_expired_certificate(tmp_path: Path) -> None:
+    made = TestCa(tmp_path, "made")
     begin = timedelta(days=-3)
     expired = made.issue("old", begin=begin, duration=timedelta(days=2))
     for pair in (made.issue("elsewhere", "other.test", begin=begin), expired):
         async with served(tmp_path, pair) as api:
-            assert not await api.answers(made.ca_file)
+            assert not await api.responds(made.ca_file)
 
 
 async def test_client_certificates_are_required_as_configured(tmp_path: Path) -> None:
     async with served(tmp_path, client_auth="require") as api:
-        trusted = api.authority.ca_file
-        assert await api.answers(trusted, api.authority.issue("client"))
-        assert not await api.answers(trusted)
-        assert not await api.answers(trusted, api.authority.expired())
-        stranger = TestAuthority(tmp_path, "stranger").issue("impostor")
-        assert not await api.answers(trusted, stranger)
+        trusted = api.ca.ca_file
+        assert await api.responds(trusted, api.ca.issue("client"))
+        assert not await api.responds(trusted)
+        assert not await api.responds(trusted, api.ca.expired())
+        stranger = TestCa(tmp_path, "stranger").issue("impostor")
+        assert not await api.responds(trusted, stranger)
 
 
-async def test_tls_1_1_is_refused(tmp_path: Path) -> None:
+async def test_tls_1_1_is_rejected(tmp_path: Path) -> None:
     async with served(tmp_path) as api:
-        context = ssl.create_default_context(cafile=api.authority.ca_file)
-        # Otherwise the client itself refuses it.
+        context = ssl.create_default_context(cafile=api.ca.ca_file)
+        # Otherwise the client itself rejects it.
         context.set_ciphers("ALL:@SECLEVEL=0")
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", DeprecationWarning)
@@ -140,12 +140,12 @@ async def test_tls_1_1_is_refused(tmp_path: Path) -> None:
 
 
 async def test_new_connections_get_a_new_certificate_and_old_ones_continue(tmp_path: Path) -> None:
-    async with served(tmp_path) as api, api.channel(api.authority.ca_file) as old:
+    async with served(tmp_path) as api, api.channel(api.ca.ca_file) as old:
         watch = health_pb2_grpc.HealthStub(old).Watch(health_pb2.HealthCheckRequest(service="x"))
         assert await watch.read() is not grpc.aio.EOF
         assert await api.shown() == "server"
         pair = Pair(api.certificate.tls.certificate.path, api.certificate.tls.private_key.path)
-        replace_pair(pair, api.authority.issue("renewed"))
+        replace_pair(pair, api.ca.issue("renewed"))
         assert [api.certificate.refresh(NOW) for _ in range(2)] == [False, True]
         assert await api.shown() == "renewed"
         await list_pods(old)
@@ -153,15 +153,15 @@ async def test_new_connections_get_a_new_certificate_and_old_ones_continue(tmp_p
         watch.cancel()
 
 
-async def test_clients_of_a_removed_authority_are_refused(tmp_path: Path) -> None:
+async def test_clients_of_a_removed_authority_are_rejected(tmp_path: Path) -> None:
     async with served(tmp_path, client_auth="require") as api:
-        client = api.authority.issue("client")
+        client = api.ca.issue("client")
         kept = tmp_path / "kept.pem"
-        kept.write_bytes(api.authority.ca_file.read_bytes())
-        assert await api.answers(kept, client)
-        api.authority.ca_file.write_bytes(TestAuthority(tmp_path, "next").ca_file.read_bytes())
+        kept.write_bytes(api.ca.ca_file.read_bytes())
+        assert await api.responds(kept, client)
+        api.ca.ca_file.write_bytes(TestCa(tmp_path, "next").ca_file.read_bytes())
         assert [api.certificate.refresh(NOW) for _ in range(2)] == [False, True]
-        assert not await api.answers(kept, client)
+        assert not await api.responds(kept, client)
 
 
 async def test_an_incomplete_handshake_times_out(tmp_path: Path) -> None:
@@ -182,6 +182,6 @@ def _ended(client: socket.socket) -> bool:
 async def test_plain_text_is_not_served(tmp_path: Path) -> None:
     async with served(tmp_path) as api:
         async with grpc.aio.insecure_channel(f"localhost:{api.port}") as channel:
-            with pytest.raises(grpc.aio.AioRpcError) as refused:
+            with pytest.raises(grpc.aio.AioRpcError) as rejected:
                 await list_pods(channel)
-        assert refused.value.code() is grpc.StatusCode.UNAVAILABLE
+        assert rejected.value.code() is grpc.StatusCode.UNAVAILABLE

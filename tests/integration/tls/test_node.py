@@ -9,7 +9,7 @@ import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.certificates import Pair, TestAuthority, replace_pair
+from tests.support.access.certificates import Pair, TestCa, replace_pair
 from tests.support.access.tls_node import TlsNode
 from tests.support.cli import Cli
 from tests.support.peers import peer
@@ -25,18 +25,16 @@ Start = "Callable[..., TlsNode]"
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> TestAuthority:
-    return TestAuthority(tmp_path)
+def ca(tmp_path: Path) -> TestCa:
+    return TestCa(tmp_path)
 
 
 @pytest.fixture
-def start(
-    tmp_path: Path, authority: TestAuthority, servers: list[ServerProcess]
-) -> Callable[..., TlsNode]:
+def start(tmp_path: Path, ca: TestCa, servers: list[ServerProcess]) -> Callable[..., TlsNode]:
     """Start a server with a valid pair."""
 
     def start_node(**settings: str) -> TlsNode:
-        node = TlsNode(tmp_path, authority, authority.issue("server"), **settings)
+        node = TlsNode(tmp_path, ca, ca.issue("server"), **settings)
         servers.append(node)
         node.ensure_started()
         return node
@@ -46,7 +44,7 @@ def start(
 
 def shown_by(node: TlsNode, address: str) -> str:
     """Return the subject of a listener's certificate."""
-    context = ssl.create_default_context(cafile=node.authority.ca_file)
+    context = ssl.create_default_context(cafile=node.ca.ca_file)
     context.set_alpn_protocols(["h2", "http/1.1"])
     host, _, port = address.rpartition(":")
     with (
@@ -82,7 +80,7 @@ def test_errors_about_the_ca_name_the_next_step(
     start: Callable[..., TlsNode], tmp_path: Path
 ) -> None:
     node = start()
-    stranger = TestAuthority(tmp_path, "stranger")
+    stranger = TestCa(tmp_path, "stranger")
     for arguments, code, reason, hint in (
         (("--address", node.rest_address), 2, "the server requires TLS", "--cacert"),
         (("--address", f"https://{node.rest_address}"), 7, "is not trusted", "--cacert"),
@@ -121,34 +119,34 @@ def test_errors_about_the_ca_name_the_next_step(
 
 
 def test_clients_need_a_certificate_if_a_ca_is_set(
-    start: Callable[..., TlsNode], authority: TestAuthority, tmp_path: Path
+    start: Callable[..., TlsNode], ca: TestCa, tmp_path: Path
 ) -> None:
-    node = start(DECUBE_SECURITY_CA_FILE=str(authority.ca_file))
-    alice = authority.issue("alice")
+    node = start(DECUBE_SECURITY_CA_FILE=str(ca.ca_file))
+    alice = ca.issue("alice")
     assert node.cli(alice)("pods", "create", "web").returncode == 0
     assert node.cli(alice)("kv", "put", "a", "1").returncode == 0
-    for nobody in (None, TestAuthority(tmp_path, "stranger").issue("mallory")):
+    for nobody in (None, TestCa(tmp_path, "stranger").issue("mallory")):
         for command in (("pods", "list"), ("kv", "get", "a")):
             done = node.cli(nobody)(*command)
             assert done.returncode == 7
             assert "does not accept this client" in done.stderr
             assert "--cert and --key" in done.stderr
         endpoints = ("--endpoints", f"https://{node.etcd_address}")
-        refused = node.cli(nobody)("kv", "get", "a", *endpoints, "--timeout", "10m")
-        assert refused.returncode == 7
-        assert "does not accept this client" in refused.stderr
-        assert "--cert and --key" in refused.stderr
+        rejected = node.cli(nobody)("kv", "get", "a", *endpoints, "--timeout", "10m")
+        assert rejected.returncode == 7
+        assert "does not accept this client" in rejected.stderr
+        assert "--cert and --key" in rejected.stderr
 
 
 def test_a_watch_continues_when_the_certificate_is_renewed(
-    start: Callable[..., TlsNode], authority: TestAuthority
+    start: Callable[..., TlsNode], ca: TestCa
 ) -> None:
     node = start()
     with node.cli().start("pods", "watch", "-o", "name") as watch:
         assert watch.stdout is not None
         assert node.cli()("pods", "create", "before").returncode == 0
         assert watch.stdout.readline() == "pod/before\n"
-        replace_pair(node.pair, authority.issue("renewed"))
+        replace_pair(node.pair, ca.issue("renewed"))
         node.wait_until_written(node.log, "certificate reloaded")
         assert shown_by(node, node.rest_address) == "renewed"
         assert shown_by(node, node.grpc_address) == "renewed"
@@ -163,7 +161,7 @@ def test_a_watch_continues_when_the_certificate_is_renewed(
 def test_metrics_contain_the_expiry_of_certificates(start: Callable[..., TlsNode]) -> None:
     node = start()
     page = subprocess.run(
-        ["curl", "-sS", "--cacert", node.authority.ca_file, f"https://{node.rest_address}/metrics"],
+        ["curl", "-sS", "--cacert", node.ca.ca_file, f"https://{node.rest_address}/metrics"],
         capture_output=True,
         text=True,
         check=True,
@@ -174,10 +172,10 @@ def test_metrics_contain_the_expiry_of_certificates(start: Callable[..., TlsNode
 
 
 @pytest.fixture
-def refused(tmp_path: Path) -> Iterator[Callable[..., str]]:
+def rejected(tmp_path: Path) -> Iterator[Callable[..., str]]:
     """Start a server whose certificates are invalid; return its output."""
 
-    def start_refused(pair: Pair, **settings: str) -> str:
+    def start_rejected(pair: Pair, **settings: str) -> str:
         environment = {
             "DECUBE_NODE_DATA_DIR": str(tmp_path / "data"),
             "DECUBE_SECURITY_TLS_ENABLED": "true",
@@ -191,27 +189,27 @@ def refused(tmp_path: Path) -> Iterator[Callable[..., str]]:
         assert "decube certs" in done.stderr.splitlines()[1]
         return done.stderr
 
-    yield start_refused
+    yield start_rejected
     assert not (tmp_path / "data" / "etcd").exists()
 
 
-def test_invalid_certificate_files_are_refused_at_the_start(
-    refused: Callable[..., str], authority: TestAuthority
+def test_invalid_certificate_files_are_rejected_at_the_start(
+    rejected: Callable[..., str], ca: TestCa
 ) -> None:
-    good, other = authority.issue("good"), authority.issue("other")
-    assert "security.cert_file: cannot read" in refused(
-        Pair(authority.directory / "none.pem", good.key_file)
+    good, other = ca.issue("good"), ca.issue("other")
+    assert "security.cert_file: cannot read" in rejected(
+        Pair(ca.directory / "none.pem", good.key_file)
     )
-    assert "security.key_file" in refused(Pair(good.cert_file, other.key_file))
-    assert "CN=expired expired at" in refused(authority.expired())
-    assert "security.ca_file" in refused(good, DECUBE_SECURITY_CA_FILE=str(good.key_file))
+    assert "security.key_file" in rejected(Pair(good.cert_file, other.key_file))
+    assert "CN=expired expired at" in rejected(ca.expired())
+    assert "security.ca_file" in rejected(good, DECUBE_SECURITY_CA_FILE=str(good.key_file))
 
 
-def test_etcdctl_and_the_etcd_port_trust_only_their_authority(
-    start: Callable[..., TlsNode], authority: TestAuthority, tmp_path: Path
+def test_etcdctl_and_the_etcd_port_trust_only_their_ca(
+    start: Callable[..., TlsNode], ca: TestCa, tmp_path: Path
 ) -> None:
-    node = start(DECUBE_SECURITY_CA_FILE=str(authority.ca_file))
-    stranger = TestAuthority(tmp_path, "stranger")
+    node = start(DECUBE_SECURITY_CA_FILE=str(ca.ca_file))
+    stranger = TestCa(tmp_path, "stranger")
 
     def gets(ca_file: Path, client: Pair | None, host: str = "127.0.0.1") -> bool:
         shown = [] if client is None else ["--cert", client.cert_file, "--key", client.key_file]
@@ -222,22 +220,22 @@ def test_etcdctl_and_the_etcd_port_trust_only_their_authority(
         )
         return done.returncode == 0
 
-    alice = authority.issue("alice")
-    assert gets(authority.ca_file, alice)
-    assert gets(authority.ca_file, alice, "localhost")
-    assert not gets(authority.ca_file, None)
-    assert not gets(authority.ca_file, stranger.issue("mallory"))
-    assert not gets(authority.ca_file, authority.expired())
+    alice = ca.issue("alice")
+    assert gets(ca.ca_file, alice)
+    assert gets(ca.ca_file, alice, "localhost")
+    assert not gets(ca.ca_file, None)
+    assert not gets(ca.ca_file, stranger.issue("mallory"))
+    assert not gets(ca.ca_file, ca.expired())
     assert not gets(stranger.ca_file, alice)
-    assert not gets(authority.ca_file, alice, "127.0.0.2")
+    assert not gets(ca.ca_file, alice, "127.0.0.2")
 
 
 def test_one_listener_can_have_its_own_certificate(
-    start: Callable[..., TlsNode], authority: TestAuthority
+    start: Callable[..., TlsNode], ca: TestCa
 ) -> None:
-    own = authority.issue("own")
+    own = ca.issue("own")
     node = start(
-        DECUBE_SECURITY_CA_FILE=str(authority.ca_file),
+        DECUBE_SECURITY_CA_FILE=str(ca.ca_file),
         DECUBE_SECURITY_LISTENERS_REST_CLIENT_AUTH="none",
         DECUBE_SECURITY_LISTENERS_REST_CERT_FILE=str(own.cert_file),
         DECUBE_SECURITY_LISTENERS_REST_KEY_FILE=str(own.key_file),
@@ -245,7 +243,7 @@ def test_one_listener_can_have_its_own_certificate(
     assert shown_by(node, node.rest_address) == "own"
     assert node.cli()("status").returncode == 0
     assert node.cli()("kv", "get", "a", "--timeout", "1s").returncode == 7
-    assert node.cli(authority.issue("alice"))("kv", "put", "a", "1").returncode == 0
+    assert node.cli(ca.issue("alice"))("kv", "put", "a", "1").returncode == 0
 
 
 def test_a_client_without_tls_is_logged_with_its_address(start: Callable[..., TlsNode]) -> None:

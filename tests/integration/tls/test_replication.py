@@ -5,7 +5,7 @@ from __future__ import annotations
 import subprocess
 from typing import TYPE_CHECKING
 
-from tests.support.access.certificates import Pair, TestAuthority
+from tests.support.access.certificates import Pair, TestCa
 from tests.support.access.tls_node import TlsNode
 from tests.support.peers import etcdctl_of
 from tools.ports import free_port
@@ -14,35 +14,35 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 
-def member(directory: Path, authority: TestAuthority, role: str, ports: tuple[int, int]) -> TlsNode:
+def member(directory: Path, ca: TestCa, role: str, ports: tuple[int, int]) -> TlsNode:
     directory.mkdir()
     own, other = ports
     return TlsNode(
         directory,
-        authority,
-        authority.issue(role),
+        ca,
+        ca.issue(role),
         DECUBE_NODE_ID=role,
         DECUBE_NODE_PEER_ADDRESSES=f"127.0.0.1:{other}",
         DECUBE_REPLICATION_ROLE=role,
         DECUBE_REPLICATION_LISTEN_ADDRESS=f"127.0.0.1:{own}",
         DECUBE_REPLICATION_RETRY_INTERVAL="100ms",
-        DECUBE_SECURITY_CA_FILE=str(authority.ca_file),
+        DECUBE_SECURITY_CA_FILE=str(ca.ca_file),
     )
 
 
 def etcdctl(node: TlsNode, client: Pair, *words: str) -> subprocess.CompletedProcess[str]:
     line = [etcdctl_of("3.7.1"), f"--endpoints=https://{node.etcd_address}", *words]
-    line += [f"--cacert={node.authority.ca_file}", f"--cert={client.cert_file}"]
+    line += [f"--cacert={node.ca.ca_file}", f"--cert={client.cert_file}"]
     line += [f"--key={client.key_file}"]
     return subprocess.run(line, capture_output=True, text=True, check=False, timeout=20)
 
 
-def test_a_certificate_that_is_only_for_servers_is_refused_at_the_start(
+def test_a_certificate_that_is_only_for_servers_is_rejected_at_the_start(
     tmp_path: Path,
 ) -> None:
-    authority = TestAuthority(tmp_path)
-    pair = authority.issue("server-only", client=False)
-    node = member(tmp_path / "a", authority, "primary", (free_port(), free_port()))
+    ca = TestCa(tmp_path)
+    pair = ca.issue("server-only", client=False)
+    node = member(tmp_path / "a", ca, "primary", (free_port(), free_port()))
     node.environment = {
         **node.environment,
         "DECUBE_SECURITY_CERT_FILE": str(pair.cert_file),
@@ -55,11 +55,11 @@ def test_a_certificate_that_is_only_for_servers_is_refused_at_the_start(
 
 
 async def test_etcdctl_writes_through_a_standby_over_tls(tmp_path: Path) -> None:
-    authority = TestAuthority(tmp_path)
-    client = authority.issue("client")
+    ca = TestCa(tmp_path)
+    client = ca.issue("client")
     one, other = free_port(), free_port()
-    primary = member(tmp_path / "a", authority, "primary", (one, other))
-    standby = member(tmp_path / "b", authority, "standby", (other, one))
+    primary = member(tmp_path / "a", ca, "primary", (one, other))
+    standby = member(tmp_path / "b", ca, "standby", (other, one))
     try:
         for node in (primary, standby):
             node.start()

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING
 import httpx2
 import pytest
 from tests.integration.rest.test_pods import PODS
-from tests.support.access.certificates import Pair, TestAuthority, listener_tls, replace_pair
+from tests.support.access.certificates import Pair, TestCa, listener_tls, replace_pair
 from tests.support.api import ANY_PORT, WAIT_S_MAX, rest_server
 from tests.support.network.http1 import Connection
 from tests.support.store.backends import embedded
@@ -45,7 +45,7 @@ class Served:
 
     server: RestServer
     certificate: ServerCertificate
-    authority: TestAuthority
+    ca: TestCa
 
     @property
     def port(self) -> int:
@@ -61,7 +61,7 @@ class Served:
 
     def context(self, client: Pair | None = None) -> ssl.SSLContext:
         """Return the TLS settings of a client."""
-        context = ssl.create_default_context(cafile=self.authority.ca_file)
+        context = ssl.create_default_context(cafile=self.ca.ca_file)
         if client is not None:
             context.load_cert_chain(client.cert_file, client.key_file)
         return context
@@ -94,27 +94,27 @@ async def served(
     options: RestOptions = OPTIONS,
 ) -> AsyncIterator[Served]:
     """Serve REST with this certificate, or with a valid one."""
-    authority = TestAuthority(directory)
-    ca_file = None if client_auth == "none" else authority.ca_file
-    tls = listener_tls(pair or authority.issue("server"), ca_file, client_auth)
+    ca = TestCa(directory)
+    ca_file = None if client_auth == "none" else ca.ca_file
+    tls = listener_tls(pair or ca.issue("server"), ca_file, client_auth)
     # The earlier time allows certificates that expire after the start.
     certificate = ServerCertificate(tls, NOW if pair is None else NOW - timedelta(days=2))
     options = replace(options, certificate=certificate)
     async with embedded() as store, rest_server(store, options) as (server, _):
-        yield Served(server, certificate, authority)
+        yield Served(server, certificate, ca)
 
 
-async def test_clients_that_trust_the_authority_can_call(tmp_path: Path) -> None:
+async def test_clients_that_trust_the_ca_can_call(tmp_path: Path) -> None:
     async with served(tmp_path) as api:
-        assert await api.curl("--cacert", api.authority.ca_file, "--fail") == 0
+        assert await api.curl("--cacert", api.ca.ca_file, "--fail") == 0
         assert await api.curl() == CURL_CANNOT_VERIFY
-        assert await api.curl("--cacert", TestAuthority(tmp_path, "stranger").ca_file) == (
+        assert await api.curl("--cacert", TestCa(tmp_path, "stranger").ca_file) == (
             CURL_CANNOT_VERIFY
         )
 
 
-async def test_clients_refuse_a_wrong_name_and_an_expired_certificate(tmp_path: Path) -> None:
-    made = TestAuthority(tmp_path, "made")
+async def test_clients_reject_a_wrong_name_and_an_expired_certificate(tmp_path: Path) -> None:
+    made = TestCa(tmp_path, "made")
     expired = made.issue("old", begin=timedelta(days=-3), duration=timedelta(days=2))
     for pair in (made.issue("elsewhere", "other.test", begin=timedelta(days=-3)), expired):
         async with served(tmp_path, pair) as api:
@@ -127,10 +127,10 @@ async def test_client_certificates_are_checked_as_configured(
     tmp_path: Path, client_auth: ClientAuth
 ) -> None:
     async with served(tmp_path, client_auth=client_auth) as api:
-        good = api.authority.issue("client")
-        other = TestAuthority(tmp_path, "stranger").issue("impostor")
-        expired = api.authority.expired()
-        trusting = ("--cacert", api.authority.ca_file, "--fail")
+        good = api.ca.issue("client")
+        other = TestCa(tmp_path, "stranger").issue("impostor")
+        expired = api.ca.expired()
+        trusting = ("--cacert", api.ca.ca_file, "--fail")
 
         async def calls_with(pair: Pair) -> bool:
             shown = ("--cert", pair.cert_file, "--key", pair.key_file)
@@ -155,7 +155,7 @@ async def test_only_tls_1_2_and_later_are_accepted(
 ) -> None:
     async with served(tmp_path) as api:
         context = api.context()
-        # Otherwise the client itself refuses the old version.
+        # Otherwise the client itself rejects the old version.
         context.set_ciphers("ALL:@SECLEVEL=0")
         with warnings.catch_warnings():
             warnings.simplefilter("ignore", DeprecationWarning)  # old versions, on purpose
@@ -177,7 +177,7 @@ async def test_new_connections_get_a_new_certificate_and_old_ones_continue(tmp_p
             await old.reader.readuntil(b"BOOKMARK")
         before = _subject(old)
         pair = Pair(api.certificate.tls.certificate.path, api.certificate.tls.private_key.path)
-        replace_pair(pair, api.authority.issue("renewed"))
+        replace_pair(pair, api.ca.issue("renewed"))
         assert [api.certificate.refresh(NOW) for _ in range(2)] == [False, True]
         async with api.connected() as new:
             assert (before, _subject(new)) == ("server", "renewed")
@@ -187,19 +187,19 @@ async def test_new_connections_get_a_new_certificate_and_old_ones_continue(tmp_p
                 f"Content-Length: {len(body)}\r\n\r\n".encode()
                 + body
             )
-            assert (await new.answer())[0] == 201
+            assert (await new.response())[0] == 201
         async with asyncio.timeout(WAIT_S_MAX):
             await old.reader.readuntil(b"ADDED")
 
 
-async def test_clients_of_a_removed_authority_are_refused(tmp_path: Path) -> None:
+async def test_clients_of_a_removed_authority_are_rejected(tmp_path: Path) -> None:
     async with served(tmp_path, client_auth="require") as api:
-        client = api.authority.issue("client")
+        client = api.ca.issue("client")
         shown = ("--cert", client.cert_file, "--key", client.key_file)
         trusting = ("--cacert", tmp_path / "kept.pem", *shown)
-        (tmp_path / "kept.pem").write_bytes(api.authority.ca_file.read_bytes())
+        (tmp_path / "kept.pem").write_bytes(api.ca.ca_file.read_bytes())
         assert await api.curl(*trusting) == 0
-        api.authority.ca_file.write_bytes(TestAuthority(tmp_path, "next").ca_file.read_bytes())
+        api.ca.ca_file.write_bytes(TestCa(tmp_path, "next").ca_file.read_bytes())
         assert [api.certificate.refresh(NOW) for _ in range(2)] == [False, True]
         assert await api.curl(*trusting) != 0
 
@@ -235,7 +235,7 @@ async def test_an_incomplete_handshake_times_out(tmp_path: Path, sent: bytes) ->
         writer.transport.abort()
 
 
-async def test_handshakes_above_the_limit_are_refused(tmp_path: Path) -> None:
+async def test_handshakes_above_the_limit_are_rejected(tmp_path: Path) -> None:
     options = replace(OPTIONS, connections_max=2)
     async with served(tmp_path, options=options) as api, api.connected() as open_before:
         idle = [await asyncio.open_connection("127.0.0.1", api.port) for _ in range(2)]
@@ -244,7 +244,7 @@ async def test_handshakes_above_the_limit_are_refused(tmp_path: Path) -> None:
             with contextlib.suppress(ConnectionError):
                 assert await reader.read() == b""
         await open_before.send(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        assert (await open_before.answer())[0] == 200
+        assert (await open_before.response())[0] == 200
         for _, open_writer in [*idle, (reader, writer)]:
             open_writer.transport.abort()
 
@@ -252,16 +252,16 @@ async def test_handshakes_above_the_limit_are_refused(tmp_path: Path) -> None:
 async def test_the_error_for_plain_http_names_https(tmp_path: Path) -> None:
     async with served(tmp_path) as api:
         async with httpx2.AsyncClient(timeout=WAIT_S_MAX) as client:
-            answer = await client.get(f"http://127.0.0.1:{api.port}/health")
-        assert answer.status_code == 400
-        assert answer.json()["error"]["code"] == "tls_required"
+            response = await client.get(f"http://127.0.0.1:{api.port}/health")
+        assert response.status_code == 400
+        assert response.json()["error"]["code"] == "tls_required"
 
 
 async def test_idle_connections_do_not_delay_a_stop(tmp_path: Path) -> None:
     async with served(tmp_path) as api, api.connected() as client:
         await client.send(b"GET /health HTTP/1.1\r\nHost: localhost\r\n\r\n")
-        assert (await client.answer())[0] == 200
-        # Idle connections of client pools are not read, so that they do not answer the end of TLS.
+        assert (await client.response())[0] == 200
+        # Idle connections of client pools are not read, so they do not respond to `close_notify`.
         client.reader._transport.pause_reading()  # type: ignore[attr-defined]
         async with asyncio.timeout(WAIT_S_MAX):
             await api.server.stop(timeout_s=10 * WAIT_S_MAX)
@@ -279,7 +279,7 @@ async def test_a_slow_reader_gets_a_large_response_completely(tmp_path: Path) ->
                     f"Content-Length: {len(body)}\r\n\r\n".encode()
                     + body
                 )
-                assert (await client.answer())[0] == 201
+                assert (await client.response())[0] == 201
         with socket.create_connection(("127.0.0.1", api.port)) as plain:
             plain.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32_768)
             received = await asyncio.to_thread(_read_slowly, plain, api.context())

@@ -23,7 +23,7 @@ COMMAND_SECONDS_MAX = 60
 def block(page: Path, start: str) -> str:
     """Return the code block of a page that contains a line with this start."""
     blocks = re.findall(r"^```\w+\n(.*?)^```$", page.read_text(), flags=re.MULTILINE | re.DOTALL)
-    return next(one for one in blocks if re.search(f"^{re.escape(start)}", one, re.MULTILINE))
+    return next(block for block in blocks if re.search(f"^{re.escape(start)}", block, re.MULTILINE))
 
 
 @pytest.fixture
@@ -58,7 +58,7 @@ def shell(node: NodeProcess, tmp_path: Path) -> Iterator[Callable[[str], str]]:
 def test_the_jobs_of_the_guide_are_published_and_run(
     shell: Callable[[str], str], tmp_path: Path
 ) -> None:
-    """The second job of the guide had the name of the first one, so it was refused."""
+    """The second job of the guide had the name of the first one, so it was rejected."""
     assert shell(block(GUIDE, "cat > hello.json")).endswith("\nAnn\n")
     (tmp_path / "greet.yaml").write_text(block(GUIDE, "# greet.yaml"))
     described = shell(block(GUIDE, "decube jobs create -f greet.yaml"))

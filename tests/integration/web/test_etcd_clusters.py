@@ -19,8 +19,8 @@ if TYPE_CHECKING:
 
 def clusters_of(node: NodeProcess) -> list[dict[str, Any]]:
     url = f"http://{node.rest_address}/api/v1/clusters"
-    with urllib.request.urlopen(url, timeout=30) as answer:
-        found: list[dict[str, Any]] = json.load(answer)["clusters"]
+    with urllib.request.urlopen(url, timeout=30) as response:
+        found: list[dict[str, Any]] = json.load(response)["clusters"]
     return found
 
 

@@ -149,7 +149,7 @@ def test_the_sign_in_returns_to_the_current_view(
 def test_the_next_user_sees_nothing_of_the_last_and_can_choose_a_namespace(
     server: Orchestrator, page: Page, name: str
 ) -> None:
-    """Rows stayed after a refusal, and without rows there was no field for the namespace."""
+    """Rows stayed after a rejection, and without rows there was no field for the namespace."""
     server.kubectl("create", "namespace", name)
     server.kubectl("create", "configmap", "prices", "-n", name)
     server.kubectl("create", "rolebinding", "eve", "--clusterrole=view", "--user=eve", "-n", name)
@@ -204,7 +204,7 @@ def test_an_object_that_is_older_than_a_compaction_is_watched(
     server.stop()
     server.ensure_started()
     reads: list[str] = []
-    page.on("request", lambda one: reads.append(one.url))
+    page.on("request", lambda request: reads.append(request.url))
     go(page, f"{CONFIG_MAPS}/default/{name}")
     page.get_by_text("Created").wait_for()
     before = sum(url.endswith(name) for url in reads)

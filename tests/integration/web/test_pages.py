@@ -129,7 +129,7 @@ def test_the_navigation_says_who_is_signed_in(page: Page) -> None:
     assert "Access control is off" in text
 
 
-def test_a_wrong_token_is_refused_also_without_access_control(
+def test_a_wrong_token_is_rejected_also_without_access_control(
     server: Orchestrator, chromium: Browser
 ) -> None:
     """The page said that the user was signed in, and then closed all views again."""
@@ -242,12 +242,12 @@ def test_a_job_starts_from_its_form_and_shows_its_log_as_text(page: Page) -> Non
     assert page.get_by_role("log").inner_text().splitlines()[1:] == ["<b>red</b>", "100%␇"]
 
 
-def test_a_refused_form_keeps_what_was_typed(page: Page) -> None:
+def test_a_rejected_form_keeps_what_was_typed(page: Page) -> None:
     """All fields returned to their defaults."""
     open_view(page, "Jobs")
     page.get_by_role("link", name="hello").click()
-    refusal = {"error": {"message": "name is not valid"}}
-    page.route("**/api/v1/runs", lambda route: route.fulfill(status=400, json=refusal), times=1)
+    rejection = {"error": {"message": "name is not valid"}}
+    page.route("**/api/v1/runs", lambda route: route.fulfill(status=400, json=rejection), times=1)
     page.get_by_label("name").fill("Ann")
     page.locator("form").get_by_role("button", name="Run").click()
     page.get_by_role("alert").wait_for()
@@ -283,12 +283,12 @@ def test_a_late_progress_does_not_hide_the_result(page: Page) -> None:
     """The page said that it still checked the snapshot, and all its buttons stayed disabled."""
     open_view(page, "Snapshots")
     statuses: list[Route] = []
-    answers: list[Route] = []
+    responses: list[Route] = []
     page.route("**/snapshots/*/status", statuses.append)
-    page.route("**/snapshots/*/verify", answers.append)
+    page.route("**/snapshots/*/verify", responses.append)
     with page.expect_request("**/snapshots/*/status"):
         page.get_by_role("button", name="Verify").first.click()
-    answers[0].continue_()
+    responses[0].continue_()
     page.get_by_text("first is intact.").wait_for()
     with page.expect_response("**/snapshots/*/status") as late:
         statuses[0].continue_()
@@ -367,7 +367,7 @@ def test_a_terminal_shows_the_same_overview(server: Orchestrator) -> None:
     assert code == 130
 
 
-def test_an_edited_object_is_saved_or_refused(server: Orchestrator, page: Page) -> None:
+def test_an_edited_object_is_saved_or_rejected(server: Orchestrator, page: Page) -> None:
     page.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/web?tab=yaml")
     editor = page.get_by_label("YAML")
     editor.fill(editor.input_value().replace("replicas: 2", "replicas: many"))
@@ -381,11 +381,11 @@ def test_an_edited_object_is_saved_or_refused(server: Orchestrator, page: Page) 
 
 def test_secret_values_are_read_only_on_request(server: Orchestrator, page: Page) -> None:
     server.kubectl("create", "secret", "generic", "db", "--from-literal=password=hidden")
-    answers: list[str] = []
-    page.on("response", lambda response: answers.append(response.url))
+    responses: list[str] = []
+    page.on("response", lambda response: responses.append(response.url))
     page.goto(f"http://{server.rest_address}/#/kubernetes/core/secrets/default/db?tab=yaml")
     page.get_by_role("button", name="Show them").wait_for()
-    before = len(answers)
+    before = len(responses)
     page.get_by_role("button", name="Show them").click()
     assert "password: aGlkZGVu" in page.get_by_label("YAML").input_value()
-    assert any(url.endswith("/secrets/db") for url in answers[before:])
+    assert any(url.endswith("/secrets/db") for url in responses[before:])

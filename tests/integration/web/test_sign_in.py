@@ -34,7 +34,7 @@ def decube(server: Orchestrator) -> Cli:
 def asked(
     server: Orchestrator, path: str, token: str, method: str = "GET", body: object = None
 ) -> tuple[int, dict[str, Any]]:
-    """Send a request as a page does, and return the status and the first line of the answer."""
+    """Send a request as a page does, and return the status and the first line of the response."""
     headers = {"Authorization": f"Bearer {token}"} if token else {}
     content = None if body is None else json.dumps(body).encode()
     request = urllib.request.Request(
@@ -44,8 +44,8 @@ def asked(
         method=method,
     )
     try:
-        with urllib.request.urlopen(request, timeout=30) as answer:  # noqa: S310 - http
-            return answer.status, json.loads(answer.readline())
+        with urllib.request.urlopen(request, timeout=30) as response:  # noqa: S310 - http
+            return response.status, json.loads(response.readline())
     except urllib.error.HTTPError as error:
         return error.code, json.loads(error.read())
 

@@ -131,10 +131,10 @@ class Policy:
                         found[role.metadata.name] |= found[other.metadata.name]
         return list(found.get(ref.name, ()))
 
-    def allows(self, who: User, wanted: Attributes) -> bool:
+    def allows(self, who: User, expected: Attributes) -> bool:
         for binding in self.bindings:
             place = binding.metadata.namespace
-            if place and (wanted.path or place != wanted.namespace):
+            if place and (expected.path or place != expected.namespace):
                 continue
             names = {who.name, *(f"group:{group}" for group in who.groups)}
             if any(
@@ -146,22 +146,22 @@ class Policy:
                 }[subject.kind]
                 in names
                 for subject in binding.subjects or ()
-            ) and any(matches(rule, wanted) for rule in self.rules_of(binding)):
+            ) and any(matches(rule, expected) for rule in self.rules_of(binding)):
                 return True
         return False
 
 
-def matches(rule: Rule, wanted: Attributes) -> bool:
+def matches(rule: Rule, expected: Attributes) -> bool:
     verb, resource, group = (
-        wanted.permission.verb,
-        wanted.permission.resource,
-        wanted.permission.group,
+        expected.permission.verb,
+        expected.permission.resource,
+        expected.permission.group,
     )
     if verb not in rule.verbs and "*" not in rule.verbs:
         return False
-    if wanted.path:
+    if expected.path:
         return any(
-            url in ("*", wanted.path) or (url[-1] == "*" and wanted.path.startswith(url[:-1]))
+            url in ("*", expected.path) or (url[-1] == "*" and expected.path.startswith(url[:-1]))
             for url in rule.non_resource_urls
         )
     if group not in rule.api_groups and "*" not in rule.api_groups:
@@ -169,7 +169,7 @@ def matches(rule: Rule, wanted: Attributes) -> bool:
     spellings = {"*", resource} | ({"*/" + resource.split("/")[1]} if "/" in resource else set())
     if not spellings & set(rule.resources):
         return False
-    return not rule.resource_names or wanted.name in rule.resource_names
+    return not rule.resource_names or expected.name in rule.resource_names
 
 
 async def store(access: Access, policy: Policy) -> None:
@@ -197,10 +197,10 @@ async def test_the_authorizer_equals_the_reference(seed: int) -> None:
             policy = Policy(chance)
             await store(access, policy)
             for _ in range(200):
-                who, wanted = chance.choice(USERS), policy.action()
-                expected = policy.allows(who, wanted)
-                found = access.authorizer.allows(who, wanted)
-                assert found is expected, (who.name, str(wanted), policy.bindings)
+                who, desired = chance.choice(USERS), policy.action()
+                expected = policy.allows(who, desired)
+                found = access.authorizer.allows(who, desired)
+                assert found is expected, (who.name, str(desired), policy.bindings)
                 allowed += expected
         assert 10 < allowed < 1990, "the policies are not varied enough"
 
@@ -229,7 +229,7 @@ async def test_a_binding_that_a_user_may_write_does_not_give_it_more(seed: int) 
                     wider = copy(policy)
                     wider.bindings = [*policy.bindings, replace(binding, subjects=(subject,))]
                     for _ in range(50):
-                        wanted = policy.action()
-                        if wider.allows(writer, wanted):
-                            assert policy.allows(writer, wanted), (writer.name, str(wanted))
+                        expected = policy.action()
+                        if wider.allows(writer, expected):
+                            assert policy.allows(writer, expected), (writer.name, str(expected))
         assert written > 10, "too few bindings were allowed"

@@ -1,4 +1,4 @@
-"""Comparing rules by masks gives the same answer as trying each action."""
+"""Comparing rules by masks gives the same result as trying each action."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever a client sends: a precise refusal, or a user that the rules allow."""
+"""Whatever a client sends: a precise rejection, or a user that the rules allow."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class Requests:
         self.tokens = tokens
 
     def send(self, authorization: str) -> User | str:
-        """Return the user, or the reason of a refusal."""
+        """Return the user, or the reason of a rejection."""
 
         async def authenticate() -> User:
             presented = RequestCredentials(authorization, None, "192.0.2.1")
@@ -80,8 +80,8 @@ class Requests:
 
         try:
             return self._runner.run(authenticate())
-        except (Unauthenticated, Exhausted) as refused:
-            return refused.message
+        except (Unauthenticated, Exhausted) as rejected:
+            return rejected.message
 
 
 @pytest.fixture(scope="module")
@@ -159,7 +159,7 @@ def test_random_jwt_identify_nobody(requests: Requests, parts: list[Any]) -> Non
     assert isinstance(requests.send(f"Bearer {token}"), str)
 
 
-def test_deep_claims_are_refused(requests: Requests) -> None:
+def test_deep_claims_are_rejected(requests: Requests) -> None:
     for deep in ("[" * 8000, '{"a":' * 1500, "[" * 4000 + "]" * 4000, "1" * 8000):
         assert "not a valid JWT" in str(
             requests.send("Bearer " + jws.serialize_compact(HEADER, deep, KEY))

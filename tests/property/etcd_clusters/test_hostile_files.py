@@ -1,4 +1,4 @@
-"""Damaged manifests and snapshots of e2d are refused by an error of the product."""
+"""Damaged manifests and snapshots of e2d are rejected by an error of the product."""
 
 from __future__ import annotations
 

@@ -64,11 +64,11 @@ def test_a_written_selector_reads_back_the_same(selector: Selector) -> None:
 
 
 @given(st.text(alphabet="ab=!(),<> \tin", max_size=30))
-def test_any_text_is_parsed_or_refused_with_a_valid_position(text: str) -> None:
+def test_any_text_is_parsed_or_rejected_with_a_valid_position(text: str) -> None:
     try:
         parse_selector(text)
-    except Invalid as refused:
-        position = refused.details["position"]
+    except Invalid as rejected:
+        position = rejected.details["position"]
         assert isinstance(position, int)
         assert 0 <= position <= len(text)
 

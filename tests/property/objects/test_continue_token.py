@@ -25,22 +25,22 @@ def test_a_token_reads_back(position: ListCursor) -> None:
 
 
 @given(POSITIONS, st.data())
-def test_a_damaged_token_is_refused(position: ListCursor, data: st.DataObject) -> None:
+def test_a_damaged_token_is_rejected(position: ListCursor, data: st.DataObject) -> None:
     token = write_token(position, LISTING)
     at = data.draw(st.integers(0, len(token) - 1))
     other = data.draw(st.sampled_from("ABCxyz019-_=%é"))
     # The last character may contain unused bits.
     assume(other != token[at] and at < len(token) - 1)
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         read_token(token[:at] + other + token[at + 1 :], LISTING)
-    assert refused.value.field == "continue"
+    assert rejected.value.field == "continue"
 
 
 @given(st.text(max_size=200))
-def test_any_other_text_is_refused(text: str) -> None:
-    with pytest.raises(Invalid) as refused:
+def test_any_other_text_is_rejected(text: str) -> None:
+    with pytest.raises(Invalid) as rejected:
         read_token(text, LISTING)
-    assert refused.value.field == "continue"
+    assert rejected.value.field == "continue"
 
 
 @given(st.lists(st.text(max_size=5), max_size=3), st.lists(st.text(max_size=5), max_size=3))

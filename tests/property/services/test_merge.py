@@ -43,5 +43,5 @@ def test_a_change_is_a_shallow_merge(pod: Pod, change: dict[str, object]) -> Non
 
 @given(PODS, CHANGES)
 def test_a_change_applied_twice_is_applied_once(pod: Pod, change: dict[str, object]) -> None:
-    wanted = PodChange(**change)  # type: ignore[arg-type]
-    assert wanted.applied_to(wanted.applied_to(pod)) == wanted.applied_to(pod)
+    expected = PodChange(**change)  # type: ignore[arg-type]
+    assert expected.applied_to(expected.applied_to(pod)) == expected.applied_to(pod)

@@ -71,7 +71,7 @@ class Server:
             await self.settled()
 
     async def pass_time_for(self, request: Awaitable[User]) -> User:
-        """Advance the manual clock until a request is answered."""
+        """Advance the manual clock until a request gets a response."""
         task = asyncio.ensure_future(request)
         while not task.done():
             await asyncio.wait([task], timeout=_RETRY_S)

@@ -32,8 +32,8 @@ class Pair:
     key_file: Path
 
 
-class TestAuthority:
-    """A certificate authority with its files in a directory of the test."""
+class TestCa:
+    """A CA with its files in a directory of the test."""
 
     __test__ = False
 
@@ -42,7 +42,7 @@ class TestAuthority:
         issued = ca.create_root_ca(name, ca.Validity(_now(), _MONTH))
         self.ca_file = directory / f"{name}.pem"
         self.ca_file.write_bytes(issued.certificate)
-        self._authority = issued.signer()
+        self._ca = issued.signer()
 
     def issue(
         self,
@@ -56,7 +56,7 @@ class TestAuthority:
         """Issue a certificate for a server and optionally a client, by default for loopback."""
         request = ca.LeafRequest(name, hosts or HOSTS, server=True, client=client, groups=groups)
         validity = ca.Validity(_now() + begin, duration)
-        issued = ca.issue(self._authority, request, validity)
+        issued = ca.issue(self._ca, request, validity)
         pair = Pair(self.directory / f"{name}.pem", self.directory / f"{name}.key")
         pair.cert_file.write_bytes(issued.certificate)
         pair.key_file.write_bytes(issued.private_key)
@@ -70,7 +70,7 @@ class TestAuthority:
 def self_signed(
     directory: Path, key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
 ) -> Pair:
-    """Make a certificate like `openssl req -x509`: for localhost, and marked as an authority."""
+    """Make a certificate like `openssl req -x509`: for localhost, and marked as a CA."""
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "self")])
     made = (
         x509.CertificateBuilder()

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from joserfc import jws
 from joserfc.jwk import ECKey, KeySet
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.network.http_server import responding, send
 from tests.support.waiting import WAIT_S_MAX
 
@@ -27,19 +27,19 @@ KEYS = "/keys"
 class OidcIssuer:
     """Signs tokens with its newest key. `pages` has what it serves, and `requests` the paths.
 
-    While `answering` is not set, answers are late, with the pages of their requests.
+    While `responding` is not set, responses are late, with the pages of their requests.
     """
 
-    def __init__(self, authority: TestAuthority) -> None:
-        self.ca_pem = authority.ca_file.read_text()
+    def __init__(self, ca: TestCa) -> None:
+        self.ca_pem = ca.ca_file.read_text()
         self.url = ""
         self.keys: list[ECKey] = []
         self.pages: dict[str, object] = {}
         self.requests: list[str] = []
         self.status = 200
         self.headers = {"Cache-Control": "public, max-age=300"}
-        self.answering = threading.Event()
-        self.answering.set()
+        self.responding = threading.Event()
+        self.responding.set()
 
     def rotate(self, *, keep: bool = True) -> None:
         """Sign with a new key, and publish the old ones too if `keep`."""
@@ -70,18 +70,18 @@ class OidcIssuer:
         """Serve a page."""
         body = json.dumps(self.pages.get(request.path, {})).encode()
         self.requests.append(request.path)
-        assert self.answering.wait(WAIT_S_MAX)
+        assert self.responding.wait(WAIT_S_MAX)
         send(request, body, self.status, self.headers)
 
 
 @contextmanager
 def oidc_issuer(directory: Path, name: str = "issuer") -> Iterator[OidcIssuer]:
     """Run an identity provider whose files are in a directory."""
-    authority = TestAuthority(directory, f"{name}-ca")
-    pair = authority.issue(name)
+    ca = TestCa(directory, f"{name}-ca")
+    pair = ca.issue(name)
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(pair.cert_file, pair.key_file)
-    issuer = OidcIssuer(authority)
+    issuer = OidcIssuer(ca)
     with responding(issuer.respond, tls) as address:
         issuer.url = f"https://{address}"
         issuer.pages[DISCOVERY] = {"issuer": issuer.url, "jwks_uri": issuer.url + KEYS}

@@ -1,6 +1,6 @@
 """An identity provider where people sign in with a browser (OpenID Connect with PKCE).
 
-It refuses what real providers refuse: an unknown client or address, a wrong verifier, and a code or
+It rejects what real providers reject: an unknown client or address, a wrong verifier, and a code or
 a refresh token that was used before.
 """
 
@@ -16,7 +16,7 @@ from html import escape
 from typing import TYPE_CHECKING
 from urllib.parse import parse_qs, urlencode, urlsplit
 
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.access.oidc_issuer import DISCOVERY, KEYS, OidcIssuer
 from tests.support.network.http_server import responding, send
 
@@ -33,8 +33,8 @@ _FORM = "<h1>Company login</h1><p><a href='{yes}'>Continue as ada</a> <a href='{
 class OidcProvider(OidcIssuer):
     """Signs users of the page at `redirect` in. `clock_error` moves the times in its tokens."""
 
-    def __init__(self, authority: TestAuthority) -> None:
-        super().__init__(authority)
+    def __init__(self, ca: TestCa) -> None:
+        super().__init__(ca)
         self.redirect = ""
         self.lifetime = timedelta(hours=1)
         self.clock_error = timedelta()
@@ -51,8 +51,8 @@ class OidcProvider(OidcIssuer):
             self._ask_user(request, _fields(parts.query))
         elif parts.path == "/token":
             body = request.rfile.read(int(request.headers["content-length"])).decode()
-            status, answer = self._tokens(request, _fields(body))
-            send(request, json.dumps(answer).encode(), status)
+            status, response = self._tokens(request, _fields(body))
+            send(request, json.dumps(response).encode(), status)
         else:
             super().respond(request)
 
@@ -101,7 +101,7 @@ class OidcProvider(OidcIssuer):
         return 200, {"id_token": token, "refresh_token": self._refresh_token, "access_token": "x"}
 
     def end_session(self) -> None:
-        """Refuse to renew tokens, as after a user left the company."""
+        """Reject renewals of tokens, as after a user left the company."""
         self._refresh_token = "none"  # noqa: S105 - not a token
 
 
@@ -112,11 +112,11 @@ def _fields(text: str) -> dict[str, str]:
 @contextmanager
 def oidc_provider(directory: Path) -> Iterator[OidcProvider]:
     """Run a provider whose files are in a directory."""
-    authority = TestAuthority(directory, "provider-ca")
-    pair = authority.issue("provider")
+    ca = TestCa(directory, "provider-ca")
+    pair = ca.issue("provider")
     tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     tls.load_cert_chain(pair.cert_file, pair.key_file)
-    provider = OidcProvider(authority)
+    provider = OidcProvider(ca)
     with responding(provider.respond, tls) as address:
         provider.url = f"https://{address}"
         provider.pages[DISCOVERY] = {

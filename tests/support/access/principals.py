@@ -127,5 +127,5 @@ def is_call_admitted(channel: grpc.Channel, name: str, principal: Principal) -> 
         list(call)
     except grpc.RpcError:
         assert call.code() is not grpc.StatusCode.UNIMPLEMENTED, f"{name} is not served"
-    refusals = ("UNAUTHENTICATED", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED")
-    return call.code().name not in refusals
+    rejections = ("UNAUTHENTICATED", "PERMISSION_DENIED", "RESOURCE_EXHAUSTED")
+    return call.code().name not in rejections

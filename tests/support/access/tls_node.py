@@ -9,15 +9,13 @@ from tests.support.cli import Cli
 from tests.support.node import NodeProcess
 
 if TYPE_CHECKING:
-    from tests.support.access.certificates import Pair, TestAuthority
+    from tests.support.access.certificates import Pair, TestCa
 
 
 class TlsNode(NodeProcess):
     """A server that uses a certificate. It is ready when all its ports are open."""
 
-    def __init__(
-        self, directory: Path, authority: TestAuthority, pair: Pair, **settings: str
-    ) -> None:
+    def __init__(self, directory: Path, ca: TestCa, pair: Pair, **settings: str) -> None:
         tls = {
             "DECUBE_SECURITY_TLS_ENABLED": "true",
             "DECUBE_SECURITY_CERT_FILE": str(pair.cert_file),
@@ -25,7 +23,7 @@ class TlsNode(NodeProcess):
             "DECUBE_SECURITY_RELOAD_INTERVAL": "100ms",
         }
         super().__init__(directory, **{**tls, **settings})
-        self.authority = authority
+        self.ca = ca
         self.pair = pair
 
     def wait_until_ready(self) -> None:
@@ -44,7 +42,7 @@ class TlsNode(NodeProcess):
         return Cli(
             {
                 "DECUBE_ADDRESS": self.rest_address,
-                "DECUBE_CACERT": str(self.authority.ca_file),
+                "DECUBE_CACERT": str(self.ca.ca_file),
                 **client_options,
             }
         )

@@ -17,7 +17,7 @@ TOKEN = "dop_v1_of-no-worth"  # noqa: S105
 
 
 class DigitalOcean:
-    """`droplets` are the objects in the list. `status` is that of all answers.
+    """`droplets` are the objects in the list. `status` is that of all responses.
 
     Pages have at most `page_size` droplets, whatever the request says.
     """
@@ -50,7 +50,7 @@ class DigitalOcean:
         )
 
     def respond(self, request: BaseHTTPRequestHandler) -> None:
-        """Answer a request."""
+        """Respond to a request."""
         parts = urlsplit(request.path)
         if request.headers["authorization"] != f"Bearer {TOKEN}":
             _send(request, 401, {"id": "unauthorized", "message": "Unable to authenticate you"})
@@ -63,13 +63,15 @@ class DigitalOcean:
 
     def _page(self, query: dict[str, str]) -> dict[str, object]:
         tag = query["tag_name"].lower()
-        found = [one for one in self.droplets if tag in [t.lower() for t in one["tags"]]]
+        found = [
+            droplet for droplet in self.droplets if tag in [t.lower() for t in droplet["tags"]]
+        ]
         size, page = min(self.page_size, int(query["per_page"])), int(query["page"])
         rest = found[(page - 1) * size :]
         more = {"next": f"{self.url}/v2/droplets?{urlencode({**query, 'page': page + 1})}"}
         pages = {"pages": more} if len(rest) > size else {}
         # A token without the scope "tag:read" sees no tags.
-        shown = [{**one, "tags": None} for one in rest[:size]]
+        shown = [{**droplet, "tags": None} for droplet in rest[:size]]
         return {"droplets": shown, "links": pages, "meta": {"total": len(found)}}
 
 

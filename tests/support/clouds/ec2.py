@@ -125,7 +125,7 @@ class Metadata:
         }
 
     def respond(self, request: BaseHTTPRequestHandler) -> None:
-        """Answer a request, which needs a token as in the second version of the service."""
+        """Respond to a request, which needs a token as in the second version of the service."""
         fact = self._facts.get(request.path)
         if request.command == "PUT" and request.path == "/latest/api/token":
             send(request, _IMDS_TOKEN.encode())

@@ -1,4 +1,4 @@
-"""An HTTP proxy for an S3 server that answers some requests itself.
+"""An HTTP proxy for an S3 server that responds to some requests itself.
 
 It imitates servers that differ from Amazon's, and responses that moto does not have.
 """
@@ -27,7 +27,7 @@ class S3Request(NamedTuple):
     head: str
 
 
-def answer(status: str, body: str = "", **headers: str) -> bytes:
+def http_response(status: str, body: str = "", **headers: str) -> bytes:
     """Build a response. `_` in the name of a header means `-`."""
     fields = {"content-length": str(len(body.encode())), "connection": "close", **headers}
     lines = "".join(f"{name.replace('_', '-')}: {value}\r\n" for name, value in fields.items())
@@ -36,11 +36,13 @@ def answer(status: str, body: str = "", **headers: str) -> bytes:
 
 def error(status: str, code: str, **headers: str) -> bytes:
     """Build a response with an error of S3."""
-    return answer(status, f"<Error><Code>{code}</Code><Message>no</Message></Error>", **headers)
+    return http_response(
+        status, f"<Error><Code>{code}</Code><Message>no</Message></Error>", **headers
+    )
 
 
 class S3Faults:
-    """Forwards requests to `target` (`host:port`), except those that `rule` answers."""
+    """Forwards requests to `target` (`host:port`), except those that `rule` responds to."""
 
     def __init__(self, target: str) -> None:
         self._target = target.rpartition(":")

@@ -90,7 +90,7 @@ class Writer:
         self._wrote.clear()
         await self._wrote.wait()
 
-    async def write_until_refused(self, address: str) -> None:
+    async def write_until_rejected(self, address: str) -> None:
         """Write to a store."""
         async with remote(address) as store:
             while True:

@@ -13,7 +13,7 @@ from tests.support.peers import peer
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from tests.support.access.certificates import TestAuthority
+    from tests.support.access.certificates import TestCa
 
 _ROOT: Final = "root:root's own"
 # Programs give up when a login takes long, as on a busy machine.
@@ -21,15 +21,15 @@ _COST: Final = 4
 
 
 class SecuredPort:
-    """A server that refuses plain text and requests without a user."""
+    """A server that rejects plain text and requests without a user."""
 
-    def __init__(self, kind: str, directory: Path, authority: TestAuthority) -> None:
+    def __init__(self, kind: str, directory: Path, ca: TestCa) -> None:
         make = _etcd if kind == "etcd" else _decube
-        self.server = make(directory, authority)
+        self.server = make(directory, ca)
         self.server.ready_url = f"https://{self.server.etcd_address}/health"
-        self.server.tls = ssl.create_default_context(cafile=authority.ca_file)
+        self.server.tls = ssl.create_default_context(cafile=ca.ca_file)
         self.address = self.server.etcd_address
-        self.ca_file = authority.ca_file
+        self.ca_file = ca.ca_file
 
     def open(self) -> None:
         """Start the server and enable its users."""
@@ -78,8 +78,8 @@ class SecuredPort:
         return done.stdout
 
 
-def _etcd(directory: Path, authority: TestAuthority) -> EtcdProcess:
-    pair = authority.issue("etcd")
+def _etcd(directory: Path, ca: TestCa) -> EtcdProcess:
+    pair = ca.issue("etcd")
     process = EtcdProcess(
         directory,
         f"--cert-file={pair.cert_file}",
@@ -92,7 +92,5 @@ def _etcd(directory: Path, authority: TestAuthority) -> EtcdProcess:
     return process
 
 
-def _decube(directory: Path, authority: TestAuthority) -> TlsNode:
-    return TlsNode(
-        directory, authority, authority.issue("decube"), DECUBE_ETCD_BCRYPT_COST=str(_COST)
-    )
+def _decube(directory: Path, ca: TestCa) -> TlsNode:
+    return TlsNode(directory, ca, ca.issue("decube"), DECUBE_ETCD_BCRYPT_COST=str(_COST))

@@ -37,8 +37,8 @@ def enable_users(address: str) -> None:
         "user grant-role alice app",
         "auth enable",
     ):
-        answer = etcdctl(address, *command.split())
-        assert "Error" not in answer, answer
+        response = etcdctl(address, *command.split())
+        assert "Error" not in response, response
 
 
 def check_users(address: str) -> None:

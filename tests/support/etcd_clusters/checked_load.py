@@ -1,4 +1,4 @@
-"""Writes and reads through changing members of an etcd cluster, and a check of each answer.
+"""Writes and reads through changing members of an etcd cluster, and a check of each response.
 
 Each client counts. A write creates a key for its number and moves the client's counter, in one
 transaction, which does nothing if the counter is higher already: a write that arrives after its
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
 PREFIX: Final = "load/"
-_ANSWER_S_MAX: Final = 2.0
+_RESPONSE_S_MAX: Final = 2.0
 _PAUSE_S: Final = 0.01
 
 
@@ -30,7 +30,7 @@ class Ledger:
 
     # Revisions of the acknowledged writes, by key.
     written: dict[str, int] = field(default_factory=dict)
-    # Keys whose write had no answer: it may have been done.
+    # Keys whose write had no response: it may have been done.
     unknown: set[str] = field(default_factory=set)
     revision: int = 0
     violations: list[str] = field(default_factory=list)
@@ -108,7 +108,7 @@ class CheckedLoad:
         while not self._stopped.wait(_PAUSE_S):
             try:
                 client.work()
-            except (OSError, http.client.HTTPException, RefusedError):
+            except (OSError, http.client.HTTPException, RejectedError):
                 continue
 
 
@@ -141,18 +141,18 @@ class _Client:
         key = f"{self._name}/{value}"
         self._ledger.unknown.add(key)
         lower = {"target": "VALUE", "result": "LESS", "value": _encoded(value)}
-        answer = self._txn(lower, _put(key, value), _put(self._counter, value))
-        if not answer.get("succeeded"):
+        response = self._txn(lower, _put(key, value), _put(self._counter, value))
+        if not response.get("succeeded"):
             self._ledger.violations.append(f"{self._counter} is not lower than {value}")
             return
-        revision = int(answer["header"]["revision"])
+        revision = int(response["header"]["revision"])
         self._ledger.acknowledge(key, revision, after=self._revision)
         self._known, self._revision = self._number, revision
 
     def _read(self) -> None:
         """Read the counter from any member. It must not be lower than the client knows."""
-        answer = call(self._choose(), "kv/range", {"key": _encoded(self._counter)})
-        found = int(_decoded(answer["kvs"][0]["value"])) if "kvs" in answer else -1
+        response = call(self._choose(), "kv/range", {"key": _encoded(self._counter)})
+        found = int(_decoded(response["kvs"][0]["value"])) if "kvs" in response else -1
         if found < self._known:
             self._ledger.violations.append(
                 f"{self._counter} was {self._known}, and a later read found {found}"
@@ -164,8 +164,8 @@ class _Client:
         return call(self._choose(), "kv/txn", {"compare": [compare], "success": puts})
 
 
-class RefusedError(Exception):
-    """A member refused a request, for example because it has no leader."""
+class RejectedError(Exception):
+    """A member rejected a request, for example because it has no leader."""
 
 
 class SecureUrl(str):
@@ -176,11 +176,11 @@ class SecureUrl(str):
 
 
 def call(url: str, path: str, request: Mapping[str, object]) -> dict[str, Any]:
-    """Call the gateway of a member. Raises `OSError`, `HTTPException` and `RefusedError`."""
+    """Call the gateway of a member. Raises `OSError`, `HTTPException` and `RejectedError`."""
     _, _, host = url.partition("://")
-    connection = http.client.HTTPConnection(host, timeout=_ANSWER_S_MAX)
+    connection = http.client.HTTPConnection(host, timeout=_RESPONSE_S_MAX)
     if isinstance(url, SecureUrl):
-        connection = http.client.HTTPSConnection(host, timeout=_ANSWER_S_MAX, context=url.context)
+        connection = http.client.HTTPSConnection(host, timeout=_RESPONSE_S_MAX, context=url.context)
     try:
         connection.request("POST", f"/v3/{path}", json.dumps(request))
         response = connection.getresponse()
@@ -188,7 +188,7 @@ def call(url: str, path: str, request: Mapping[str, object]) -> dict[str, Any]:
     finally:
         connection.close()
     if response.status != http.client.OK:
-        raise RefusedError(text.decode(errors="replace"))
+        raise RejectedError(text.decode(errors="replace"))
     found: dict[str, Any] = json.loads(text)
     return found
 

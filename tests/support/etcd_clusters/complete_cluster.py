@@ -9,7 +9,7 @@ import time
 from threading import Event
 from typing import TYPE_CHECKING, Final
 
-from tests.support.etcd_clusters.checked_load import RefusedError, call
+from tests.support.etcd_clusters.checked_load import RejectedError, call
 
 from decube.parts.etcd_clusters.maintenance.healer import COOL_DOWN_S
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 HEALED_S_MAX: Final = 45.0
 _LINES_MAX: Final = 60
 _POLL_INTERVAL_S: Final = 0.1
-_NO_ANSWER: Final = (OSError, http.client.HTTPException, RefusedError)
+_NO_RESPONSE: Final = (OSError, http.client.HTTPException, RejectedError)
 _ANY_KEY: Final = {"key": "AA==", "count_only": True}
 _REMOVAL: Final = re.compile(r"(\S+) (is removed in|does not respond, and counts as dead in) \d+ s")
 
@@ -65,7 +65,7 @@ def _troubles(machines: SeparateMachines) -> str:
         if names != machines.names:
             return f"the members are {names}"
         hashes = _hashes(machines.urls)
-    except _NO_ANSWER as error:
+    except _NO_RESPONSE as error:
         return repr(error)
     return "" if len(hashes) == 1 else f"the data differs: {hashes}"
 
@@ -84,12 +84,14 @@ def _hashes(urls: Sequence[str]) -> set[tuple[int, int]]:
 
 def log_sizes(machines: Sequence[SeparateMachine]) -> dict[SeparateMachine, int]:
     """Return the present ends of the managers' logs."""
-    return {one: one.log.stat().st_size if one.log.exists() else 0 for one in machines}
+    return {
+        machine: machine.log.stat().st_size if machine.log.exists() else 0 for machine in machines
+    }
 
 
 def logged_since(sizes: Mapping[SeparateMachine, int], all_of: Sequence[SeparateMachine]) -> str:
     """Return what the managers have logged since then, without details."""
-    return "\n".join(line for one in all_of for line in _lines(one, sizes.get(one, 0)))
+    return "\n".join(line for machine in all_of for line in _lines(machine, sizes.get(machine, 0)))
 
 
 def _lines(machine: SeparateMachine, start: int) -> Iterator[str]:

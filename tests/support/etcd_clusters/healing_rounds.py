@@ -131,15 +131,15 @@ class Rounds:
     def _change_version(self, faults: Sequence[Fault]) -> None:
         machines = self._machines
         present = machines.machines[0].version
-        wanted = next(version for version in machines.versions if version != present)
-        self.actions.append(f"from etcd {present} to {wanted}")
+        expected = next(version for version in machines.versions if version != present)
+        self.actions.append(f"from etcd {present} to {expected}")
         # After a fault of the last round, a manager can start later than its etcd works.
-        wait_until(lambda: self._upgrades_to(wanted), "a manager takes the command")
+        wait_until(lambda: self._upgrades_to(expected), "a manager takes the command")
         load = self._live_through(faults)
         # Until then, members restart one by one.
         wait_until(
-            lambda: {machine.version for machine in machines.machines} == {wanted},
-            f"all members run {wanted}",
+            lambda: {machine.version for machine in machines.machines} == {expected},
+            f"all members run {expected}",
         )
         self._wait_until_complete()
         self._check(load)
@@ -188,8 +188,8 @@ class Rounds:
         )
 
     def _wait_for_writes(self, load: CheckedLoad) -> None:
-        wanted = len(load.ledger.written) + _WRITES_AFTER
-        wait_until(lambda: len(load.ledger.written) > wanted, "writes are accepted")
+        expected = len(load.ledger.written) + _WRITES_AFTER
+        wait_until(lambda: len(load.ledger.written) > expected, "writes are accepted")
 
     def _wait_until_complete(self) -> None:
         self.slowest_s = max(self.slowest_s, wait_until_complete(self._machines))

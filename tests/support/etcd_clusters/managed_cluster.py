@@ -81,7 +81,7 @@ class ManagedMachine:
         return json.loads(self.run(*arguments, "-o", "json", code=code))
 
     def wait_until_healthy(self) -> None:
-        """Wait until this machine sees a healthy cluster whose members all answer."""
+        """Wait until this machine sees a healthy cluster whose members all respond."""
 
         def is_healthy() -> bool:
             command = [DECUBE, "cluster", "status", "-o", "json", "--config", self.config]
@@ -89,7 +89,7 @@ class ManagedMachine:
             if done.returncode:
                 return False
             found = json.loads(done.stdout)
-            healthy = [one for one in found["machines"] if one["healthy"]]
+            healthy = [machine for machine in found["machines"] if machine["healthy"]]
             return len(healthy) == found["size"]
 
         wait_until(is_healthy, f"{self.name} sees a healthy cluster")
@@ -134,19 +134,19 @@ class ManagedMachine:
             self.kill_etcd()
 
     def call(self, path: str, request: Mapping[str, object] | None = None) -> dict[str, Any]:
-        """Call the gateway of this machine's etcd. Raises `OSError` if it does not answer."""
+        """Call the gateway of this machine's etcd. Raises `OSError` if it does not respond."""
         scheme = "https" if self.certificates else "http"
         url = f"{scheme}://{self.host}:{self.client_port}/v3/{path}"
         body = json.dumps(request or {}).encode()
         opened = urllib.request.urlopen(url, data=body, timeout=5, context=self._tls())  # noqa: S310 - ours
-        with opened as answer:
-            found: dict[str, Any] = json.load(answer)
+        with opened as response:
+            found: dict[str, Any] = json.load(response)
         return found
 
-    def use_tls(self, authority: Path) -> None:
+    def use_tls(self, ca: Path) -> None:
         """Give the machine the CA of a directory, with its key."""
         self.certificates = self.directory.with_suffix(".certs")
-        shutil.copytree(authority, self.certificates)
+        shutil.copytree(ca, self.certificates)
         self.settings["caCert"] = str(self.certificates / "ca.crt")
         self.settings["caKey"] = str(self.certificates / "ca.key")
 
@@ -174,7 +174,7 @@ class ManagedMachine:
         return int(self.call("kv/range", request).get("count", 0))
 
     def status(self) -> dict[str, Any] | None:
-        """Return the state of etcd, None if it does not answer."""
+        """Return the state of etcd, None if it does not respond."""
         try:
             return self.call("maintenance/status")
         except (OSError, ValueError):
@@ -182,7 +182,7 @@ class ManagedMachine:
 
     @property
     def is_voting(self) -> bool:
-        """Whether etcd answers, has a vote, and knows the leader."""
+        """Whether etcd responds, has a vote, and knows the leader."""
         status = self.status()
         return bool(status and status.get("leader") and not status.get("isLearner"))
 
@@ -224,7 +224,7 @@ class ManagedCluster:
         number = len(self.machines) + 1
         machine = ManagedMachine(f"m{number}", self._directory / f"m{number}", self._etcd)
         self.machines.append(machine)
-        seeds = [f"127.0.0.1:{one.gossip_port}" for one in self.machines]
+        seeds = [f"127.0.0.1:{peer.gossip_port}" for peer in self.machines]
         self.common["discovery"] = {"initialPeers": seeds}
         return machine
 

@@ -45,7 +45,7 @@ class SeparateMachine(ManagedMachine):
 
     @property
     def version(self) -> str:
-        """The minor version of its etcd; empty if it does not answer."""
+        """The minor version of its etcd; empty if it does not respond."""
         status = self.status()
         return str(status["version"]).rpartition(".")[0] if status else ""
 
@@ -156,7 +156,7 @@ class SeparateMachines:
 
     def start(self, *machines: SeparateMachine) -> None:
         """Start the machines that are off, by default all. Each looks for the present ones."""
-        seeds = [f"{one.host}:{GOSSIP_PORT}" for one in self.machines]
+        seeds = [f"{peer.host}:{GOSSIP_PORT}" for peer in self.machines]
         self.common["discovery"] = {"initialPeers": seeds}
         for machine in machines or self.machines:
             if not machine.is_on:

@@ -67,7 +67,7 @@ class FakeRun:
 
 
 class RequestRejected(Exception):
-    """An error answer."""
+    """An error response."""
 
     def __init__(self, status: int, code: str, **details: object) -> None:
         super().__init__(code)
@@ -89,12 +89,12 @@ class JobServer:
         self.open = threading.Event()
         """Requests wait while this is cleared."""
         self.open.set()
-        self.lost_answers: list[str] = []
-        """Parts of paths: the next request to each is processed, but not answered."""
+        self.lost_responses: list[str] = []
+        """Parts of paths: the next request to each is processed, but without a response."""
         self.failures: list[str] = []
         """Parts of paths: the next request to each gets a 503."""
-        self.late_answers: list[str] = []
-        """Parts of paths: the next request to each is answered when `late` is set."""
+        self.late_responses: list[str] = []
+        """Parts of paths: the next request to each gets a response when `late` is set."""
         self.late = threading.Event()
         self.log_bytes_received = 0
         self.reports_with_work = 0
@@ -277,10 +277,10 @@ class _Handler(BaseHTTPRequestHandler):
             status, response = 200, self._respond(body)
         except RequestRejected as rejection:
             status, response = rejection.status, rejection.body
-        if self._is_next(self.state.lost_answers):
+        if self._is_next(self.state.lost_responses):
             self.close_connection = True
             return
-        if self._is_next(self.state.late_answers):
+        if self._is_next(self.state.late_responses):
             self.state.late.wait()
         encoded = msgspec.json.encode(response)
         head = f"HTTP/1.1 {status} -\r\ncontent-length: {len(encoded)}\r\n\r\n"

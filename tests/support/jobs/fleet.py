@@ -79,7 +79,7 @@ class Fleet:
         executor.start("--token-file", str(self.token_file))
 
     def request(self, method: str, path: str, body: object = None) -> Any:  # noqa: ANN401 - JSON
-        """Ask the servers in turn until one answers; return its JSON."""
+        """Ask the servers in turn until one responds; return its JSON."""
         with httpx2.Client(headers={"authorization": f"Bearer {_TOKEN}"}) as client:
             ends_s = time.monotonic() + WAIT_S_MAX
             for server in itertools.cycle(self.servers):

@@ -68,7 +68,7 @@ async def running(logs: LogService) -> AsyncIterator[LogService]:
     """Run the background tasks of a server, and stop it in order."""
     tasks = [
         asyncio.create_task(logs.writer.run(), name="log-saving"),
-        asyncio.create_task(logs.maintenance.run(), name="log-upkeep"),
+        asyncio.create_task(logs.maintenance.run(), name="log-maintenance"),
     ]
     try:
         yield logs

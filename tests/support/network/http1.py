@@ -27,7 +27,7 @@ class Connection:
         self.writer.write(data)
         await self.writer.drain()
 
-    async def answer(self) -> tuple[int, dict[str, str], bytes]:
+    async def response(self) -> tuple[int, dict[str, str], bytes]:
         """Read a response that has a length or no body."""
         async with asyncio.timeout(WAIT_S_MAX):
             head = (await self.reader.readuntil(b"\r\n\r\n")).decode().split("\r\n")
@@ -41,7 +41,7 @@ class Connection:
             return await self.reader.read()
 
     async def error(self) -> tuple[int, dict[str, Any]]:
-        status, _, body = await self.answer()
+        status, _, body = await self.response()
         error: dict[str, Any] = json.loads(body)["error"]
         return status, error
 

@@ -141,6 +141,6 @@ class RawConnection:
             received += more
 
     def is_open(self) -> bool:
-        """Return whether the server still answers, instead of closing the connection."""
+        """Return whether the server still responds, instead of closing the connection."""
         self.send(PING)
         return any(kind == Kind.PING and data == PONG[9:] for kind, _, data in self.frames())

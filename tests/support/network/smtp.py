@@ -13,9 +13,9 @@ if TYPE_CHECKING:
 
 @asynccontextmanager
 async def mail_server(
-    refused: str = "", refusal: str = ""
+    rejected: str = "", rejection: str = ""
 ) -> AsyncIterator[tuple[str, list[bytes]]]:
-    """Serve SMTP without TLS; yield the URL, and the logins and mails. It can refuse a receiver."""
+    """Serve SMTP without TLS; yield the URL, and the logins and mails. It can reject a receiver."""
     mails: list[bytes] = []
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -31,8 +31,8 @@ async def mail_server(
             elif command == b"AUTH":
                 mails.append(b64decode(line.split()[-1]))
                 writer.write(b"235 welcome\r\n")
-            elif command == b"RCPT" and refused and refused.encode() in line:
-                writer.write(f"{refusal}\r\n".encode())
+            elif command == b"RCPT" and rejected and rejected.encode() in line:
+                writer.write(f"{rejection}\r\n".encode())
             else:
                 writer.write(b"221 bye\r\n" if command == b"QUIT" else b"250 ok\r\n")
         writer.close()

@@ -25,7 +25,7 @@ class TcpProxy:
     """Forwards connections from its own port to `target` (`host:port`).
 
     It refuses new connections if `accepting` is false, delays all data by `delay_s`, and ends a
-    connection after `answer_bytes_max` bytes from the target. `forwarded` is set when data passes
+    connection after `response_bytes_max` bytes from the target. `forwarded` is set when data passes
     to the target; tests clear it and wait for it. The proxy has its own thread, because a test may
     block in a call that needs the proxy.
     """
@@ -38,8 +38,8 @@ class TcpProxy:
         self.delay_s = 0.0
         self.accepting = True
         self.forwarded = threading.Event()
-        self.answers_dropped = False
-        self.answer_bytes_max: int | None = None
+        self.responses_dropped = False
+        self.response_bytes_max: int | None = None
         self._flowing = asyncio.Event()
         self._flowing.set()
         self._pipes: set[asyncio.Task[None]] = set()
@@ -87,8 +87,8 @@ class TcpProxy:
     def heal(self) -> None:
         """End all faults."""
         self.accepting = True
-        self.answers_dropped = False
-        self.answer_bytes_max = None
+        self.responses_dropped = False
+        self.response_bytes_max = None
         self.delay_s = 0.0
         self._do(self._flowing.set)
 
@@ -175,7 +175,7 @@ class TcpProxy:
     async def _pipe(
         self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, *, to_target: bool
     ) -> None:
-        left = None if to_target else self.answer_bytes_max
+        left = None if to_target else self.response_bytes_max
         with contextlib.suppress(OSError):
             while left != 0 and (piece := await reader.read(_CHUNK if left is None else left)):
                 left = None if left is None else left - len(piece)
@@ -184,7 +184,7 @@ class TcpProxy:
                     await asyncio.sleep(self.delay_s)
                 if to_target:
                     self.forwarded.set()
-                elif self.answers_dropped:
+                elif self.responses_dropped:
                     continue
                 writer.write(piece)
                 await writer.drain()

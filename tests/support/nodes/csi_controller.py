@@ -23,7 +23,7 @@ _ABILITIES: Final = (1, 2, 9)
 
 
 class Controller(_GRPC.ControllerServicer):  # type: ignore[misc, name-defined]
-    """The calls. `note` sees each request, and can refuse it."""
+    """The calls. `note` sees each request, and can reject it."""
 
     def __init__(self, data: Path, note: Note) -> None:
         self._data = data
@@ -78,7 +78,7 @@ def identity(name: str) -> grpc.GenericRpcHandler:
         kind(service=kind.Service(type=1)),
         kind(volume_expansion=kind.VolumeExpansion(type=1)),
     ]
-    answers = {
+    responses = {
         "Probe": (_PB.ProbeRequest, _PB.ProbeResponse()),
         "GetPluginInfo": (
             csi_pb2.GetPluginInfoRequest,
@@ -91,11 +91,11 @@ def identity(name: str) -> grpc.GenericRpcHandler:
     }
     handlers = {
         method: grpc.unary_unary_rpc_method_handler(
-            lambda _, __, answer=answer: answer,
+            lambda _, __, response=response: response,
             request_deserializer=request.FromString,
-            response_serializer=type(answer).SerializeToString,
+            response_serializer=type(response).SerializeToString,
         )
-        for method, (request, answer) in answers.items()
+        for method, (request, response) in responses.items()
     }
     return grpc.method_handlers_generic_handler("csi.v1.Identity", handlers)
 

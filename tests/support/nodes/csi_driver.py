@@ -37,7 +37,7 @@ class Driver(csi_pb2_grpc.NodeServicer):
             (directory / name).mkdir(parents=True, exist_ok=True)
 
     def note(self, request: Message, context: grpc.ServicerContext) -> None:
-        """Write a request down, and refuse it if the test wants that."""
+        """Write a request down, and reject it if the test wants that."""
         name = type(request).__name__.removesuffix("Request")
         with (self._directory / "calls").open("a") as file:
             print(json.dumps({"call": name, **MessageToDict(request)}), file=file)

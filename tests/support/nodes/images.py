@@ -87,29 +87,29 @@ def _tar(entries: dict[str, bytes] | dict[str, bytes | str | None]) -> bytes:
 
 
 class Registry(BaseHTTPRequestHandler):
-    """Serves `image` as `NAME:1`; images whose name begins with `private` are refused."""
+    """Serves `image` as `NAME:1`; images whose name begins with `private` are rejected."""
 
     image: Image
     protocol_version = "HTTP/1.1"
 
     def do_GET(self) -> None:
-        """Answer with a manifest or blob."""
+        """Respond with a manifest or blob."""
         _, _, name, kind, reference = (*self.path.split("/"), "", "", "")[:5]
         digest = str(self.image.manifest["digest"])
         if name.startswith("private"):
-            self._answer(401)
+            self._respond(401)
         elif not name:
-            self._answer(200)
+            self._respond(200)
         elif kind == "manifests" and reference in ("1", digest):
-            self._answer(200, digest)
+            self._respond(200, digest)
         elif kind == "blobs" and reference in self.image.blobs:
-            self._answer(200, reference)
+            self._respond(200, reference)
         else:
-            self._answer(404)
+            self._respond(404)
 
     do_HEAD = do_GET  # noqa: N815 - a name of the library
 
-    def _answer(self, status: int, digest: str = "") -> None:
+    def _respond(self, status: int, digest: str = "") -> None:
         data = self.image.blobs.get(digest, b"")
         is_manifest = digest == self.image.manifest["digest"]
         kind = str(self.image.manifest["mediaType"]) if is_manifest else "application/octet-stream"

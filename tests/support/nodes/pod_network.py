@@ -1,4 +1,4 @@
-"""Machines with pods: networks that answer connections with their name. No packet leaves the test.
+"""Machines with pods: networks that respond with their name. No packet leaves the test.
 
 Pod M of machine N has the address 10.244.N.M. Machines have routes to each other's pods.
 """
@@ -23,12 +23,12 @@ if TYPE_CHECKING:
 
 PORT: Final = 8080
 """Where pods listen, with TCP and UDP."""
-_ANSWER_S_MAX: Final = 2.0
-"""Answers take less than a millisecond. Dropped packets are never answered."""
+_RESPONSE_S_MAX: Final = 2.0
+"""Responses take less than a millisecond. Dropped packets never get a response."""
 
 
 class Pod:
-    """The network of a pod, with a server that answers with the pod's name and the client."""
+    """The network of a pod, with a server that responds with the pod's name and the client."""
 
     def __init__(self, machine: MachineNetwork, address: str) -> None:
         self.address = address
@@ -58,7 +58,7 @@ class Pod:
             yield
 
     def add_addresses(self, numbers: range) -> list[str]:
-        """Let the pod also answer at other addresses of its machine, and return them."""
+        """Let the pod also respond at other addresses of its machine, and return them."""
         added = [f"{self.address.rpartition('.')[0]}.{number}" for number in numbers]
         with self.entered():
             for address in added:
@@ -67,8 +67,8 @@ class Pod:
 
     def _serve(self) -> None:
         with selectors.DefaultSelector() as ready:
-            for one in (self._listener, self._datagrams, self._end):
-                ready.register(one, selectors.EVENT_READ)
+            for sock in (self._listener, self._datagrams, self._end):
+                ready.register(sock, selectors.EVENT_READ)
             while True:
                 for key, _ in ready.select():
                     if key.fileobj is self._end:
@@ -86,8 +86,8 @@ class Pod:
         """Stop the server and remove the network."""
         self._wake.close()
         self._thread.join()
-        for one in (self._listener, self._datagrams, self._end):
-            one.close()
+        for sock in (self._listener, self._datagrams, self._end):
+            sock.close()
         self._network.close()
 
 
@@ -122,11 +122,11 @@ class PodNetwork:
 
 
 def ask(place: Pod | MachineNetwork, address: str, port: int) -> tuple[str, str]:
-    """Connect from a network. Return the pod that answers, and the client's address as it sees it.
+    """Connect from a network. Return the pod that responds, and the client's address as it sees it.
 
     Raises `ConnectionRefusedError` or `TimeoutError`.
     """
-    with place.entered(), socket.create_connection((address, port), _ANSWER_S_MAX) as connection:
+    with place.entered(), socket.create_connection((address, port), _RESPONSE_S_MAX) as connection:
         pod, client = connection.recv(100).decode().split()
         return pod, client
 
@@ -137,7 +137,7 @@ def datagrams(place: Pod | MachineNetwork, address: str, port: int) -> Iterator[
     with place.entered():
         opened = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     with opened:
-        opened.settimeout(_ANSWER_S_MAX)
+        opened.settimeout(_RESPONSE_S_MAX)
         opened.connect((address, port))
         yield opened
 

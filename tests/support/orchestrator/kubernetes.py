@@ -142,7 +142,7 @@ class Kubernetes:
             )
 
     def get(self, path: str, created: object = None) -> bytes:
-        """Return an answer of the API server to its administrator, b"" if there is none."""
+        """Return a response of the API server to its administrator, b"" if there is none."""
         data = None if created is None else json.dumps(created).encode()
         headers = {"Authorization": f"Bearer {_TOKEN}", "Content-Type": "application/json"}
         request = urllib.request.Request(  # noqa: S310 - a fixed address
@@ -153,9 +153,9 @@ class Kubernetes:
         try:
             with (
                 self.containerd.network.entered(),
-                urllib.request.urlopen(request, context=context, timeout=5) as answer,  # noqa: S310
+                urllib.request.urlopen(request, context=context, timeout=5) as response,  # noqa: S310
             ):
-                return bytes(answer.read())
+                return bytes(response.read())
         except OSError:
             return b""
 

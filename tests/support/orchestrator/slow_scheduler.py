@@ -27,8 +27,8 @@ def amount(text: str) -> int:
 def requests(pod: Object, usual: dict[str, str] | None = None) -> dict[str, int]:
     total = {"cpu": 0, "memory": 0}
     for container in pod["spec"]["containers"]:
-        wanted = {**(usual or {}), **container.get("resources", {}).get("requests", {})}
-        for name, text in wanted.items():
+        required = {**(usual or {}), **container.get("resources", {}).get("requests", {})}
+        for name, text in required.items():
             total[name] = total.get(name, 0) + amount(text)
     return total
 
@@ -62,9 +62,9 @@ class SlowCluster:
         capacity, found = node["status"]["allocatable"], []
         if len(self.on(node)) + 1 > int(capacity["pods"]):
             found.append("Too many pods")
-        for name, wanted in requests(pod).items():
+        for name, required in requests(pod).items():
             used = sum(requests(other)[name] for other in self.on(node))
-            if wanted and wanted + used > amount(capacity[name]):
+            if required and required + used > amount(capacity[name]):
                 found.append(f"Insufficient {name}")
         return found
 
@@ -104,8 +104,8 @@ class SlowCluster:
         ]
 
     def neighbours(self, pod: Object, node: Object) -> list[str]:
-        wanted = terms(pod, "podAffinity", REQUIRED)
-        if wanted and not self.has_wanted(pod, node, wanted):
+        required = terms(pod, "podAffinity", REQUIRED)
+        if required and not self.has_required(pod, node, required):
             return ["node(s) didn't match pod affinity rules"]
         for term in terms(pod, "podAntiAffinity", REQUIRED):
             if any(belongs(term, pod, other) for other in self.near(term, node)):
@@ -116,16 +116,19 @@ class SlowCluster:
                     return ["node(s) didn't satisfy existing pods anti-affinity rules"]
         return []
 
-    def has_wanted(self, pod: Object, node: Object, wanted: list[Object]) -> bool:
+    def has_required(self, pod: Object, node: Object, required: list[Object]) -> bool:
         def fits(other: Object) -> bool:
-            return all(belongs(term, pod, other) for term in wanted)
+            return all(belongs(term, pod, other) for term in required)
 
-        if all(any(map(fits, self.near(term, node))) for term in wanted):
+        if all(any(map(fits, self.near(term, node))) for term in required):
             return True
         anywhere = any(
-            fits(other) for term in wanted for one in self.nodes for other in self.near(term, one)
+            fits(other)
+            for term in required
+            for candidate in self.nodes
+            for other in self.near(term, candidate)
         )
-        has_keys = all(term["topologyKey"] in labels(node) for term in wanted)
+        has_keys = all(term["topologyKey"] in labels(node) for term in required)
         return not anywhere and fits(pod) and has_keys
 
     def best(self, pod: Object) -> set[str]:
@@ -156,7 +159,7 @@ class SlowCluster:
         usual, total = {"cpu": "100m", "memory": "200Mi"}, 0
         for name in usual:
             capacity = amount(node["status"]["allocatable"][name])
-            used = sum(requests(one, usual)[name] for one in [*self.on(node), pod])
+            used = sum(requests(placed, usual)[name] for placed in [*self.on(node), pod])
             total += (capacity - used) * 100 // capacity if used <= capacity else 0
         return total // 2
 
@@ -166,7 +169,7 @@ class SlowCluster:
 
         def equality(pods: list[Object]) -> int:
             cpu, memory = (
-                min(1, sum(requests(one)[name] for one in pods) / amount(capacity))
+                min(1, sum(requests(placed)[name] for placed in pods) / amount(capacity))
                 for name, capacity in node["status"]["allocatable"].items()
                 if name != "pods"
             )
@@ -197,14 +200,14 @@ class SlowCluster:
                 if key not in labels(node):
                     continue
                 same = [
-                    one
-                    for one in self.nodes
-                    if labels(one).get(key) == labels(node)[key]
-                    and counts(one)
-                    and selects(pod, one)
+                    candidate
+                    for candidate in self.nodes
+                    if labels(candidate).get(key) == labels(node)[key]
+                    and counts(candidate)
+                    and selects(pod, candidate)
                 ]
-                number = sum(self.matching(rule, pod, one) for one in same)
-                size = len({labels(one).get(key) for one in counted})
+                number = sum(self.matching(rule, pod, candidate) for candidate in same)
+                size = len({labels(candidate).get(key) for candidate in counted})
                 total += number * math.log(size + 2) + rule["maxSkew"] - 1
             values.append(round(total))
         known = [value for value, node in zip(values, feasible, strict=True) if node in counted]
@@ -219,15 +222,17 @@ class SlowCluster:
     def liking(self, pod: Object, node: Object) -> int:
         total = 0
         for kind, sign in (("podAffinity", 1), ("podAntiAffinity", -1)):
-            for one in terms(pod, kind, PREFERRED):
-                term = one["podAffinityTerm"]
+            for weighted in terms(pod, kind, PREFERRED):
+                term = weighted["podAffinityTerm"]
                 near = self.near(term, node)
-                total += sign * one["weight"] * sum(belongs(term, pod, other) for other in near)
+                total += (
+                    sign * weighted["weight"] * sum(belongs(term, pod, other) for other in near)
+                )
             for other in self.pods:
-                for one in terms(other, kind, PREFERRED):
-                    term = one["podAffinityTerm"]
+                for weighted in terms(other, kind, PREFERRED):
+                    term = weighted["podAffinityTerm"]
                     if belongs(term, other, pod) and other in self.near(term, node):
-                        total += sign * one["weight"]
+                        total += sign * weighted["weight"]
         for other in self.pods:
             for term in terms(other, "podAffinity", REQUIRED):
                 total += belongs(term, other, pod) and other in self.near(term, node)
@@ -262,13 +267,18 @@ def spreads(pod: Object, action: str) -> list[Object]:
 
 
 def ports(pod: Object) -> set[int]:
-    return {port["hostPort"] for one in pod["spec"]["containers"] for port in one.get("ports", [])}
+    return {
+        port["hostPort"]
+        for container in pod["spec"]["containers"]
+        for port in container.get("ports", [])
+    }
 
 
 def tolerates(tolerations: list[Object], taint: Object) -> bool:
     return any(
-        one["key"] == taint["key"] and one.get("effect", taint["effect"]) == taint["effect"]
-        for one in tolerations
+        toleration["key"] == taint["key"]
+        and toleration.get("effect", taint["effect"]) == taint["effect"]
+        for toleration in tolerations
     )
 
 
@@ -281,18 +291,18 @@ def discouraged(pod: Object, node: Object) -> int:
 
 
 def selects(pod: Object, node: Object) -> bool:
-    wanted = pod["spec"].get("nodeSelector", {})
-    return bool(wanted.items() <= labels(node).items())
+    required = pod["spec"].get("nodeSelector", {})
+    return bool(required.items() <= labels(node).items())
 
 
 def preferred(pod: Object, node: Object) -> int:
     affinity = pod["spec"].get("affinity", {}).get("nodeAffinity", {})
     return sum(
-        one["weight"]
-        for one in affinity.get(PREFERRED, [])
+        weighted["weight"]
+        for weighted in affinity.get(PREFERRED, [])
         if all(
             labels(node).get(condition["key"]) in condition["values"]
-            for condition in one["preference"]["matchExpressions"]
+            for condition in weighted["preference"]["matchExpressions"]
         )
     )
 

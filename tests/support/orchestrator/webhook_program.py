@@ -1,7 +1,7 @@
 """A webhook for a pod, with HTTPS on port 8443. Its arguments are a certificate and its key.
 
 It copies the data of a new ConfigMap to the key `seen`, and converts objects by renaming their
-version. It never answers for a ConfigMap with the name `slow`.
+version. It never responds for a ConfigMap with the name `slow`.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from typing import Any
 
 def _response_to(request: dict[str, Any]) -> dict[str, Any]:
     if version := request.get("desiredAPIVersion"):
-        converted = [{**one, "apiVersion": version, "by": "pod"} for one in request["objects"]]
+        converted = [{**item, "apiVersion": version, "by": "pod"} for item in request["objects"]]
         return {"result": {"status": "Success"}, "convertedObjects": converted}
     if request["name"] == "slow":
         threading.Event().wait()

@@ -12,18 +12,18 @@ from typing import TYPE_CHECKING, Any, Self
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from tests.support.access.certificates import TestAuthority
+    from tests.support.access.certificates import TestCa
 
-    Answer = Callable[[dict[str, Any]], dict[str, Any]]
+    Responder = Callable[[dict[str, Any]], dict[str, Any]]
 
 
 class WebhookServer:
-    """Answers reviews. `answers` has a function for each path, from the request to a response."""
+    """An admission webhook. `responders` maps each path to a function that builds the response."""
 
-    def __init__(self, authority: TestAuthority) -> None:
-        self.answers: dict[str, Answer] = {}
+    def __init__(self, ca: TestCa) -> None:
+        self.responders: dict[str, Responder] = {}
         self.received: list[tuple[str, dict[str, Any]]] = []
-        answers, received = self.answers, self.received
+        responders, received = self.responders, self.received
 
         class Handler(BaseHTTPRequestHandler):
             def do_POST(self) -> None:
@@ -32,7 +32,7 @@ class WebhookServer:
                 review = json.loads(text)
                 request = review["request"]
                 received.append((path, request))
-                response = {"uid": request["uid"], "allowed": True, **answers[path](request)}
+                response = {"uid": request["uid"], "allowed": True, **responders[path](request)}
                 names = {name: review[name] for name in ("apiVersion", "kind")}
                 body = json.dumps({**names, "response": response}).encode()
                 self.send_response(200)
@@ -45,10 +45,10 @@ class WebhookServer:
 
         self._server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-        pair = authority.issue("webhook")
+        pair = ca.issue("webhook")
         context.load_cert_chain(pair.cert_file, pair.key_file)
         self._server.socket = context.wrap_socket(self._server.socket, server_side=True)
-        self._ca = authority.ca_file
+        self._ca = ca.ca_file
         self._thread = threading.Thread(target=self._server.serve_forever)
 
     def __enter__(self) -> Self:
@@ -66,9 +66,9 @@ class WebhookServer:
         bundle = base64.b64encode(self._ca.read_bytes()).decode()
         return {"url": f"https://127.0.0.1:{port}{path}", "caBundle": bundle}
 
-    def hook(self, path: str, answer: Answer, **fields: object) -> dict[str, Any]:
-        """Return a webhook for new ConfigMaps that this server answers."""
-        self.answers[path] = answer
+    def hook(self, path: str, responder: Responder, **fields: object) -> dict[str, Any]:
+        """Return a webhook for new ConfigMaps that this server handles."""
+        self.responders[path] = responder
         rule = {"apiGroups": [""], "apiVersions": ["v1"], "resources": ["configmaps"]}
         return {
             "name": f"{path.strip('/')}.example.com",

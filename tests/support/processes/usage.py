@@ -1,4 +1,4 @@
-"""Memory, files and processor time of a process, from `/proc`."""
+"""Memory, files and CPU time of a process, from `/proc`."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ class ProcessUse:
         assert self.peak_mib() <= before + mib
 
     def cpu_s(self) -> float:
-        """Return the used processor time."""
+        """Return the used CPU time."""
         fields = (self._directory / "stat").read_text().rpartition(")")[2].split()
         return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 

@@ -40,14 +40,14 @@ async def lead_and_write(etcd_address: str, name: str, ttl_s: float) -> None:
         fenced = await first_term
         print("leading", flush=True)  # noqa: T201 - to the test
         while await asyncio.to_thread(sys.stdin.readline):
-            answer: dict[str, object] = {"is_leader": leadership.is_leader}
+            response: dict[str, object] = {"is_leader": leadership.is_leader}
             try:
-                answer["written"] = (
+                response["written"] = (
                     await fenced.txn(Txn(success=(Put(KEY, name.encode()),)))
                 ).revision
             except NotLeader as error:
-                answer["refused"] = error.leader
-            print(json.dumps(answer), flush=True)  # noqa: T201 - to the test
+                response["refused"] = error.leader
+            print(json.dumps(response), flush=True)  # noqa: T201 - to the test
         running.cancel()
         await asyncio.wait([running])
 

@@ -77,8 +77,8 @@ class Replica(NodeProcess):
             token = local_token(RestClient(self.rest_address, WAIT_SECONDS_MAX))
             if token:
                 request.add_header("Authorization", f"Bearer {token}")
-        with urllib.request.urlopen(request, timeout=WAIT_SECONDS_MAX) as answer:  # noqa: S310
-            state: dict[str, Any] = json.load(answer)
+        with urllib.request.urlopen(request, timeout=WAIT_SECONDS_MAX) as response:  # noqa: S310
+            state: dict[str, Any] = json.load(response)
             return state
 
     def channel(self) -> grpc.Channel:
@@ -89,15 +89,15 @@ class Replica(NodeProcess):
         """Write through its etcd port; return the revision."""
         with self.channel() as channel:
             request = pb.PutRequest(key=key.encode(), value=value.encode())
-            answer = KVStub(channel).Put(request, timeout=CALL_SECONDS_MAX, wait_for_ready=True)
-            return int(answer.header.revision)
+            response = KVStub(channel).Put(request, timeout=CALL_SECONDS_MAX, wait_for_ready=True)
+            return int(response.header.revision)
 
     def get(self, key: str, *, local: bool = True) -> str | None:
         """Read through its etcd port; `local` means a serializable read."""
         with self.channel() as channel:
             request = pb.RangeRequest(key=key.encode(), serializable=local)
-            answer = KVStub(channel).Range(request, timeout=CALL_SECONDS_MAX, wait_for_ready=True)
-            return answer.kvs[0].value.decode() if answer.kvs else None
+            response = KVStub(channel).Range(request, timeout=CALL_SECONDS_MAX, wait_for_ready=True)
+            return response.kvs[0].value.decode() if response.kvs else None
 
     def hash_kv(self) -> tuple[int, int, int]:
         """Return the hash of its keys, its revision and its compact revision."""
@@ -106,10 +106,10 @@ class Replica(NodeProcess):
             # With jobs or Kubernetes objects, the hash is only for the owner.
             file = self.directory / "data" / OWNER_TOKEN_FILE
             owner = ((OWNER_HEADER, file.read_text().strip()),) if file.exists() else ()
-            answer = MaintenanceStub(channel).HashKV(
+            response = MaintenanceStub(channel).HashKV(
                 request, timeout=CALL_SECONDS_MAX, metadata=owner, wait_for_ready=True
             )
-            return answer.hash, answer.hash_revision, answer.compact_revision
+            return response.hash, response.hash_revision, response.compact_revision
 
 
 @contextmanager
@@ -141,10 +141,10 @@ class Replicas:
             for name, port in ports.items()
         }
         self._networks = {
-            (one, other): TcpProxy(f"127.0.0.1:{ports[other]}")
-            for one in names
+            (peer, other): TcpProxy(f"127.0.0.1:{ports[other]}")
+            for peer in names
             for other in names
-            if one != other
+            if peer != other
         }
         for name, node in self.nodes.items():
             node.set_peers(*(p.address for (one, _), p in self._networks.items() if one == name))

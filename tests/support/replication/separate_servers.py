@@ -76,7 +76,7 @@ class SeparateServer(ServerProcess):
         shutil.rmtree(self.directory / "data")
 
     def call(self, path: str, body: object = None) -> tuple[int, Any]:
-        """Call REST. Returns the status, 0 if the server does not answer, and the JSON."""
+        """Call REST. Returns the status, 0 if the server does not respond, and the JSON."""
         return call_rest(f"http://{self.address}:8080{path}", body)
 
     def wait_for_health(self, status: int) -> None:
@@ -99,7 +99,9 @@ def separate_servers(directory: Path) -> Iterator[tuple[SeparateServer, ...]]:
             text = text.replace(f"10.0.0.{number}:", f"{network.address}:")
         config.write_text(text)
         (directory / "snapshots").mkdir()
-        servers += [SeparateServer(directory / one.address, one, config) for one in networks]
+        servers += [
+            SeparateServer(directory / network.address, network, config) for network in networks
+        ]
         with switch.entered():
             for server in servers:
                 server.start()

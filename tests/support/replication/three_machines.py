@@ -75,7 +75,7 @@ class ClusteredServer(NodeProcess):
             os.kill(self.etcd_pid, signal.SIGKILL)
 
     def call(self, path: str, body: object = None) -> tuple[int, Any]:
-        """Call REST. Returns the status, 0 if the server does not answer, and the JSON."""
+        """Call REST. Returns the status, 0 if the server does not respond, and the JSON."""
         return call_rest(f"http://{self.rest_address}{path}", body)
 
     def wait_until_healthy(self) -> None:
@@ -84,15 +84,15 @@ class ClusteredServer(NodeProcess):
 
 
 def call_rest(url: str, body: object) -> tuple[int, Any]:
-    """Call REST. Returns the status, 0 if the server does not answer, and the JSON."""
+    """Call REST. Returns the status, 0 if the server does not respond, and the JSON."""
     request = urllib.request.Request(  # noqa: S310 - http
         url,
         data=None if body is None else json.dumps(body).encode(),
         headers={"Content-Type": "application/json"},
     )
     try:
-        with urllib.request.urlopen(request, timeout=15) as answer:  # noqa: S310
-            return answer.status, json.load(answer)
+        with urllib.request.urlopen(request, timeout=15) as response:  # noqa: S310
+            return response.status, json.load(response)
     except urllib.error.HTTPError as error:
         return error.code, json.load(error)
     except OSError:

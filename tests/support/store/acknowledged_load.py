@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 PREFIX = b"crash/"
 PREFIX_END = b"crash0"
-ANSWER_SECONDS_MAX = 10.0
+RESPONSE_SECONDS_MAX = 10.0
 MESSAGE_BYTES_MAX = 256 << 20
 
 # The expected value of a key. None means that there is no such key.
@@ -30,7 +30,7 @@ State = bytes | None
 
 @dataclass
 class Ledger:
-    """The last acknowledged state of each key, and the state after an unanswered write."""
+    """The last acknowledged state of each key, and the state after an unacknowledged write."""
 
     acknowledged: dict[bytes, State] = field(default_factory=dict)
     unknown: dict[bytes, State] = field(default_factory=dict)
@@ -54,7 +54,7 @@ class Ledger:
             await self.progress.wait()
 
     def losses(self, found: dict[bytes, bytes]) -> list[str]:
-        """Return the keys with neither the acknowledged value nor that of an unanswered write."""
+        """Return the keys with neither the acknowledged value nor an unacknowledged one."""
         wrong = []
         for key in self.acknowledged.keys() | found.keys() | self.unknown.keys():
             allowed = {self.acknowledged.get(key)}
@@ -65,7 +65,7 @@ class Ledger:
         return wrong
 
     def settle(self, found: dict[bytes, bytes]) -> None:
-        """Record which unanswered writes were executed, according to the store."""
+        """Record which unacknowledged writes were executed, according to the store."""
         for key in self.unknown:
             self.acknowledged[key] = found.get(key)
         self.unknown.clear()
@@ -90,12 +90,12 @@ class AcknowledgedLoad:
         for request, effects in steps(name):
             self.ledger.unknown.update(effects)
             try:
-                answer = await stub.Txn(request, timeout=ANSWER_SECONDS_MAX)
+                response = await stub.Txn(request, timeout=RESPONSE_SECONDS_MAX)
             except grpc.aio.AioRpcError as error:
                 if error.code() == grpc.StatusCode.UNAVAILABLE:
                     return
                 raise
-            self.ledger.acknowledge(effects, answer.header.revision)
+            self.ledger.acknowledge(effects, response.header.revision)
 
 
 def steps(name: str) -> Iterator[tuple[rpc_pb2.TxnRequest, dict[bytes, State]]]:
@@ -127,11 +127,11 @@ async def read_all(endpoint: str) -> tuple[dict[bytes, bytes], int]:
     async with grpc.aio.insecure_channel(endpoint, options=options) as channel:
         stub = rpc_pb2_grpc.KVStub(channel)
         request = rpc_pb2.RangeRequest(key=PREFIX, range_end=PREFIX_END)
-        answer = await stub.Range(request, timeout=ANSWER_SECONDS_MAX, wait_for_ready=True)
-    return {kv.key: kv.value for kv in answer.kvs}, answer.header.revision
+        response = await stub.Range(request, timeout=RESPONSE_SECONDS_MAX, wait_for_ready=True)
+    return {kv.key: kv.value for kv in response.kvs}, response.header.revision
 
 
-class Follower:
+class WatchMirror:
     """A watcher that resumes after its last event, and records all events."""
 
     def __init__(self, start_revision: int = 1) -> None:
@@ -159,9 +159,9 @@ class Follower:
         """Return the events up to and including a revision."""
         return [event for event in self.seen if event[0] <= revision]
 
-    def take(self, answer: rpc_pb2.WatchResponse) -> None:
+    def take(self, response: rpc_pb2.WatchResponse) -> None:
         """Record the events of a response, which must not cancel the watch."""
-        require(not answer.canceled, f"the watch was cancelled: {answer.cancel_reason!r}")
-        for event in answer.events:
+        require(not response.canceled, f"the watch was cancelled: {response.cancel_reason!r}")
+        for event in response.events:
             self.seen.append((event.kv.mod_revision, event.kv.key))
             self.next_revision = event.kv.mod_revision + 1

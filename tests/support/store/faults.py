@@ -80,9 +80,9 @@ async def blackhole(scene: Scene) -> None:
     scene.proxy.heal()
 
 
-async def lose_answers(scene: Scene) -> None:
+async def lose_responses(scene: Scene) -> None:
     """Forward requests but drop their responses, then reset the connections."""
-    scene.proxy.answers_dropped = True
+    scene.proxy.responses_dropped = True
     await scene.wait_between(0.2, 0.5)
     scene.proxy.cut()
     scene.proxy.heal()
@@ -121,7 +121,7 @@ FAULTS: Mapping[str, Callable[[Scene], Awaitable[None]]] = {
         pauses,
         cut,
         blackhole,
-        lose_answers,
+        lose_responses,
         delay,
         slow_disk,
         failing_disk,

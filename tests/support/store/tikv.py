@@ -48,13 +48,13 @@ class TikvStandIn:
         return self
 
     def control(self, command: str) -> str:
-        """Execute a command and return the answer."""
+        """Execute a command and return the response."""
         assert self._process.stdin is not None
         self._process.stdin.write(f"{command}\n")
         self._process.stdin.flush()
-        answer = self._read()
-        assert not answer.startswith("error"), f"{command}: {answer}"
-        return answer
+        response = self._read()
+        assert not response.startswith("error"), f"{command}: {response}"
+        return response
 
     def _read(self) -> str:
         assert self._process.stdout is not None

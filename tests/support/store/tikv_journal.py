@@ -93,7 +93,7 @@ class Journal:
                 change |= {"type": "put", "value": kv.value.decode(), "lease": lease}
             changes.setdefault(revision, []).append((place & ~_TOMBSTONE, change))
         for _, of_revision in sorted(changes.items()):
-            yield [change for _, change in sorted(of_revision, key=lambda one: one[0])]
+            yield [change for _, change in sorted(of_revision, key=lambda entry: entry[0])]
 
     def _entry(self, kind: str, **fields: object) -> Entry:
         self._sequence += 1

@@ -6,7 +6,7 @@ import signal
 from contextlib import ExitStack
 from typing import TYPE_CHECKING, Final, Self
 
-from tests.support.etcd_clusters.checked_load import RefusedError, call
+from tests.support.etcd_clusters.checked_load import RejectedError, call
 from tests.support.store.tikv import TikvNode, TikvStandIn
 from tests.support.waiting import pause, wait_until
 
@@ -62,7 +62,7 @@ class TikvServers:
         """Return whether a server orders the writes."""
         try:
             status = call(self.urls[number], "maintenance/status", {})
-        except (OSError, RefusedError):
+        except (OSError, RejectedError):
             return False
         return status.get("leader", "0") == status["header"]["member_id"]
 
@@ -106,8 +106,8 @@ class TikvServers:
             for command in ("split", "move"):
                 self.cluster.control(f"{command} {key.hex()}")
 
-    def lose_answers(self) -> None:
-        """Lose answers about batches, which may be written or not."""
+    def lose_responses(self) -> None:
+        """Lose responses about batches, which may be written or not."""
         for _ in range(5):
             method = self._dice.choice(("Prewrite", "Commit", "BatchGet", "Tso"))
             fault = self._dice.choice(("lose", "refuse"))
@@ -116,7 +116,7 @@ class TikvServers:
     @property
     def faults(self) -> tuple[Callable[[], None], ...]:
         """All faults. Each has ended when its method returns."""
-        return (self.kill, self.pause, self.cut_off, self.move_regions, self.lose_answers)
+        return (self.kill, self.pause, self.cut_off, self.move_regions, self.lose_responses)
 
     def _wait_for(self, number: int) -> None:
         wait_until(lambda: self.writes(number), f"server {number} takes over")

@@ -75,7 +75,7 @@ async def scene(staleness_s_max: float = 60) -> AsyncIterator[Scene]:
         await asyncio.wait([running, opened.following])
 
 
-async def test_a_server_that_lost_the_store_refuses_after_the_set_time() -> None:
+async def test_a_server_that_lost_the_store_rejects_after_the_set_time() -> None:
     settings = load(environment={"DECUBE_ACCESS_MAX_STALENESS": "1m"}).settings
     async with scene(settings.access.max_staleness.seconds) as opened:
         await opened.advance(300)
@@ -102,7 +102,7 @@ async def test_before_the_first_confirmation_the_state_is_unknown() -> None:
     [Delete(KeyRange(b"/tokens/a")), Put(b"/tokens/a", b"2"), Put(b"/tokens/c", b"1")],
     ids=["delete", "update", "create"],
 )
-async def test_a_cache_that_misses_a_change_is_refused_within_a_second(
+async def test_a_cache_that_misses_a_change_is_rejected_within_a_second(
     write: Put | Delete,
 ) -> None:
     """A revoked token stayed valid for minutes while a watch was silent or replication paused."""

@@ -57,6 +57,6 @@ async def test_the_secret_follows_a_state_that_others_write() -> None:
             with pytest.raises(Denied, match="access control is on"):
                 await client.range(RangeRequest(range=KeyRange(KEY)))
             await write_state(store, AccessState())
-            while await has_key(store, SECRET_KEY):  # noqa: ASYNC110 - the store answers at once
+            while await has_key(store, SECRET_KEY):  # noqa: ASYNC110 - the store responds at once
                 await asyncio.sleep(0)
         following.cancel()

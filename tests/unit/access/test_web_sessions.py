@@ -70,7 +70,7 @@ def test_many_wrong_codes_end_the_valid_ones(sessions: WebSessions) -> None:
         sessions.open(code)
 
 
-async def test_a_closed_session_is_refused(sessions: WebSessions) -> None:
+async def test_a_closed_session_is_rejected(sessions: WebSessions) -> None:
     session = signed_in(sessions)
     sessions.close(session)
     with pytest.raises(Unauthenticated):

@@ -41,9 +41,9 @@ def test_credentials_in_the_environment_are_enough(
 @pytest.mark.parametrize(("scheme", "environment"), [*((s, {}) for s in SCHEMES), *INCOMPLETE])
 def test_the_metadata_service_needs_permission(scheme: str, environment: dict[str, str]) -> None:
     """Without credentials, obstore contacted 169.254.169.254 outside the cloud, too."""
-    refusal = missing_credentials(scheme, "url", environment, metadata_allowed=False)
-    assert refusal is not None
-    assert "snapshot.metadata_credentials" in refusal.message
+    rejection = missing_credentials(scheme, "url", environment, metadata_allowed=False)
+    assert rejection is not None
+    assert "snapshot.metadata_credentials" in rejection.message
     assert missing_credentials(scheme, "url", environment, metadata_allowed=True) is None
 
 
@@ -62,9 +62,9 @@ def test_a_variable_that_selects_the_metadata_service_allows_it(scheme: str, var
 
 def test_the_switch_of_aws_disables_the_metadata_service_despite_the_setting() -> None:
     environment = {"AWS_EC2_METADATA_DISABLED": "true"}
-    refusal = missing_credentials("s3", "url", environment, metadata_allowed=True)
-    assert refusal is not None
-    assert "AWS_EC2_METADATA_DISABLED" in refusal.message
+    rejection = missing_credentials("s3", "url", environment, metadata_allowed=True)
+    assert rejection is not None
+    assert "AWS_EC2_METADATA_DISABLED" in rejection.message
     allowed = {"AWS_EC2_METADATA_DISABLED": "false"}
     assert missing_credentials("s3", "url", allowed, metadata_allowed=False) is None
 
@@ -76,7 +76,7 @@ def test_commands_without_settings_read_the_variable(value: str) -> None:
     assert not allows_metadata({name: value})
 
 
-async def test_a_bucket_without_credentials_refuses_every_operation() -> None:
+async def test_a_bucket_without_credentials_rejects_every_operation() -> None:
     location = open_location("s3://backups/p", {"AWS_ENDPOINT_URL": "http://127.0.0.1:9"})
     with pytest.raises(Unauthenticated, match=r"no credentials for s3://backups/p"):
         await location.list_folders("snapshots")

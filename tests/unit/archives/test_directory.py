@@ -48,7 +48,7 @@ async def test_a_directory_that_vanishes_during_a_write_is_not_created_again(
 @pytest.mark.parametrize(("what", "access"), [("read", "read it"), ("write", "write there")])
 def test_the_hint_for_a_missing_permission_names_the_access(what: str, access: str) -> None:
     """For a file that could not be read, the hint suggested to allow writes."""
-    refused = translate_os_error(
+    rejected = translate_os_error(
         what, Path("/srv/a"), PermissionError(errno.EACCES, "Permission denied")
     )
-    assert str(refused.details["hint"]).startswith(f"allow this user to {access}")
+    assert str(rejected.details["hint"]).startswith(f"allow this user to {access}")

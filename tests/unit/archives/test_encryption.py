@@ -47,7 +47,7 @@ def ssh_key() -> str:
 def test_a_key_file_may_have_any_form_of_text(
     tmp_path: Path, make: Callable[[], str], save: Callable[[str], bytes]
 ) -> None:
-    """Files with a byte-order mark or trailing spaces were refused as not a key."""
+    """Files with a byte-order mark or trailing spaces were rejected as not a key."""
     file = tmp_path / "key"
     file.write_bytes(save(make()))
     assert DecryptionKeys.load(file).origin == str(file)

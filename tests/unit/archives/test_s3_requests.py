@@ -9,7 +9,7 @@ import threading
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.clouds.s3_faults import S3Faults, answer
+from tests.support.clouds.s3_faults import S3Faults, http_response
 
 from decube.archives.location import s3
 from decube.archives.location.factory import open_location
@@ -57,13 +57,13 @@ def location(server: S3Faults) -> Location:
 async def test_a_list_that_breaks_off_is_requested_again(
     server: S3Faults, location: Location, broken: bytes
 ) -> None:
-    """An incomplete answer was an internal error, or a server that does not speak S3."""
-    answers = [broken]
+    """An incomplete response was an internal error, or a server that does not speak S3."""
+    responses = [broken]
 
     def rule(request: S3Request) -> bytes:
         if "uploads" in request.target:
-            return answer("200 OK", "<ListMultipartUploadsResult/>")
-        return answers.pop() if answers else answer("200 OK", LIST.format(time=TIME))
+            return http_response("200 OK", "<ListMultipartUploadsResult/>")
+        return responses.pop() if responses else http_response("200 OK", LIST.format(time=TIME))
 
     server.rule = rule
     (found,) = await location.list_objects("snapshots")
@@ -74,12 +74,12 @@ async def test_a_list_with_a_malformed_entry_is_reported(
     server: S3Faults, location: Location
 ) -> None:
     """It was an internal error."""
-    server.rule = lambda _: answer("200 OK", LIST.format(time="yesterday"))
+    server.rule = lambda _: http_response("200 OK", LIST.format(time="yesterday"))
     with pytest.raises(Unavailable, match="does not respond as S3 does"):
         await location.list_objects("snapshots")
 
 
-def test_the_exit_does_not_wait_for_a_server_that_does_not_answer(
+def test_the_exit_does_not_wait_for_a_server_that_does_not_respond(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """A server stopped half a minute late, and the service manager killed it before."""

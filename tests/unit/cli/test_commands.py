@@ -30,6 +30,6 @@ def test_connection_options_can_be_written_before_the_command(typed: str, comman
 
 
 @pytest.mark.parametrize("typed", [["--address"], ["--address", "X"]])
-def test_options_alone_are_refused(typed: list[str]) -> None:
+def test_options_alone_are_rejected(typed: list[str]) -> None:
     with pytest.raises(Invalid, match=r"needs a value|a command is missing"):
         command_first(typed)

@@ -19,6 +19,6 @@ def test_the_generated_pages_are_current() -> None:
 
 
 def test_every_reason_not_to_start_has_its_own_exit_code() -> None:
-    shared = {answer.exit_code for answer in ERROR_MAPPINGS.values()}
+    shared = {response.exit_code for response in ERROR_MAPPINGS.values()}
     assert set(MEANINGS) == set(ExitCode)
     assert not shared & {int(code) for code in ExitCode}

@@ -12,7 +12,7 @@ from decube.client.http_client import HttpClient, Request
 from decube.kit.errors import Unavailable
 
 
-async def answer(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def respond(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     """Say which port was asked."""
     await reader.readuntil(b"\r\n\r\n")
     port = str(writer.get_extra_info("sockname")[1]).encode()
@@ -25,7 +25,7 @@ async def test_the_next_server_responds_if_one_is_gone() -> None:
     lost, left = free_port(), free_port()
     servers = FailoverList([ServerAddress("127.0.0.1", lost), ServerAddress("127.0.0.1", left)])
     http = HttpClient(Destination("the servers", "", None, "", None, None, failover=servers))
-    async with await asyncio.start_server(answer, "127.0.0.1", left):
+    async with await asyncio.start_server(respond, "127.0.0.1", left):
         responses = await http.send(Request("GET", "/"), token="", timeout_s=10)
         assert int(responses.body) == left
         assert servers.all()[0].port == left, "it is tried first from now on"
@@ -48,7 +48,7 @@ async def test_a_server_that_cannot_work_is_asked_last() -> None:
     http = HttpClient(Destination("the servers", "", None, "", None, None, failover=servers))
     async with (
         await asyncio.start_server(reject, "127.0.0.1", ill),
-        await asyncio.start_server(answer, "127.0.0.1", well),
+        await asyncio.start_server(respond, "127.0.0.1", well),
     ):
         responses = [await http.send(Request("GET", "/"), token="", timeout_s=10) for _ in range(2)]
         assert [response.status for response in responses] == [503, 200]

@@ -22,13 +22,13 @@ HEAD = b"HTTP/1.1 200 OK\r\n"
 
 
 @contextmanager
-def answering(
+def client_receiving(
     response: bytes, *, timeout_s: float = WAIT_S_MAX, ends: bool = True
 ) -> Iterator[RestClient]:
     """Send these bytes to one client, then wait until it closes the connection."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
-        def answer() -> None:
+        def respond() -> None:
             connection, _ = listener.accept()
             with connection:
                 connection.recv(65_536)
@@ -39,7 +39,7 @@ def answering(
                 while connection.recv(65_536):
                     pass
 
-        thread = threading.Thread(target=answer)
+        thread = threading.Thread(target=respond)
         thread.start()
         yield RestClient(f"127.0.0.1:{listener.getsockname()[1]}", timeout_s)
         thread.join()
@@ -48,7 +48,7 @@ def answering(
 def test_a_body_that_ends_early_is_unavailable() -> None:
     """A server that stopped during its response caused a traceback and exit code 1."""
     with (
-        answering(HEAD + b"Content-Length: 100\r\n\r\n{") as client,
+        client_receiving(HEAD + b"Content-Length: 100\r\n\r\n{") as client,
         pytest.raises(Unavailable, match="ended early: the connection was closed"),
     ):
         client.call("GET", "/api/v1/pods")
@@ -57,7 +57,7 @@ def test_a_body_that_ends_early_is_unavailable() -> None:
 def test_a_request_without_a_response_may_have_been_executed() -> None:
     """The message said "cannot reach", as if a timeout meant that nothing was written."""
     with (
-        answering(b"", timeout_s=0.1) as client,
+        client_receiving(b"", timeout_s=0.1) as client,
         pytest.raises(Unavailable, match="did not respond in time and may have executed") as failed,
     ):
         client.call("POST", "/api/v1/pods", body={})
@@ -67,11 +67,14 @@ def test_a_request_without_a_response_may_have_been_executed() -> None:
 def test_a_download_without_a_length_is_complete() -> None:
     """Behind a proxy that sends chunks, the file was empty and the exit code 0."""
     chunks = b"Transfer-Encoding: chunked\r\n\r\n4\r\nabcd\r\n2\r\nef\r\n"
-    with answering(HEAD + chunks + b"0\r\n\r\n") as client, client.download("/x") as (size, pieces):
+    with (
+        client_receiving(HEAD + chunks + b"0\r\n\r\n") as client,
+        client.download("/x") as (size, pieces),
+    ):
         assert size is None
         assert b"".join(pieces) == b"abcdef"
     with (
-        answering(HEAD + chunks) as client,
+        client_receiving(HEAD + chunks) as client,
         client.download("/x") as (_, pieces),
         pytest.raises(Unavailable, match="ended early"),
     ):
@@ -80,7 +83,7 @@ def test_a_download_without_a_length_is_complete() -> None:
 
 def test_a_download_whose_end_cannot_be_seen_is_rejected() -> None:
     with (
-        answering(b"HTTP/1.0 200 OK\r\n\r\nabc") as client,
+        client_receiving(b"HTTP/1.0 200 OK\r\n\r\nabc") as client,
         pytest.raises(Unavailable, match="without a length"),
         client.download("/x"),
     ):
@@ -107,7 +110,7 @@ def test_a_stream_on_a_dead_connection_ends() -> None:
     """A watch waited forever for a server that had lost its network."""
     first = HEAD + b"Transfer-Encoding: chunked\r\n\r\n2\r\n1\n\r\n"
     with (
-        answering(first, ends=False) as client,
+        client_receiving(first, ends=False) as client,
         client.stream("/x", {}, idle_timeout_s=0.1) as lines,
     ):
         assert next(lines) == 1

@@ -30,6 +30,6 @@ def test_the_notation_is_that_of_etcd() -> None:
         ("jwt,sign-method=RS256,ttl=soon", "is not a duration"),
     ],
 )
-def test_another_notation_is_refused_with_the_correct_one(text: str, reason: str) -> None:
+def test_another_notation_is_rejected_with_the_correct_one(text: str, reason: str) -> None:
     with pytest.raises(ValueError, match=reason):
         parse_auth_token(text)

@@ -36,7 +36,7 @@ def test_three_machines_need_four_settings() -> None:
         ({"DECUBE_REPLICATION_ROLE": "primary"}, "needs store.backend embedded"),
     ],
 )
-def test_contradictions_are_refused(changed: dict[str, str], reason: str) -> None:
+def test_contradictions_are_rejected(changed: dict[str, str], reason: str) -> None:
     with pytest.raises(ConfigError, match=reason):
         load(environment={**THREE, **changed})
 

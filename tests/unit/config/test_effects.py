@@ -55,7 +55,7 @@ JOB_LOGS = "unit/parts/jobs/logs/test_service.py"
 
 KEY_TESTS = {
     "access.max_staleness": "unit/access/test_freshness.py::"
-    "test_a_server_that_lost_the_store_refuses_after_the_set_time",
+    "test_a_server_that_lost_the_store_rejects_after_the_set_time",
     "access.insecure_open_routes": "integration/access/test_guarded_mode.py::"
     "test_the_opt_out_opens_the_routes_and_warns",
     "access.audit.output": f"{AUDIT}::test_with_access_control_the_log_is_in_the_data_directory",
@@ -136,17 +136,17 @@ KEY_TESTS = {
     "cluster.etcd_binaries": CLUSTER_OPTIONS,
     "etcd.name": f"{SETTINGS}::test_the_server_and_the_member_have_their_names",
     "etcd.data_dir": f"{SERVER}::test_the_released_example_starts_with_one_warning_for_idle_keys",
-    "etcd.wal_dir": f"{EXIT_CODES}::test_two_directories_with_one_log_are_refused_too",
+    "etcd.wal_dir": f"{EXIT_CODES}::test_two_directories_with_one_log_are_rejected_too",
     "etcd.snapshot_count": KEPT_FILES,
     "etcd.max_snapshots": KEPT_FILES,
     "etcd.max_wals": KEPT_FILES,
     "etcd.auto_compaction_retention": "integration/daemon/test_compaction.py::"
     "test_a_server_compacts_history_by_time_and_counts_it",
     "etcd.quota_backend_bytes": f"{SETTINGS}::"
-    "test_at_the_quota_writes_are_refused_and_deletes_make_room",
+    "test_at_the_quota_writes_are_rejected_and_deletes_make_room",
     "etcd.max_request_bytes": f"{SETTINGS}::"
-    "test_a_request_of_an_etcd_client_above_the_limit_is_refused",
-    "etcd.max_txn_ops": f"{SETTINGS}::test_a_transaction_above_the_limit_of_operations_is_refused",
+    "test_a_request_of_an_etcd_client_above_the_limit_is_rejected",
+    "etcd.max_txn_ops": f"{SETTINGS}::test_a_transaction_above_the_limit_of_operations_is_rejected",
     "etcd.max_connections": f"{SETTINGS}::test_connections_of_etcd_clients_have_a_limit",
     "etcd.auth_token": f"{ETCD_USERS}::test_json_web_tokens_have_the_claims_of_etcd",
     "etcd.auth_token_ttl": f"{ETCD_USERS}::test_an_unused_token_ends_after_the_set_time",
@@ -167,7 +167,7 @@ KEY_TESTS = {
     "api.rest.timeout": LIMITS_OF_REST,
     "api.grpc.enabled": f"{SETTINGS}::test_a_disabled_api_is_not_served",
     "api.grpc.address": f"{SERVER}::test_the_port_chosen_for_0_is_in_the_node_file_and_the_log",
-    "api.grpc.max_message_bytes": f"{SETTINGS}::test_a_grpc_message_above_the_limit_is_refused",
+    "api.grpc.max_message_bytes": f"{SETTINGS}::test_a_grpc_message_above_the_limit_is_rejected",
     "replication.peer_timeout": PEER_ATTEMPTS,
     "replication.retry_interval": PEER_ATTEMPTS,
     "replication.max_retries": PEER_ATTEMPTS,

@@ -1,4 +1,4 @@
-"""Two listeners with one address are refused, and the error names both keys."""
+"""Two listeners with one address are rejected, and the error names both keys."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ def check(*given: tuple[str, str]) -> list[str]:
     """Load flags; return the problems."""
     try:
         load(flags=[(path, value, "--set") for path, value in given])
-    except ConfigError as refused:
-        return refused.problems
+    except ConfigError as rejected:
+        return rejected.problems
     return []
 
 
@@ -34,7 +34,7 @@ def check(*given: tuple[str, str]) -> list[str]:
         (ETCD, "127.0.0.1:7000", PEER, "127.0.0.1:7000"),
     ],
 )
-def test_two_listeners_with_one_address_are_refused_with_both_keys(
+def test_two_listeners_with_one_address_are_rejected_with_both_keys(
     one: str, at: str, other: str, there: str
 ) -> None:
     (problem,) = check((one, at), (other, there), *ROLE)

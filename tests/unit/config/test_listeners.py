@@ -112,7 +112,7 @@ def test_a_ca_enables_verification_unless_client_auth_is_set(
         ),
     ],
 )
-def test_contradictory_keys_are_refused_by_name(keys: dict[str, str], complaint: str) -> None:
+def test_contradictory_keys_are_rejected_by_name(keys: dict[str, str], complaint: str) -> None:
     with pytest.raises(ConfigError, match=complaint):
         loaded(**keys)
 

@@ -95,10 +95,10 @@ def test_a_name_may_contain_all_printable_characters(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["a\nb", "a\x00", "\x1b[31m", "a\u2028b", "x" * 254])
-def test_a_name_that_is_unprintable_or_too_long_is_refused(name: str) -> None:
-    with pytest.raises(ConfigError) as refused:
+def test_a_name_that_is_unprintable_or_too_long_is_rejected(name: str) -> None:
+    with pytest.raises(ConfigError) as rejected:
         load(environment={"DECUBE_NODE_ID": name})
-    (problem,) = refused.value.problems
+    (problem,) = rejected.value.problems
     assert problem == (
         "node.id: is not a valid name: use up to 253 printable characters, like node-1 "
         "(DECUBE_NODE_ID)"
@@ -106,11 +106,11 @@ def test_a_name_that_is_unprintable_or_too_long_is_refused(name: str) -> None:
 
 
 @pytest.mark.parametrize("path", ["node.id", "node.data_dir", "etcd.name", "api.rest.cors_origins"])
-def test_text_that_is_not_utf_8_is_refused_by_key(path: str) -> None:
+def test_text_that_is_not_utf_8_is_rejected_by_key(path: str) -> None:
     text = os.fsdecode(b"http://a\xff")
-    with pytest.raises(ConfigError) as refused:
+    with pytest.raises(ConfigError) as rejected:
         load(flags=[(path, text, "--set")])
-    assert refused.value.problems == [f"{path}: is not valid UTF-8 (--set)"]
+    assert rejected.value.problems == [f"{path}: is not valid UTF-8 (--set)"]
 
 
 @pytest.fixture
@@ -236,7 +236,7 @@ def test_an_error_contains_the_key_the_line_and_the_reason(
         ),
     ],
 )
-def test_a_bad_variable_is_refused_by_name(variable: str, value: str, complaint: str) -> None:
+def test_a_bad_variable_is_rejected_by_name(variable: str, value: str, complaint: str) -> None:
     with pytest.raises(ConfigError, match=complaint):
         load(environment={variable: value})
 
@@ -299,7 +299,7 @@ def test_an_empty_file_and_empty_sections_mean_the_defaults(write: Callable[[str
         (b"node:\n\tid: a", r"use spaces \(line 2,"),
     ],
 )
-def test_an_unreadable_file_is_refused_with_the_reason(
+def test_an_unreadable_file_is_rejected_with_the_reason(
     tmp_path: Path, content: bytes, complaint: str
 ) -> None:
     path = tmp_path / "config.yaml"
@@ -347,7 +347,7 @@ def test_secrets_are_masked_in_all_outputs(monkeypatch: pytest.MonkeyPatch) -> N
     )
 
 
-def test_a_password_in_an_endpoint_is_refused_and_not_repeated() -> None:
+def test_a_password_in_an_endpoint_is_rejected_and_not_repeated() -> None:
     with pytest.raises(ConfigError) as caught:
         load(environment={"DECUBE_STORE_ENDPOINTS": "http://root:hunter2@127.0.0.1:2379"})
     assert "contains a user" in caught.value.message

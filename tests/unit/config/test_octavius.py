@@ -27,7 +27,7 @@ CONTROLLER = {
 
 
 def test_the_file_of_octavius_loads_unchanged(tmp_path: Path) -> None:
-    """All its settings were refused as unknown."""
+    """All its settings were rejected as unknown."""
     file = tmp_path / "controller_config.json"
     file.write_text(json.dumps(CONTROLLER, indent=4))
     settings = load(file=file, environment={"DECUBE_LOGGING_LEVEL": "info"}).settings

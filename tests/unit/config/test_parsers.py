@@ -12,7 +12,7 @@ from decube.config.load import ConfigError, load
     [
         ("node.advertise_host", "127.0.0.1:12379", "has a port: write only the host, 127.0.0.1"),
         ("node.advertise_host", "http://a", "is a URL: write only the host"),
-        ("node.advertise_host", "0.0.0.0", "means all interfaces"),  # noqa: S104 - refused
+        ("node.advertise_host", "0.0.0.0", "means all interfaces"),  # noqa: S104 - rejected
         ("node.advertise_host", "256.1.1.1", "is not a valid IP address"),
         ("node.advertise_host", "a b", "is not a host name"),
         ("node.advertise_address", "a:0", "is not an address to connect to"),
@@ -39,7 +39,7 @@ from decube.config.load import ConfigError, load
         ("snapshot.location", "~no-such-user/a", "there is no home directory"),
     ],
 )
-def test_text_that_cannot_serve_its_purpose_is_refused(
+def test_text_that_cannot_serve_its_purpose_is_rejected(
     path: str, text: str, complaint: str
 ) -> None:
     """A host with a port passed the check, and clients then waited for an address like a:1:2."""
@@ -50,11 +50,11 @@ def test_text_that_cannot_serve_its_purpose_is_refused(
 @pytest.mark.parametrize(
     "location", ["https://key:hidden@minio/bucket", "s3://key:hidden@bucket", "az://a/b?sig=hidden"]
 )
-def test_a_location_with_a_password_is_refused_without_showing_it(location: str) -> None:
+def test_a_location_with_a_password_is_rejected_without_showing_it(location: str) -> None:
     """`decube config show` printed it."""
-    with pytest.raises(ConfigError, match="contains credentials or options") as refused:
+    with pytest.raises(ConfigError, match="contains credentials or options") as rejected:
         load(environment={"DECUBE_SNAPSHOT_LOCATION": location})
-    assert "hidden" not in refused.value.message
+    assert "hidden" not in rejected.value.message
 
 
 @pytest.mark.parametrize(

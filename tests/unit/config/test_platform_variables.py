@@ -1,4 +1,4 @@
-"""Variables of Kubernetes and Docker are ignored; mistyped settings next to them are refused."""
+"""Variables of Kubernetes and Docker are ignored; mistyped settings next to them are rejected."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_variables_of_services_and_links_are_ignored(name: str) -> None:
         {"DECUBE_ENV_LEVEL": "debug"},
     ],
 )
-def test_a_mistyped_setting_next_to_variables_of_the_platform_is_refused(
+def test_a_mistyped_setting_next_to_variables_of_the_platform_is_rejected(
     typed: dict[str, str],
 ) -> None:
     with pytest.raises(ConfigError, match="no such setting"):

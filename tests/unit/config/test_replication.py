@@ -1,4 +1,4 @@
-"""Contradictory settings of replication are refused, and those without effect are reported."""
+"""Contradictory settings of replication are rejected, and those without effect are reported."""
 
 from __future__ import annotations
 
@@ -36,10 +36,10 @@ def test_a_complete_role_is_accepted(environment: dict[str, str]) -> None:
         ),
     ],
 )
-def test_an_incomplete_role_is_refused_by_key(environment: dict[str, str], key: str) -> None:
-    with pytest.raises(ConfigError) as refused:
+def test_an_incomplete_role_is_rejected_by_key(environment: dict[str, str], key: str) -> None:
+    with pytest.raises(ConfigError) as rejected:
         load(environment=environment)
-    (problem,) = refused.value.details["problems"]  # type: ignore[misc]
+    (problem,) = rejected.value.details["problems"]  # type: ignore[misc]
     assert problem.startswith(f"{key}: ")
 
 

@@ -1,4 +1,4 @@
-"""Values as people and other programs write them are accepted, or refused with the cause."""
+"""Values as people and other programs write them are accepted, or rejected with the cause."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ ALL = Address("0.0.0.0", 8080)  # noqa: S104 - the value under test
 def test_clear_spellings_are_accepted_in_file_and_environment(
     tmp_path: Path, path: str, text: str, value: object
 ) -> None:
-    """YAML 1.1 and strict types refused these, or gave them another meaning."""
+    """YAML 1.1 and strict types rejected these, or gave them another meaning."""
     *parents, name = path.split(".")
     file = tmp_path / "config.yaml"
     lines = [f"{'  ' * depth}{parent}:" for depth, parent in enumerate(parents)]
@@ -62,7 +62,7 @@ def test_clear_spellings_are_accepted_in_file_and_environment(
         ("logging: {max_size: 1.5}", "is not a whole number"),
     ],
 )
-def test_numbers_that_yaml_changes_are_refused_by_name(
+def test_numbers_that_yaml_changes_are_rejected_by_name(
     tmp_path: Path, text: str, complaint: str
 ) -> None:
     """`interval: 1:30` meant 90 hours, because YAML 1.1 has numbers in base 60."""
@@ -74,7 +74,7 @@ def test_numbers_that_yaml_changes_are_refused_by_name(
 
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "utf-32"])
 def test_a_file_may_have_any_unicode_encoding(tmp_path: Path, encoding: str) -> None:
-    """Windows PowerShell writes UTF-16 by default, which was refused as not UTF-8."""
+    """Windows PowerShell writes UTF-16 by default, which was rejected as not UTF-8."""
     file = tmp_path / "config.yaml"
     file.write_bytes("node:\r\n  id: Knoten-ä\r\n".encode(encoding))
     assert load(file=file).settings.node.id == "Knoten-ä"

@@ -65,7 +65,7 @@ async def test_an_address_of_another_machine_has_its_own_error() -> None:
 
 def test_the_port_of_a_hint_belongs_to_no_other_listener() -> None:
     """Instead of port 80 for etcd clients, the hint suggested the port of the REST API."""
-    wanted = ConfiguredAddress("node.listen_address", Address("127.0.0.1", 80))
-    with pytest.raises(StartFailure) as caught, translate_listen_errors("etcd", wanted):
+    expected = ConfiguredAddress("node.listen_address", Address("127.0.0.1", 80))
+    with pytest.raises(StartFailure) as caught, translate_listen_errors("etcd", expected):
         raise PermissionError(errno.EACCES, "Permission denied")
     assert "set node.listen_address to 127.0.0.1:2379, for" in str(caught.value.details["hint"])

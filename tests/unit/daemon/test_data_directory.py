@@ -50,15 +50,15 @@ def test_a_file_system_without_locks_is_reported_with_a_solution(
 
 
 def test_a_failed_start_removes_the_directories_that_it_created(tmp_path: Path) -> None:
-    """An empty data directory stayed after a refused start."""
-    refused = StartFailure("refused", ExitCode.CERTIFICATE_UNUSABLE, hint="")
+    """An empty data directory stayed after a rejected start."""
+    rejected = StartFailure("refused", ExitCode.CERTIFICATE_UNUSABLE, hint="")
     with suppress(StartFailure), DataDirectory(tmp_path / "a" / "b"):
-        raise refused
+        raise rejected
     assert list(tmp_path.iterdir()) == []
 
 
 def test_servers_that_start_at_once_leave_the_lock_of_the_first(tmp_path: Path) -> None:
-    """The refused server removed the new directory of the other one, with its lock.
+    """The rejected server removed the new directory of the other one, with its lock.
 
     A third server could then use the same directory.
     """
@@ -82,16 +82,16 @@ def test_servers_that_start_at_once_leave_the_lock_of_the_first(tmp_path: Path) 
 def test_a_failed_start_keeps_all_data(tmp_path: Path) -> None:
     new, old = tmp_path / "new", tmp_path / "old"
     old.mkdir()
-    refused = StartFailure("refused", ExitCode.CERTIFICATE_UNUSABLE, hint="")
+    rejected = StartFailure("refused", ExitCode.CERTIFICATE_UNUSABLE, hint="")
     with suppress(StartFailure), DataDirectory(new), DataDirectory(old):
         (new / "etcd").mkdir()
-        raise refused
+        raise rejected
     assert (new / "etcd").is_dir()
     assert old.is_dir()
 
 
 def test_a_directory_with_only_lost_and_found_is_empty(tmp_path: Path) -> None:
-    """A new ext4 volume was refused for a restore, because it contains `lost+found`."""
+    """A new ext4 volume was rejected for a restore, because it contains `lost+found`."""
     (tmp_path / "lost+found").mkdir()
     assert list(contents(tmp_path)) == []
     (tmp_path / "etcd").mkdir()
@@ -122,7 +122,7 @@ def test_the_second_default_is_the_users_state_directory(
     assert chosen == (expected if expected != "~" else f"{tmp_path}/.local/state/decube")
 
 
-def test_a_second_process_is_refused_with_the_pid_of_the_first(tmp_path: Path) -> None:
+def test_a_second_process_is_rejected_with_the_pid_of_the_first(tmp_path: Path) -> None:
     program = (
         "import sys, pathlib\n"
         "from decube.daemon.data_directory import DataDirectory\n"

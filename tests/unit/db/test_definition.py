@@ -1,4 +1,4 @@
-"""Classes that cannot be tables are refused with the reason."""
+"""Classes that cannot be tables are rejected with the reason."""
 
 from __future__ import annotations
 
@@ -81,7 +81,7 @@ class NoDefaults(Table, omit_defaults=True):
         (NoDefaults, "omit_defaults"),
     ],
 )
-def test_a_wrong_class_is_refused(table: type[Table], message: str) -> None:
+def test_a_wrong_class_is_rejected(table: type[Table], message: str) -> None:
     with pytest.raises(Invalid, match=message):
         definition_of(table)
 

@@ -56,23 +56,23 @@ async def test_a_leader_gets_the_same_results_as_without_the_fence(scene: Scene)
     made = await fenced.txn(create)
     assert (made.succeeded, made.revision) == (True, leader.term + 1)
     assert made.results[0] == PutResult(made.revision)
-    refused = await fenced.txn(create)
-    assert (refused.succeeded, refused.revision) == (False, made.revision)
-    (found,) = refused.results
+    rejected = await fenced.txn(create)
+    assert (rejected.succeeded, rejected.revision) == (False, made.revision)
+    (found,) = rejected.results
     assert isinstance(found, RangeResult)
     assert found.kvs[0].mod_revision == made.revision
 
 
-async def test_a_write_after_the_term_is_refused_with_the_current_leader(
+async def test_a_write_after_the_term_is_rejected_with_the_current_leader(
     scene: Scene,
 ) -> None:
     old = await make_leader(scene, "a")
     fenced = FencedStore(scene.store, old.term)
     write = Txn(success=(Put(scene.key("x"), b"late"),), failure=(Put(scene.key("y"), b"late"),))
     await scene.store.lease_revoke(old.lease)
-    with pytest.raises(NotLeader) as refused:
+    with pytest.raises(NotLeader) as rejected:
         await fenced.txn(write)
-    assert refused.value.leader is None
+    assert rejected.value.leader is None
     await make_leader(scene, "b")
     with pytest.raises(NotLeader) as other:
         await fenced.txn(write)

@@ -203,7 +203,7 @@ async def test_an_election_key_without_a_lease_is_deleted(store: EmbeddedStore) 
         await wait_until(lambda: len(node.fenced) == 2 and node.leads, "it leads again")
 
 
-async def test_a_refused_write_of_the_work_ends_only_the_term(store: EmbeddedStore) -> None:
+async def test_a_rejected_write_of_the_work_ends_only_the_term(store: EmbeddedStore) -> None:
     terms = 0
 
     async def work(fenced: FencedStore) -> None:

@@ -30,11 +30,11 @@ class Writers:
         self._scene = scene
         self._late: set[asyncio.Task[None]] = set()
         self._progress = asyncio.Event()
-        self.refused = 0
+        self.rejected = 0
         self.written = 0
 
     async def work(self, store: FencedStore) -> None:
-        """Write until a write is refused, in a task that the end of the term does not cancel."""
+        """Write until a write is rejected, in a task that the end of the term does not cancel."""
         late = asyncio.create_task(self._write(store))
         self._late.add(late)
         await asyncio.shield(late)
@@ -47,7 +47,7 @@ class Writers:
                 self.written += 1
                 self._progress.set()
         except NotLeader:
-            self.refused += 1
+            self.rejected += 1
 
     async def wait_until_written(self, more: int) -> None:
         """Wait for this number of further acknowledged writes."""
@@ -58,7 +58,7 @@ class Writers:
                 await self._progress.wait()
 
     async def end(self) -> None:
-        """Wait until a write of each was refused."""
+        """Wait until a write of each was rejected."""
         async with asyncio.timeout(WAIT_S_MAX):
             await asyncio.gather(*self._late)
 
@@ -93,4 +93,4 @@ async def test_the_writes_of_two_terms_never_interleave(seed: int) -> None:
         terms = [int(event.kv.value) for event in events]
         assert len(terms) == writers.written
         assert terms == sorted(terms)
-        assert 1 < len(set(terms)) <= writers.refused
+        assert 1 < len(set(terms)) <= writers.rejected

@@ -62,7 +62,7 @@ async def test_a_pause_uses_the_given_clock() -> None:
 @pytest.mark.parametrize(
     "shape", [{"initial_s": 0}, {"initial_s": 9, "max_s": 1}, {"factor": 0.5}, {"jitter": 2}]
 )
-def test_a_policy_without_delay_or_with_shrinking_delays_is_refused(
+def test_a_policy_without_delay_or_with_shrinking_delays_is_rejected(
     shape: dict[str, float],
 ) -> None:
     with pytest.raises(Internal):

@@ -54,6 +54,6 @@ async def test_advancing_also_moves_the_wall_clock() -> None:
     assert clock.now() == start + timedelta(seconds=90)
 
 
-async def test_the_manual_clock_refuses_to_go_back() -> None:
+async def test_the_manual_clock_cannot_go_back() -> None:
     with pytest.raises(Internal, match="cannot go back"):
         await ManualClock().advance(-1)

@@ -56,7 +56,7 @@ def test_go_notation_is_parsed(text: str, nanoseconds: int) -> None:
         ("9999999h", "at most 292 years"),
     ],
 )
-def test_an_invalid_duration_is_refused_with_the_reason(text: str, complaint: str) -> None:
+def test_an_invalid_duration_is_rejected_with_the_reason(text: str, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         parse_duration(text)
 

@@ -123,7 +123,7 @@ def test_a_traceback_for_people_has_no_local_variables(tmp_path: Path) -> None:
     assert "hidden" not in path.read_text()
 
 
-def test_a_process_with_a_refused_log_file_exits_without_output(tmp_path: Path) -> None:
+def test_a_process_with_a_rejected_log_file_exits_without_output(tmp_path: Path) -> None:
     program = (
         "import sys\n"
         "from decube.kit import logging\n"
@@ -143,6 +143,6 @@ def test_a_process_with_a_refused_log_file_exits_without_output(tmp_path: Path) 
     assert (done.returncode, done.stderr) == (2, "")
 
 
-def test_a_log_file_that_cannot_be_written_is_refused(tmp_path: Path) -> None:
+def test_a_log_file_that_cannot_be_written_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(Invalid, match=r"cannot write the log file .*No such file"):
         logs.configure(level="info", form="json", output=str(tmp_path / "absent" / "log"))

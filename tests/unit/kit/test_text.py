@@ -35,7 +35,7 @@ def test_only_unprintable_characters_and_backslashes_are_escaped(content: bytes,
 
 
 @pytest.mark.parametrize("text", [b"\\", b"a\\", b"a\\n", b"\\x4", b"\\xfg", b"\\\\"])
-def test_an_invalid_escape_is_refused_with_its_position(text: bytes) -> None:
+def test_an_invalid_escape_is_rejected_with_its_position(text: bytes) -> None:
     with pytest.raises(Invalid, match="the backslash at byte"):
         unescaped(text)
 

@@ -42,7 +42,7 @@ def test_an_object_selects_like_the_text(content: bytes, text: str) -> None:
         (b'{"key": "a", "operator": "Exists", "values": ["1"]}', "Exists has no values"),
     ],
 )
-def test_a_wrong_expression_is_refused(expression: bytes, reason: str) -> None:
+def test_a_wrong_expression_is_rejected(expression: bytes, reason: str) -> None:
     content = b'{"matchExpressions": [%b]}' % expression
     with pytest.raises(Invalid, match=reason):
         msgspec.json.decode(content, type=LabelSelector).selector()

@@ -28,10 +28,10 @@ def test_a_qualified_name_is_a_valid_key(key: str) -> None:
         ("a b", "not a qualified name"),
     ],
 )
-def test_an_invalid_key_is_refused_with_the_reason(key: str, reason: str) -> None:
-    with pytest.raises(Invalid, match=reason) as refused:
+def test_an_invalid_key_is_rejected_with_the_reason(key: str, reason: str) -> None:
+    with pytest.raises(Invalid, match=reason) as rejected:
         validate_labels({"fine": "x", key: "value"})
-    assert refused.value.field == "labels"
+    assert rejected.value.field == "labels"
 
 
 @pytest.mark.parametrize("value", ["", "a", "A.b_c-d", "1", "x" * 63])
@@ -40,10 +40,10 @@ def test_an_empty_or_qualified_value_is_valid(value: str) -> None:
 
 
 @pytest.mark.parametrize("value", ["-a", "a-", "a b", "x" * 64, "ä", "a/b", "a\n"])
-def test_an_invalid_value_is_refused_with_its_key(value: str) -> None:
-    with pytest.raises(Invalid) as refused:
+def test_an_invalid_value_is_rejected_with_its_key(value: str) -> None:
+    with pytest.raises(Invalid) as rejected:
         validate_labels({"app": value})
-    assert refused.value.field == "labels.app"
+    assert rejected.value.field == "labels.app"
 
 
 def test_an_annotation_may_have_any_text_and_an_upper_case_prefix() -> None:
@@ -53,6 +53,6 @@ def test_an_annotation_may_have_any_text_and_an_upper_case_prefix() -> None:
 def test_annotations_have_a_common_size_limit() -> None:
     half = "x" * (ANNOTATIONS_BYTES_MAX // 2)
     validate_annotations({"a": half})
-    with pytest.raises(Invalid, match="bytes") as refused:
+    with pytest.raises(Invalid, match="bytes") as rejected:
         validate_annotations({"a": half, "b": half})
-    assert refused.value.field == "annotations"
+    assert rejected.value.field == "annotations"

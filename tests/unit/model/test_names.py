@@ -15,17 +15,17 @@ def test_a_dns_1123_subdomain_is_a_valid_name(name: str) -> None:
     "name",
     ["", "A", "a_b", "-a", "a-", ".a", "a.", "a..b", "a.-b", "a/b", "ä", "a\n", "a b", "x" * 254],
 )
-def test_an_invalid_name_is_refused_with_the_field(name: str) -> None:
-    with pytest.raises(Invalid) as refused:
+def test_an_invalid_name_is_rejected_with_the_field(name: str) -> None:
+    with pytest.raises(Invalid) as rejected:
         validate_name(name, "pod.name")
-    assert refused.value.field == "pod.name"
+    assert rejected.value.field == "pod.name"
 
 
 @pytest.mark.parametrize("namespace", ["", "a.b", "A", "a" * 64, "*", "a/b"])
-def test_a_namespace_that_is_not_a_dns_label_is_refused(namespace: str) -> None:
-    with pytest.raises(Invalid) as refused:
+def test_a_namespace_that_is_not_a_dns_label_is_rejected(namespace: str) -> None:
+    with pytest.raises(Invalid) as rejected:
         validate_namespace(namespace)
-    assert refused.value.field == "namespace"
+    assert rejected.value.field == "namespace"
 
 
 def test_a_long_name_is_cut_in_the_message() -> None:

@@ -99,14 +99,14 @@ def test_in_and_notin_may_also_be_keys_and_values() -> None:
         ("a)", 1, "expected in, notin"),
     ],
 )
-def test_a_bad_selector_is_refused_with_position_and_reason(
+def test_a_bad_selector_is_rejected_with_position_and_reason(
     text: str, position: int, reason: str
 ) -> None:
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         parse_selector(text)
-    assert reason in refused.value.message
-    assert refused.value.details["position"] == position
-    assert refused.value.field == "label_selector"
+    assert reason in rejected.value.message
+    assert rejected.value.details["position"] == position
+    assert rejected.value.field == "label_selector"
 
 
 def test_the_empty_selector_selects_everything() -> None:

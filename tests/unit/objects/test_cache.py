@@ -128,7 +128,7 @@ async def test_a_cache_on_a_standby_has_its_own_copy() -> None:
 
 
 class BusyStore(DelegatingStore):
-    """A store that refuses the first read."""
+    """A store that rejects the first read."""
 
     was_busy = False
 
@@ -217,7 +217,7 @@ async def test_a_cache_is_reloaded_when_its_next_changes_are_compacted() -> None
 
 
 class RecordingStore(DelegatingStore):
-    """A store that records the size of each answer."""
+    """A store that records the size of each response."""
 
     def __init__(self, store: Store) -> None:
         super().__init__(store)
@@ -230,7 +230,7 @@ class RecordingStore(DelegatingStore):
 
 
 async def test_large_objects_are_read_in_small_pages() -> None:
-    """500 objects were read at once, of any size: up to 750 MB in one answer."""
+    """500 objects were read at once, of any size: up to 750 MB in one response."""
     async with embedded() as store:
         for number in range(20):
             await put(store, **{f"{number:02}": "x" * 200_000})

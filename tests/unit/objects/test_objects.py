@@ -64,9 +64,9 @@ async def test_an_object_is_stored_as_json_without_its_resource_version(scene: S
 
 async def test_create_of_an_existing_object_reports_its_version(scene: Scene) -> None:
     created = await scene.pods.create(pod("a"))
-    with pytest.raises(AlreadyExists) as refused:
+    with pytest.raises(AlreadyExists) as rejected:
         await scene.pods.create(pod("a"))
-    assert refused.value.resource_version == str(created.metadata.resource_version)
+    assert rejected.value.resource_version == str(created.metadata.resource_version)
 
 
 async def test_only_one_of_several_concurrent_creates_succeeds(scene: Scene) -> None:
@@ -90,7 +90,7 @@ async def test_an_invalid_object_is_not_written(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize(("namespace", "name"), [("default", "A"), ("a.b", "a"), ("", "a")])
-async def test_invalid_names_are_refused(scene: Scene, namespace: str, name: str) -> None:
+async def test_invalid_names_are_rejected(scene: Scene, namespace: str, name: str) -> None:
     with pytest.raises(Invalid):
         await scene.pods.get(namespace, name)
 
@@ -126,9 +126,9 @@ async def test_update_of_an_old_version_is_a_conflict_with_the_current_version(
     created = await scene.pods.create(pod("a"))
     seen = created.metadata.resource_version
     updated = await scene.pods.update("default", "a", set_phase("x"), expected=seen)
-    with pytest.raises(Conflict) as refused:
+    with pytest.raises(Conflict) as rejected:
         await scene.pods.update("default", "a", set_phase("y"), expected=seen)
-    assert refused.value.resource_version == str(updated.metadata.resource_version)
+    assert rejected.value.resource_version == str(updated.metadata.resource_version)
     assert (await scene.pods.get("default", "a")).status.phase == "x"
 
 
@@ -320,6 +320,6 @@ async def test_a_row_with_an_invalid_name_can_be_deleted(
 
 
 @pytest.mark.parametrize("name", ["", "a\0b", "x" * 1025, "\udcff"])
-async def test_a_name_that_cannot_be_part_of_a_key_is_refused(scene: Scene, name: str) -> None:
+async def test_a_name_that_cannot_be_part_of_a_key_is_rejected(scene: Scene, name: str) -> None:
     with pytest.raises(Invalid):
         await scene.pods.delete("default", name)

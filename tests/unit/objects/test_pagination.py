@@ -145,7 +145,7 @@ async def test_unreadable_rows_are_omitted_and_counted(scene: Scene) -> None:
     assert scene.unreadable() == 2
 
 
-async def test_a_continue_token_of_another_list_is_refused(scene: Scene) -> None:
+async def test_a_continue_token_of_another_list_is_rejected(scene: Scene) -> None:
     for number in range(4):
         await scene.pods.create(pod(f"p{number}"))
     first = await scene.pods.list(ListQuery(namespace=DEFAULT, limit=2))
@@ -158,16 +158,16 @@ async def test_a_continue_token_of_another_list_is_refused(scene: Scene) -> None
             continue_token=first.continue_token,
         ),
     ):
-        with pytest.raises(Invalid, match="belongs to another list") as refused:
+        with pytest.raises(Invalid, match="belongs to another list") as rejected:
             await scene.pods.list(other)
-        assert refused.value.field == "continue"
+        assert rejected.value.field == "continue"
 
 
 @pytest.mark.parametrize("limit", [-1, PAGE_LIMIT_MAX + 1])
-async def test_a_page_limit_out_of_range_is_refused(scene: Scene, limit: int) -> None:
-    with pytest.raises(Invalid, match=str(PAGE_LIMIT_DEFAULT)) as refused:
+async def test_a_page_limit_out_of_range_is_rejected(scene: Scene, limit: int) -> None:
+    with pytest.raises(Invalid, match=str(PAGE_LIMIT_DEFAULT)) as rejected:
         await scene.pods.list(ListQuery(namespace=DEFAULT, limit=limit))
-    assert refused.value.field == "limit"
+    assert rejected.value.field == "limit"
 
 
 async def test_a_page_contains_the_names_of_the_first_unreadable_rows(scene: Scene) -> None:

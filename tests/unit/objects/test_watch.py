@@ -162,12 +162,12 @@ async def test_watch_from_compacted_version_says_compacted(scene: Scene) -> None
             pass
 
 
-async def test_a_version_above_that_of_the_store_is_refused(scene: Scene) -> None:
+async def test_a_version_above_that_of_the_store_is_rejected(scene: Scene) -> None:
     created = await scene.pods.create(pod("a"))
-    with pytest.raises(Invalid, match="ahead of the store") as refused:
+    with pytest.raises(Invalid, match="ahead of the store") as rejected:
         async with scene.pods.watch(query(created.metadata.resource_version + 1_000)):
             pass
-    assert refused.value.field == "resource_version"
+    assert rejected.value.field == "resource_version"
 
 
 @pytest.mark.parametrize(("tier", "expected"), [("web", "MODIFIED"), ("db", "DELETED")])

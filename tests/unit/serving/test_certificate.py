@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.certificates import Pair, TestAuthority, listener_tls, replace_pair
+from tests.support.access.certificates import Pair, TestCa, listener_tls, replace_pair
 
 from decube.kit.errors import Invalid
 from decube.serving.certificate import ServerCertificate
@@ -22,25 +22,25 @@ NOW = datetime.now(UTC) + timedelta(hours=1)  # noqa: TID251 - certificates are 
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> TestAuthority:
-    return TestAuthority(tmp_path)
+def ca(tmp_path: Path) -> TestCa:
+    return TestCa(tmp_path)
 
 
 @pytest.fixture
-def pair(authority: TestAuthority) -> Pair:
-    return authority.issue("server")
+def pair(ca: TestCa) -> Pair:
+    return ca.issue("server")
 
 
-def refusal(tls: Callable[[], object] | object, now: datetime = NOW) -> Invalid:
-    with pytest.raises(Invalid) as refused:
+def rejection(tls: Callable[[], object] | object, now: datetime = NOW) -> Invalid:
+    with pytest.raises(Invalid) as rejected:
         ServerCertificate(tls, now)  # type: ignore[arg-type]
-    assert refused.value.field is not None
-    assert refused.value.message.startswith(f"{refused.value.field}: ")
-    return refused.value
+    assert rejected.value.field is not None
+    assert rejected.value.message.startswith(f"{rejected.value.field}: ")
+    return rejected.value
 
 
-def test_a_valid_pair_is_accepted(pair: Pair, authority: TestAuthority) -> None:
-    material = ServerCertificate(listener_tls(pair, authority.ca_file, "require"), NOW).material
+def test_a_valid_pair_is_accepted(pair: Pair, ca: TestCa) -> None:
+    material = ServerCertificate(listener_tls(pair, ca.ca_file, "require"), NOW).material
     assert material.leaf.subject == "CN=server"
     assert material.leaf.names == ("localhost", "127.0.0.1")
     assert timedelta(days=19) < material.not_after - NOW < timedelta(days=21)
@@ -57,66 +57,62 @@ def test_a_valid_pair_is_accepted(pair: Pair, authority: TestAuthority) -> None:
         (b"-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n", ""),
     ],
 )
-def test_an_invalid_file_is_refused_with_its_key(
+def test_an_invalid_file_is_rejected_with_its_key(
     pair: Pair, which: str, content: bytes | None, reason: str
 ) -> None:
     path: Path = getattr(pair, which)
     path.unlink()
     if content is not None:
         path.write_bytes(content)
-    error = refusal(listener_tls(pair))
+    error = rejection(listener_tls(pair))
     assert error.field == f"security.{which}"
     assert str(path) in error.message
     assert reason in error.message
 
 
-def test_a_key_of_another_certificate_is_refused(pair: Pair, authority: TestAuthority) -> None:
-    other = authority.issue("other")
-    error = refusal(listener_tls(Pair(pair.cert_file, other.key_file)))
+def test_a_key_of_another_certificate_is_rejected(pair: Pair, ca: TestCa) -> None:
+    other = ca.issue("other")
+    error = rejection(listener_tls(Pair(pair.cert_file, other.key_file)))
     assert error.field == "security.key_file"
     assert f"not the key of the certificate in {pair.cert_file}" in error.message
 
 
-def test_a_key_with_a_passphrase_is_refused(pair: Pair) -> None:
+def test_a_key_with_a_passphrase_is_rejected(pair: Pair) -> None:
     command = ["openssl", "pkey", "-in", pair.key_file, "-aes256", "-passout", "pass:x"]
     pair.key_file.write_bytes(subprocess.run(command, check=True, capture_output=True).stdout)
-    assert "has a passphrase" in refusal(listener_tls(pair)).message
+    assert "has a passphrase" in rejection(listener_tls(pair)).message
 
 
-def test_expired_and_future_certificates_are_refused(pair: Pair, authority: TestAuthority) -> None:
-    assert "CN=expired expired at" in refusal(listener_tls(authority.expired())).message
-    early = refusal(listener_tls(pair), NOW - timedelta(days=1)).message
+def test_expired_and_future_certificates_are_rejected(pair: Pair, ca: TestCa) -> None:
+    assert "CN=expired expired at" in rejection(listener_tls(ca.expired())).message
+    early = rejection(listener_tls(pair), NOW - timedelta(days=1)).message
     assert "not valid before" in early
     assert "clock" in early
 
 
 @pytest.mark.parametrize("content", [b"text", b"-----BEGIN PRIVATE KEY-----\n"])
-def test_a_ca_file_without_a_certificate_is_refused(
-    pair: Pair, authority: TestAuthority, content: bytes
+def test_a_ca_file_without_a_certificate_is_rejected(
+    pair: Pair, ca: TestCa, content: bytes
 ) -> None:
-    authority.ca_file.write_bytes(content)
-    error = refusal(listener_tls(pair, authority.ca_file, "require"))
+    ca.ca_file.write_bytes(content)
+    error = rejection(listener_tls(pair, ca.ca_file, "require"))
     assert error.field == "security.ca_file"
     assert "not a certificate" in error.message
 
 
-def test_a_new_pair_is_loaded_when_its_files_no_longer_change(
-    pair: Pair, authority: TestAuthority
-) -> None:
+def test_a_new_pair_is_loaded_when_its_files_no_longer_change(pair: Pair, ca: TestCa) -> None:
     certificate = ServerCertificate(listener_tls(pair), NOW)
     assert not certificate.refresh(NOW)
-    replace_pair(pair, authority.issue("renewed"))
+    replace_pair(pair, ca.issue("renewed"))
     assert [certificate.refresh(NOW) for _ in range(3)] == [False, True, False]
     assert certificate.material.leaf.subject == "CN=renewed"
 
 
-def test_an_invalid_new_pair_is_reported_once_and_the_old_one_stays(
-    pair: Pair, authority: TestAuthority
-) -> None:
+def test_an_invalid_new_pair_is_reported_once_and_the_old_one_stays(pair: Pair, ca: TestCa) -> None:
     certificate = ServerCertificate(listener_tls(pair), NOW)
     before = certificate.material
     good = pair.cert_file.read_bytes()
-    pair.cert_file.write_bytes(authority.issue("other").cert_file.read_bytes())
+    pair.cert_file.write_bytes(ca.issue("other").cert_file.read_bytes())
     assert not certificate.refresh(NOW)
     with pytest.raises(Invalid, match="not the key of"):
         certificate.refresh(NOW)

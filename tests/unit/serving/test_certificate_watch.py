@@ -13,7 +13,7 @@ from prometheus_client import CollectorRegistry
 from structlog.testing import capture_logs
 from tests.support.access.certificates import (
     Pair,
-    TestAuthority,
+    TestCa,
     listener_tls,
     replace_pair,
     self_signed,
@@ -74,20 +74,20 @@ class Watched:
 
 
 @pytest.fixture
-def authority(tmp_path: Path) -> TestAuthority:
-    return TestAuthority(tmp_path)
+def ca(tmp_path: Path) -> TestCa:
+    return TestCa(tmp_path)
 
 
-def watched(authority: TestAuthority, duration: timedelta) -> tuple[Watched, Pair]:
+def watched(ca: TestCa, duration: timedelta) -> tuple[Watched, Pair]:
     clock = ManualClock(SystemClock().now())
-    pair = authority.issue("server", duration=duration)
+    pair = ca.issue("server", duration=duration)
     return Watched(pair, clock), pair
 
 
 async def test_an_expiring_certificate_is_a_daily_warning_for_14_days_and_then_an_error(
-    authority: TestAuthority,
+    ca: TestCa,
 ) -> None:
-    node, _ = watched(authority, timedelta(days=15, hours=12))
+    node, _ = watched(ca, timedelta(days=15, hours=12))
     soon = ("warning", "the certificate expires soon")
     async with node.running():
         await node.advance(1)
@@ -102,12 +102,12 @@ async def test_an_expiring_certificate_is_a_daily_warning_for_14_days_and_then_a
         assert node.logged() == [("error", "the certificate has expired")]
 
 
-async def test_a_renewed_certificate_is_loaded_and_logged_once(authority: TestAuthority) -> None:
-    node, pair = watched(authority, timedelta(days=10))
+async def test_a_renewed_certificate_is_loaded_and_logged_once(ca: TestCa) -> None:
+    node, pair = watched(ca, timedelta(days=10))
     async with node.running():
         assert node.logged() == [("warning", "the certificate expires soon")]
         before = node.metrics.get_sample_value(NOT_AFTER, {"listener": "rest"})
-        replace_pair(pair, authority.issue("renewed", duration=timedelta(days=25)))
+        replace_pair(pair, ca.issue("renewed", duration=timedelta(days=25)))
         await node.advance(1)
         assert node.logged() == [("info", "certificate reloaded")]
     for listener in ("rest", "grpc"):
@@ -117,8 +117,8 @@ async def test_a_renewed_certificate_is_loaded_and_logged_once(authority: TestAu
         assert round((after - before) / DAY_S) == 15
 
 
-async def test_an_invalid_certificate_is_logged_once_and_counted(authority: TestAuthority) -> None:
-    node, pair = watched(authority, timedelta(days=25))
+async def test_an_invalid_certificate_is_logged_once_and_counted(ca: TestCa) -> None:
+    node, pair = watched(ca, timedelta(days=25))
     async with node.running():
         pair.cert_file.write_bytes(b"-----BEGIN CERTIFICATE-----\n")
         await node.advance(2)
@@ -131,11 +131,11 @@ async def test_an_invalid_certificate_is_logged_once_and_counted(authority: Test
 
 
 async def test_an_invalid_certificate_is_logged_once_for_listeners_with_different_client_auth(
-    authority: TestAuthority,
+    ca: TestCa,
 ) -> None:
     clock = ManualClock(SystemClock().now())
-    pair = authority.issue("server", duration=timedelta(days=25))
-    tls = listener_tls(pair, authority.ca_file, "require")
+    pair = ca.issue("server", duration=timedelta(days=25))
+    tls = listener_tls(pair, ca.ca_file, "require")
     node = Watched(pair, clock, etcd=ServerCertificate(tls, clock.now()))
     async with node.running():
         pair.cert_file.write_bytes(b"-----BEGIN CERTIFICATE-----\n")

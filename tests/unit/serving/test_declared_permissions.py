@@ -15,12 +15,12 @@ async def response() -> ASGIApp:
     return Response(204, b"", ())
 
 
-def test_a_route_without_a_permission_is_refused() -> None:
+def test_a_route_without_a_permission_is_rejected() -> None:
     get("/new", needs("get", "pods")).bind(response)
     with pytest.raises(TypeError, match="permission"):
         get("/new")  # type: ignore[call-arg]
 
 
-def test_a_call_without_a_permission_is_refused() -> None:
+def test_a_call_without_a_permission_is_rejected() -> None:
     with pytest.raises(TypeError, match="permission"):
         GrpcCall(run=response)  # type: ignore[call-arg, arg-type]

@@ -1,4 +1,4 @@
-"""A standby reads locally, forwards other requests to its primary, or refuses them without one."""
+"""A standby reads locally, forwards other requests to its primary, or rejects them without one."""
 
 from __future__ import annotations
 
@@ -92,13 +92,13 @@ async def test_a_primary_forwards_nothing(nodes: Nodes) -> None:
 
 
 async def test_a_standby_without_data_forwards_serializable_reads(nodes: Nodes) -> None:
-    """It answered like an empty store."""
+    """It responded like an empty store."""
     async with embedded() as empty:
         store = ForwardingStore(empty, nodes.connect, nodes.find_primary)
         await store.follow("")
-        with pytest.raises(NotLeader) as refused:
+        with pytest.raises(NotLeader) as rejected:
             await store.range(WHERE_LOCAL)
-        assert "local" not in str(refused.value.details["hint"])
+        assert "local" not in str(rejected.value.details["hint"])
         await store.follow(PRIMARY)
         assert value(await store.range(WHERE_LOCAL)) == b"there"
 
@@ -126,13 +126,13 @@ async def test_a_standby_forwards_everything_except_serializable_reads_and_watch
     assert nodes.connections == [PRIMARY]
 
 
-async def test_a_standby_without_a_primary_refuses_with_the_last_address_and_reads_locally(
+async def test_a_standby_without_a_primary_rejects_with_the_last_address_and_reads_locally(
     nodes: Nodes,
 ) -> None:
     await nodes.store.follow("", "primary.example:8080")
-    with pytest.raises(NotLeader, match="no primary is reachable") as refused:
+    with pytest.raises(NotLeader, match="no primary is reachable") as rejected:
         await nodes.store.txn(Txn(success=(Put(b"x", b""),)))
-    assert refused.value.leader == "primary.example:8080"
+    assert rejected.value.leader == "primary.example:8080"
     assert value(await nodes.store.range(WHERE_LOCAL)) == b"here"
 
 
@@ -144,13 +144,13 @@ async def test_an_unreachable_primary_is_reported_with_its_address() -> None:
             Nodes(own, own).find_primary,
         )
         await store.follow("127.0.0.1:1", "primary.example:8080")
-        with pytest.raises(NotLeader, match="is not reachable") as refused:
+        with pytest.raises(NotLeader, match="is not reachable") as rejected:
             await store.range(WHERE)
-        assert refused.value.leader == "primary.example:8080"
+        assert rejected.value.leader == "primary.example:8080"
         await store.close()
 
 
-async def test_a_read_that_waits_when_the_primary_changes_is_refused(
+async def test_a_read_that_waits_when_the_primary_changes_is_rejected(
     nodes: Nodes,
 ) -> None:
     lost = StuckConnection(nodes.primary)
@@ -159,9 +159,9 @@ async def test_a_read_that_waits_when_the_primary_changes_is_refused(
     asking = asyncio.create_task(store.range(WHERE))
     await lost.called.wait()
     await store.follow("", "primary.example:8080")
-    with pytest.raises(NotLeader) as refused:
+    with pytest.raises(NotLeader) as rejected:
         await asking
-    assert refused.value.leader == "primary.example:8080"
+    assert rejected.value.leader == "primary.example:8080"
 
 
 async def test_a_write_that_waits_when_the_primary_changes_may_have_executed(

@@ -53,13 +53,13 @@ async def test_the_log_is_replayed_to_a_revision_that_it_must_contain(
     assert await values(tmp_path / f"new-{at_dump + 1}") == {b"key": b"after"}
     restore(last)
     assert await values(tmp_path / f"new-{last}") == {b"key": b"after", b"other": b"v"}
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         restore(last + 1)
-    assert refused.value.details["revision"] == last
+    assert rejected.value.details["revision"] == last
     assert not (tmp_path / f"new-{last + 1}").exists()
 
 
-async def test_a_damaged_dump_a_used_directory_and_a_running_store_are_refused(
+async def test_a_damaged_dump_a_used_directory_and_a_running_store_are_rejected(
     tmp_path: Path,
 ) -> None:
     dump, at_dump, _ = await make_store(tmp_path / "old")

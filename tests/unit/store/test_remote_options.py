@@ -27,15 +27,15 @@ def test_an_endpoint_may_have_a_scheme(text: str, target: str, *, tls: bool) -> 
 @pytest.mark.parametrize(
     "text", ["", "etcd", "etcd:", "etcd:99999", "ftp://etcd:2379", "http://etcd:1/path", "u@etcd:1"]
 )
-def test_an_invalid_endpoint_is_refused(text: str) -> None:
-    with pytest.raises(Invalid, match="host:port") as refused:
+def test_an_invalid_endpoint_is_rejected(text: str) -> None:
+    with pytest.raises(Invalid, match="host:port") as rejected:
         RemoteOptions(endpoints=(text,))
-    assert refused.value.field == "endpoints"
+    assert rejected.value.field == "endpoints"
 
 
-def test_missing_endpoints_and_a_certificate_without_a_key_are_refused() -> None:
+def test_missing_endpoints_and_a_certificate_without_a_key_are_rejected() -> None:
     with pytest.raises(Invalid):
         RemoteOptions(endpoints=())
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         TlsOptions(cert_file=Path("cert.pem"))
-    assert refused.value.field == "key_file"
+    assert rejected.value.field == "key_file"

@@ -114,7 +114,7 @@ async def test_disabled_metadata_is_not_asked(ec2: Ec2) -> None:
     ("status", "code"),
     [(503, "RequestLimitExceeded"), (400, "RequestExpired"), (403, "UnauthorizedOperation")],
 )
-async def test_refused_requests_may_succeed_later(ec2: Ec2, status: int, code: str) -> None:
+async def test_rejected_requests_may_succeed_later(ec2: Ec2, status: int, code: str) -> None:
     """Limits and permissions change at AWS, and the next search reads new credentials."""
     body = f"<Response><Errors><Error><Code>{code}</Code></Error></Errors></Response>".encode()
     with responding(lambda request: send(request, body, status)) as address:

@@ -52,19 +52,19 @@ async def test_the_private_address_is_preferred(droplets: DigitalOcean) -> None:
     assert found == ("10.0.0.1:7980", "192.0.2.2:7980", "[2001:db8::3]:7980")
 
 
-async def test_a_refused_token_is_invalid_and_not_printed(droplets: DigitalOcean) -> None:
-    with pytest.raises(Invalid, match="rejects the access token") as refused:
+async def test_a_rejected_token_is_invalid_and_not_printed(droplets: DigitalOcean) -> None:
+    with pytest.raises(Invalid, match="rejects the access token") as rejected:
         await opened(droplets.url, "etcd", token="wrong").find()  # noqa: S106
-    assert "wrong" not in str(refused.value)
+    assert "wrong" not in str(rejected.value)
 
 
 async def test_no_request_is_made_before_the_limit_allows_it(droplets: DigitalOcean) -> None:
     clock = ManualClock()
     discovery = TaggedDroplets(droplets.url, TOKEN, ("etcd",), 7980, clock)
     droplets.status = 429
-    with pytest.raises(Unavailable, match="accepts no more requests for 29 s") as refused:
+    with pytest.raises(Unavailable, match="accepts no more requests for 29 s") as rejected:
         await discovery.find()
-    assert refused.value.retry_after_s == 29
+    assert rejected.value.retry_after_s == 29
     droplets.status = 200
     await clock.advance(20)
     with pytest.raises(Unavailable, match="accepts no more requests for 9 s"):
@@ -87,16 +87,16 @@ async def test_the_token_is_not_sent_elsewhere(droplets: DigitalOcean) -> None:
 
 async def test_other_tasks_run_during_a_request(droplets: DigitalOcean) -> None:
     droplets.add("etcd", private="10.0.0.1")
-    asked, answer = threading.Event(), threading.Event()
+    asked, response = threading.Event(), threading.Event()
 
     def respond(request: BaseHTTPRequestHandler) -> None:
         asked.set()
-        answer.wait()
+        response.wait()
         droplets.respond(request)
 
     with responding(respond) as address:
         found = asyncio.create_task(opened(f"http://{address}", "etcd").find())
-        # The answer is sent only if this task runs too.
+        # The response is sent only if this task runs too.
         await asyncio.to_thread(asked.wait)
-        answer.set()
+        response.set()
         assert await found == ("10.0.0.1:7980",)

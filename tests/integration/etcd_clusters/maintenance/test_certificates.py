@@ -61,10 +61,10 @@ def load(cluster: ManagedCluster) -> Iterator[None]:
 
 def test_certificates_are_renewed_without_a_restart(tmp_path: Path) -> None:
     """Connections failed between the replacement of the key and that of the certificate."""
-    authority = create_ca(tmp_path / "ca", NOW)
+    ca = create_ca(tmp_path / "ca", NOW)
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
-        machine.use_tls(authority.certificate.parent)
+        machine.use_tls(ca.certificate.parent)
         cluster.start()
         cluster.wait_until_complete()
         pid, first = machine.etcd_pid, served(machine)
@@ -85,11 +85,11 @@ def test_certificates_are_renewed_without_a_restart(tmp_path: Path) -> None:
 
 
 def test_a_machine_without_the_key_reports_the_expiry(tmp_path: Path) -> None:
-    authority = create_ca(tmp_path / "ca", NOW)
-    renew_certificates(authority, ["127.0.0.1"], NOW - timedelta(340))
+    ca = create_ca(tmp_path / "ca", NOW)
+    renew_certificates(ca, ["127.0.0.1"], NOW - timedelta(340))
     with managed_cluster(tmp_path, 1) as cluster:
         (machine,) = cluster.machines
-        machine.use_tls(authority.certificate.parent)
+        machine.use_tls(ca.certificate.parent)
         (tmp_path / "m1.certs" / "ca.key").unlink()
         machine.settings["gossip"] = {"keys": [SECRETS[0]]}
         cluster.start()
@@ -135,10 +135,10 @@ def is_running(pid: int) -> bool:
     return Path(f"/proc/{pid}").exists()
 
 
-def signed_by(machine: ManagedMachine, authority: Path) -> bool:
+def signed_by(machine: ManagedMachine, ca: Path) -> bool:
     """Return whether a CA signed all certificates of a machine."""
     assert machine.certificates is not None
-    issuer = x509.load_pem_x509_certificate(authority.read_bytes())
+    issuer = x509.load_pem_x509_certificate(ca.read_bytes())
     for role in ROLES:
         content = files_of(machine.certificates, role).certificate.read_bytes()
         try:

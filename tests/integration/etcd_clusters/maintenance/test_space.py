@@ -81,5 +81,5 @@ def test_a_database_that_needs_its_space_is_reported(tmp_path: Path) -> None:
             return False
 
         wait_until(is_reported, "the machine says that the space is needed")
-        # A write that was not answered in time can have been done.
+        # A write that got no response in time can have been done.
         assert machine.count("large") in (written, written + 1)

@@ -105,7 +105,7 @@ def test_a_cluster_leaves_the_oldest_version(tmp_path: Path) -> None:
 
 
 def test_an_empty_machine_joins_during_a_downgrade(tmp_path: Path) -> None:
-    """Etcd refused the new member until the downgrade ended, which needed all members."""
+    """Etcd rejected the new member until the downgrade ended, which needed all members."""
     with managed_cluster(tmp_path) as cluster:
         cluster.start()
         cluster.wait_until_complete()

@@ -37,7 +37,7 @@ RECORDS = st.lists(
 
 @settings(max_examples=300 * EFFORT, deadline=None)
 @given(st.binary(max_size=80), st.integers(0, len(QUESTION)), st.integers(0, len(QUESTION)))
-def test_any_bytes_are_a_question_or_refused(content: bytes, start: int, end: int) -> None:
+def test_any_bytes_are_a_question_or_rejected(content: bytes, start: int, end: int) -> None:
     message = QUESTION[:start] + content + QUESTION[end:]
     try:
         question = parse_query(message)

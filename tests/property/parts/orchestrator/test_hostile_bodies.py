@@ -161,7 +161,7 @@ async def test_a_large_write_is_linear_and_off_the_loop(api: OwnApi, name: str) 
     write = WRITES[name]
     small, large = (partial(write.send, api, n, encoded(write.body(n))) for n in (SMALL, LARGE))
     await small()
-    assert await cpu_ratio(small, large, wanted_below=RATIO_MAX) < RATIO_MAX
+    assert await cpu_ratio(small, large, expected_below=RATIO_MAX) < RATIO_MAX
     # Inline, the large one has more than 100,000.
     assert await calls_on_loop(large) < 20_000
 

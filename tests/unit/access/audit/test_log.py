@@ -25,19 +25,19 @@ BODIES = default_policy("request-response")
 
 
 class Output:
-    """Keeps lines; refuses them while `error` is set, and waits while `is_open` is not."""
+    """Keeps lines; rejects them while `error` is set, and waits while `is_open` is not."""
 
     def __init__(self) -> None:
         self.text = b""
         self.error: OSError | None = None
-        self.refused = 0
+        self.rejected = 0
         self.is_open = threading.Event()
         self.is_open.set()
 
     def write(self, lines: bytes) -> None:
         assert self.is_open.wait(WAIT_S_MAX)
         if self.error is not None:
-            self.refused += 1
+            self.rejected += 1
             raise self.error
         self.text += lines
 
@@ -86,8 +86,8 @@ def logged(policy: AuditPolicy, *entries: AuditEntry) -> list[Any]:
 
 
 def test_an_entry_has_who_did_what_from_where_and_the_result() -> None:
-    refused = entry(2, is_allowed=False, status=403, reason="jane may not delete pods web")
-    first, second = logged(METADATA, entry(), refused)
+    rejected = entry(2, is_allowed=False, status=403, reason="jane may not delete pods web")
+    first, second = logged(METADATA, entry(), rejected)
     assert first.pop("timestamp").endswith("Z")
     assert first == {
         "level": "info",
@@ -179,7 +179,7 @@ def test_lost_entries_are_reported_in_both_logs(normal_log: list[Any]) -> None:
     assert events(normal_log)[1:] == ["audit entries were lost"]
 
 
-def test_entries_wait_while_the_disk_refuses_them(
+def test_entries_wait_while_the_disk_rejects_them(
     normal_log: list[Any], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("decube.access.audit.log.RETRY_S", 0.01)
@@ -187,7 +187,7 @@ def test_entries_wait_while_the_disk_refuses_them(
     output.error = OSError(28, "No space left on device")
     log = AuditLog(output, METADATA)
     log.record(entry())
-    wait_until(lambda: output.refused > 3, "the thread tries again")
+    wait_until(lambda: output.rejected > 3, "the thread tries again")
     assert events(normal_log) == ["cannot write the audit log"]
     output.error = None
     log.close()

@@ -105,8 +105,8 @@ def test_a_policy_file_replaces_the_level(tmp_path: Path) -> None:
     assert (tmp_path / "a.log").read_text() == ""
 
 
-def test_a_file_that_cannot_be_written_is_refused_with_the_setting(tmp_path: Path) -> None:
+def test_a_file_that_cannot_be_written_is_rejected_with_the_setting(tmp_path: Path) -> None:
     wanted = settings(output=str(tmp_path / "missing" / "a.log"))
-    with pytest.raises(Invalid, match="no such file") as refused:
+    with pytest.raises(Invalid, match="no such file") as rejected:
         open_audit_log(wanted, tmp_path, CollectorRegistry())
-    assert refused.value.field == "access.audit.output"
+    assert rejected.value.field == "access.audit.output"

@@ -126,12 +126,12 @@ def test_without_a_file_everything_but_public_pages_is_logged() -> None:
         ("rules: []\nrules: [{level: Metadata}]", 'the key "rules" is there twice (line 2'),
     ],
 )
-def test_a_wrong_file_is_refused_with_the_place(tmp_path: Path, text: str, reason: str) -> None:
+def test_a_wrong_file_is_rejected_with_the_place(tmp_path: Path, text: str, reason: str) -> None:
     file = tmp_path / "policy.yaml"
     file.write_text(text)
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         read_policy(file)
-    assert reason in refused.value.message
+    assert reason in rejected.value.message
     with pytest.raises(Invalid, match=r"cannot read .*missing\.yaml"):
         read_policy(tmp_path / "missing.yaml")
 

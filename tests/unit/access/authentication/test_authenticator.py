@@ -9,7 +9,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import Encoding
 from prometheus_client import CollectorRegistry
 from tests.support.access.authentication import authenticating
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.store.backends import embedded
 
 from decube.access.authentication.bearer_tokens.types import TokenSpec
@@ -29,7 +29,7 @@ WRONG = "decube_000000000000_wrong"
 
 @pytest.fixture
 def certificate(tmp_path: Path) -> bytes:
-    pair = TestAuthority(tmp_path).issue("bob")
+    pair = TestCa(tmp_path).issue("bob")
     pem = pair.cert_file.read_bytes()
     return x509.load_pem_x509_certificate(pem).public_bytes(Encoding.DER)
 
@@ -59,7 +59,7 @@ async def test_a_token_counts_before_a_certificate(server: Server, certificate: 
     "authorization",
     [" ", "Bearer", "Bearer ", "Basic YWRhOng=", "decube_000000000000_x", "Bearer a.b", "Bearer ä"],
 )
-async def test_another_form_is_refused(server: Server, authorization: str) -> None:
+async def test_another_form_is_rejected(server: Server, authorization: str) -> None:
     with pytest.raises(Unauthenticated):
         server.authenticator.authenticate(RequestCredentials(authorization, None, "192.0.2.1"))
 

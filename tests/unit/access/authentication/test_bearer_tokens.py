@@ -35,16 +35,16 @@ async def test_the_store_and_representations_have_no_secret(server: Server) -> N
     assert secret not in f"{rows} {new} {new.token} {await server.user(new.text)}"
 
 
-async def test_a_wrong_secret_is_refused_like_an_unknown_token(server: Server) -> None:
+async def test_a_wrong_secret_is_rejected_like_an_unknown_token(server: Server) -> None:
     new = await server.tokens.create(ADA)
     head, _, secret = new.text.rpartition("_")
     other = "B" if secret.startswith("A") else "A"
     texts = (f"{head}_{other}{secret[1:]}", f"decube_000000000000_{secret}", f"{new.text}A")
     reasons = set()
     for text in texts:
-        with pytest.raises(Unauthenticated) as refused:
+        with pytest.raises(Unauthenticated) as rejected:
             await server.user(text)
-        reasons.add(refused.value.message)
+        reasons.add(rejected.value.message)
     assert reasons == {"the token is rejected: it is wrong or was revoked"}
 
 
@@ -56,7 +56,7 @@ async def test_a_token_expires(server: Server) -> None:
         await server.user(new.text)
 
 
-async def test_a_revoked_token_is_refused_at_once(server: Server) -> None:
+async def test_a_revoked_token_is_rejected_at_once(server: Server) -> None:
     new = await server.tokens.create(ADA)
     await server.user(new.text)
     assert await server.tokens.revoke(new.token.metadata.name)
@@ -89,14 +89,14 @@ async def test_a_token_can_be_an_administrator(server: Server) -> None:
         (TokenSpec(user="ada", note="x" * 257), "note"),
     ],
 )
-async def test_an_impossible_token_is_refused(server: Server, spec: TokenSpec, field: str) -> None:
-    with pytest.raises(Invalid) as refused:
+async def test_an_impossible_token_is_rejected(server: Server, spec: TokenSpec, field: str) -> None:
+    with pytest.raises(Invalid) as rejected:
         await server.tokens.create(spec)
-    assert refused.value.field == field
+    assert rejected.value.field == field
 
 
 @pytest.mark.parametrize("duration", [timedelta(0), timedelta(days=-1), timedelta.max])
-async def test_an_impossible_expiry_is_refused(server: Server, duration: timedelta) -> None:
+async def test_an_impossible_expiry_is_rejected(server: Server, duration: timedelta) -> None:
     with pytest.raises(Invalid, match="expiry"):
         await server.tokens.create(ADA, duration)
 

@@ -60,7 +60,7 @@ def test_the_subject_names_user_and_groups() -> None:
         (certificate("ada")[:-9], "cannot be read"),
     ],
 )
-async def test_another_subject_is_refused_and_not_anonymous(
+async def test_another_subject_is_rejected_and_not_anonymous(
     server: Server, presented: bytes, reason: str
 ) -> None:
     with pytest.raises(Unauthenticated, match=reason):

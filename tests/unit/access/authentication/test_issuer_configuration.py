@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 
 from decube.access.authentication.issuers.configuration import read_configuration
 from decube.kit.errors import Invalid
@@ -62,8 +62,8 @@ def test_a_key_file_is_relative_to_the_configuration(tmp_path: Path) -> None:
     assert found.issuer.keys_file == str(tmp_path / ".well-known/openid-configuration")
 
 
-def test_the_authority_of_an_issuer_is_pem(tmp_path: Path) -> None:
-    pem = TestAuthority(tmp_path).ca_file.read_text()
+def test_the_ca_of_an_issuer_is_pem(tmp_path: Path) -> None:
+    pem = TestCa(tmp_path).ca_file.read_text()
     for text, is_valid in ((pem, True), ("nothing", False)):
         indented = "".join(f"      {line}\n" for line in text.splitlines())
         path = write(

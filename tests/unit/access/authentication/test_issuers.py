@@ -116,7 +116,7 @@ async def test_claims_describe_the_user(issuer: OidcIssuer) -> None:
         ({"groups": {"a": 1}}, "groups is not a list"),
     ],
 )
-async def test_a_token_that_breaks_a_rule_is_refused(
+async def test_a_token_that_breaks_a_rule_is_rejected(
     issuer: OidcIssuer, claims: dict[str, object], reason: str
 ) -> None:
     async with serving(trusting(issuer)) as server:
@@ -157,7 +157,7 @@ def signed_by_public_key(claims: str, key: ECKey) -> str:
     return f"{head}.{claims}.{part(hmac.digest(secret, f'{head}.{claims}'.encode(), 'sha256'))}"
 
 
-async def test_other_signatures_are_refused(issuer: OidcIssuer) -> None:
+async def test_other_signatures_are_rejected(issuer: OidcIssuer) -> None:
     async with serving(trusting(issuer)) as server:
         token = issuer.token(server.clock.now(), tenant="one")
         head, claims, signature = token.split(".")
@@ -197,7 +197,7 @@ async def test_all_algorithms_of_kubernetes_are_accepted(issuer: OidcIssuer) -> 
             assert (await server.user(token)).name == "sso:ada"
 
 
-async def test_a_claim_that_occurs_twice_is_refused(issuer: OidcIssuer) -> None:
+async def test_a_claim_that_occurs_twice_is_rejected(issuer: OidcIssuer) -> None:
     async with serving(trusting(issuer)) as server:
         claims = issuer.token(server.clock.now(), tenant="one").split(".")[1]
         text = base64.urlsafe_b64decode(claims + "==").decode()
@@ -233,17 +233,17 @@ async def test_a_new_key_counts_within_a_second_of_another_read(issuer: OidcIssu
 
 
 async def test_a_key_that_is_newer_than_a_read_in_progress_is_found(issuer: OidcIssuer) -> None:
-    """Its first tokens were refused."""
+    """Its first tokens were rejected."""
     async with serving(trusting(issuer, keys_url=issuer.url + KEYS)) as server:
         issuer.requests.clear()
-        issuer.answering.clear()
+        issuer.responding.clear()
         await server.clock.advance(FRESH_S_MAX)
         await asyncio.to_thread(wait_until, lambda: issuer.requests, "the keys are being read")
         issuer.rotate()
         await server.clock.advance(1)
         request = asyncio.create_task(server.user(issuer.token(server.clock.now(), tenant="one")))
         await asyncio.sleep(0)
-        issuer.answering.set()
+        issuer.responding.set()
         assert (await server.pass_time_for(request)).name == "sso:ada"
 
 
@@ -346,7 +346,7 @@ async def test_keys_can_come_from_a_file(tmp_path: Path, issuer: OidcIssuer) -> 
 
 async def test_requests_go_only_to_configured_hosts(tmp_path: Path, issuer: OidcIssuer) -> None:
     with oidc_issuer(tmp_path, "other") as other:
-        # Without this, the other server would be refused for its certificate.
+        # Without this, the other server would be rejected for its certificate.
         issuer.ca_pem += other.ca_pem
         other.pages[KEYS] = issuer.pages[KEYS]
         pages = {"issuer": issuer.url, "jwks_uri": other.url + KEYS}

@@ -48,7 +48,7 @@ async def test_a_token_expires(server: Server) -> None:
         await server.user(token)
 
 
-async def test_a_token_for_another_audience_is_refused(server: Server) -> None:
+async def test_a_token_for_another_audience_is_rejected(server: Server) -> None:
     token = (await server.signed.issue(SignedTokenRequest(user="job", audience="registry"))).text
     with pytest.raises(Unauthenticated, match="audience"):
         await server.user(token)
@@ -81,7 +81,7 @@ async def test_keys_rotate_daily_with_an_overlap() -> None:
             task.cancel()
 
 
-async def test_a_token_signed_by_another_key_is_refused(server: Server) -> None:
+async def test_a_token_signed_by_another_key_is_rejected(server: Server) -> None:
     real = (await server.keys.current()).name
     now_s = int(server.clock.now().timestamp())
     claims = {"iss": "decube", "sub": "root", "aud": "decube", "exp": now_s + 60}
@@ -101,12 +101,12 @@ async def test_a_token_signed_by_another_key_is_refused(server: Server) -> None:
         (SignedTokenRequest(user="job", ttl_s=0), "expires_in_seconds"),
     ],
 )
-async def test_an_impossible_token_is_refused(
+async def test_an_impossible_token_is_rejected(
     server: Server, request_: SignedTokenRequest, field: str
 ) -> None:
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         await server.signed.issue(request_)
-    assert refused.value.field == field
+    assert rejected.value.field == field
 
 
 async def test_neither_the_store_nor_representations_have_a_private_key(server: Server) -> None:

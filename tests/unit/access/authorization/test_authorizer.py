@@ -29,20 +29,22 @@ async def access() -> AsyncIterator[Access]:
         yield opened
 
 
-def check(access: Access, who: User, allowed: list[str], refused: list[str], where: str) -> None:
+def check(access: Access, who: User, allowed: list[str], rejected: list[str], where: str) -> None:
     """Check actions like `get pods`, or `get pods web` on one object, in a namespace."""
-    for expected, texts in ((True, allowed), (False, refused)):
+    for expected, texts in ((True, allowed), (False, rejected)):
         for text in texts:
             verb, resource, *name = text.split()
-            wanted = action(f"{verb} {resource}", where, *name)
-            assert access.authorizer.allows(who, wanted) is expected, text
+            desired = action(f"{verb} {resource}", where, *name)
+            assert access.authorizer.allows(who, desired) is expected, text
 
 
 async def test_a_role_binding_allows_reading_pods_in_its_namespace(access: Access) -> None:
     reader = Role(meta("pod-reader", "default"), rules=(rule("get watch list", "pods"),))
     await access.create(reader, bind(reader, "jane", namespace="default"))
-    refused = ["create pods", "get pods/log", "get secrets", "get pods.apps"]
-    check(access, JANE, ["get pods", "list pods", "watch pods", "get pods web"], refused, "default")
+    rejected = ["create pods", "get pods/log", "get secrets", "get pods.apps"]
+    check(
+        access, JANE, ["get pods", "list pods", "watch pods", "get pods web"], rejected, "default"
+    )
     check(access, JANE, [], ["get pods", "list pods"], "other")
     check(access, DAVE, [], ["get pods"], "default")
 
@@ -68,9 +70,9 @@ async def test_names_allow_actions_on_these_objects_only(access: Access) -> None
     )
     await access.create(updater, bind(updater, "jane", namespace="default"))
     allowed = ["update configmaps my-configmap", "get configmaps my-configmap"]
-    refused = ["get configmaps other", "list configmaps", "create configmaps", "get configmaps"]
+    rejected = ["get configmaps other", "list configmaps", "create configmaps", "get configmaps"]
     # kubectl sends the field selector metadata.name as the name of a list.
-    check(access, JANE, [*allowed, "list configmaps my-configmap"], refused, "default")
+    check(access, JANE, [*allowed, "list configmaps my-configmap"], rejected, "default")
 
 
 async def test_subresources_need_their_own_rule(access: Access) -> None:
@@ -122,14 +124,14 @@ async def test_administrators_may_do_everything_and_all_may_use_what_is_public(
     assert not access.authorizer.allows(ANONYMOUS, action("get /api"))
 
 
-async def test_a_refusal_names_the_role_and_the_command_that_grants_it(access: Access) -> None:
-    with pytest.raises(Denied) as refused:
+async def test_a_rejection_names_the_role_and_the_command_that_grants_it(access: Access) -> None:
+    with pytest.raises(Denied) as rejected:
         access.authorizer.check(JANE, action("delete pods", "team", "web"))
-    assert refused.value.message == (
+    assert rejected.value.message == (
         "jane may not delete pods web in namespace team: the role edit allows it"
     )
     command = "decube access grant edit --user jane --namespace team"
-    assert command in str(refused.value.details["hint"])
+    assert command in str(rejected.value.details["hint"])
     await access.create(bind("edit", "jane", namespace="team"))
     access.authorizer.check(JANE, action("delete pods", "team", "web"))
 

@@ -30,13 +30,13 @@ async def access() -> AsyncIterator[Access]:
 
 
 def check(access: Access, item: AnyRole | AnyBinding, missing: str = "") -> None:
-    """Check whether jane may write an object; `missing` is what the refusal names."""
+    """Check whether jane may write an object; `missing` is what the rejection names."""
     if not missing:
         access.authorizer.check_write(JANE, item)
         return
-    with pytest.raises(Denied) as refused:
+    with pytest.raises(Denied) as rejected:
         access.authorizer.check_write(JANE, item)
-    assert missing in refused.value.message
+    assert missing in rejected.value.message
 
 
 async def test_a_role_contains_only_what_its_writer_may_do(access: Access) -> None:

@@ -66,7 +66,7 @@ async def test_nobody_grants_more_than_it_has(access: Access) -> None:
             await grants.grant(user("jane"), role, DAVE, namespace)
 
 
-async def test_a_wrong_grant_is_refused(access: Access) -> None:
+async def test_a_wrong_grant_is_rejected(access: Access) -> None:
     grants = grants_of(access)
     with pytest.raises(Invalid, match=r"subjects\[0\].name is empty"):
         await grants.grant(ROOT, "edit", Subject("User", ""), "team")

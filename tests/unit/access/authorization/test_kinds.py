@@ -151,12 +151,12 @@ def test_lists_can_be_null_as_programs_in_go_write_them() -> None:
         ),
     ],
 )
-def test_an_invalid_object_is_refused_with_its_field(
+def test_an_invalid_object_is_rejected_with_its_field(
     kind: Kind[AnyRole] | Kind[AnyBinding], item: AnyRole | AnyBinding, reason: str
 ) -> None:
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         kind.check(item)  # type: ignore[arg-type]
-    assert reason in refused.value.message
+    assert reason in rejected.value.message
 
 
 def test_subjects_get_the_api_group_that_kubernetes_adds() -> None:

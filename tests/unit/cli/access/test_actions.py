@@ -33,8 +33,8 @@ def test_a_resource_has_its_usual_group_and_namespace(
 
 
 def test_each_resource_of_a_route_can_be_written_without_its_group() -> None:
-    wanted = {needed.permission for _, _, needed in routes()} - {PUBLIC}
-    for permission in wanted:
+    expected = {needed.permission for _, _, needed in routes()} - {PUBLIC}
+    for permission in expected:
         if not permission.group.startswith("auth"):
             plain = permission.resource.partition("/")[0]
             assert GROUPS.get(plain, "") == permission.group, permission

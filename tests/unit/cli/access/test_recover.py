@@ -15,6 +15,6 @@ if TYPE_CHECKING:
 
 def test_a_locked_out_owner_learns_how_to_name_the_data_directory(tmp_path: Path) -> None:
     """The message only named a socket in the usual directory, where no server had its data."""
-    with pytest.raises(Unavailable, match=f"no server runs on {tmp_path}") as refused:
+    with pytest.raises(Unavailable, match=f"no server runs on {tmp_path}") as rejected:
         recover(data_dir=tmp_path)
-    assert refused.value.details["hint"] == "--data-dir selects another data directory"
+    assert rejected.value.details["hint"] == "--data-dir selects another data directory"

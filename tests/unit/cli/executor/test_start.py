@@ -80,7 +80,7 @@ def test_the_log_levels_of_octavius_are_known(theirs: str, ours: str) -> None:
 
 
 def test_an_executor_of_octavius_in_a_pod_uses_its_cluster() -> None:
-    """Without kube_config, which it does not need there, it refused to run images."""
+    """Without kube_config, which it does not need there, it rejected runs of images."""
     Path("executor_config.json").write_text('{"cp_host": "a:1", "default_namespace": "jobs"}')
     options = options_of({})
     assert (options.runtime, options.cluster.namespace) == ("kubernetes", "jobs")

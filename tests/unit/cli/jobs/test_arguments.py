@@ -26,7 +26,7 @@ def test_a_mistake_is_rejected(words: list[str]) -> None:
 
 
 def test_the_template_of_a_job_without_parameters_can_be_used(tmp_path: Path) -> None:
-    """It has only a comment, and was refused."""
+    """It has only a comment, and was rejected."""
     file = tmp_path / "values.yaml"
     file.write_text("# Parameters of the job hello.\n")
     assert read_argument_file(file) == {}

@@ -28,7 +28,7 @@ env_vars:
 
 
 def test_texts_need_no_quotes(tmp_path: Path) -> None:
-    """`default: 3` was refused, although each value is a text."""
+    """`default: 3` was rejected, although each value is a text."""
     file = tmp_path / "job.yaml"
     file.write_text(JOB)
     ((job, _),) = read_jobs(file)

@@ -19,15 +19,15 @@ if TYPE_CHECKING:
 def test_a_waiting_process_outlives_a_failover(code: str) -> None:
     """A moment without a primary ended `leases run`, which had waited for its turn."""
     held = {"code": "already_exists", "message": "it is held", "details": {"holder": "other"}}
-    answers = [
+    responses = [
         (409, {"error": held}),
         (503, {"error": {"code": code, "message": "a reason"}}),
         (201, {"lease": {"id": "lease-1"}}),
     ]
 
     def respond(request: BaseHTTPRequestHandler) -> None:
-        status, answer = answers.pop(0)
-        send(request, json.dumps(answer).encode(), status)
+        status, response = responses.pop(0)
+        send(request, json.dumps(response).encode(), status)
 
     with responding(respond) as address:
         wanted = LeaseRequest(name="leader", holder="me", ttl_s=30)

@@ -18,6 +18,6 @@ def test_the_largest_come_first() -> None:
     ]
 
     def names(sort_by: SortBy) -> str:
-        return "".join(one["metadata"]["name"] for one in sort_metrics(items, sort_by))
+        return "".join(item["metadata"]["name"] for item in sort_metrics(items, sort_by))
 
     assert [names("name"), names("cpu"), names("memory")] == ["abc", "bca", "cab"]

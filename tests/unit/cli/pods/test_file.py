@@ -51,7 +51,7 @@ def test_a_file_is_read_in_every_encoding_that_it_declares(tmp_path: Path, conte
         ("just text", "does not contain pods"),
     ],
 )
-def test_an_ambiguous_file_is_refused_with_the_cause(
+def test_an_ambiguous_file_is_rejected_with_the_cause(
     tmp_path: Path, text: str, message: str
 ) -> None:
     file = tmp_path / "pods.yaml"
@@ -72,7 +72,7 @@ def test_an_ambiguous_file_is_refused_with_the_cause(
         (PodFields(label=("app-",)), None, r'labels.app "é" in the file does not match --label'),
     ],
 )
-def test_an_option_that_contradicts_the_file_is_refused(
+def test_an_option_that_contradicts_the_file_is_rejected(
     fields: PodFields, scope: Scope | None, message: str
 ) -> None:
     """`-n staging` created a pod in staging although its file had `namespace: prod`."""

@@ -48,7 +48,7 @@ def compacted() -> Line:
 
 @contextmanager
 def serving(*streams: list[Line]) -> Iterator[tuple[RestClient, list[dict[str, str]]]]:
-    """Answer each request with the next stream; yield a client and the received queries."""
+    """Respond to each request with the next stream; yield a client and the received queries."""
     queries: list[dict[str, str]] = []
 
     def respond(request: BaseHTTPRequestHandler) -> None:
@@ -155,7 +155,7 @@ def test_an_error_of_the_server_becomes_the_error_class_of_its_code() -> None:
     assert caught.value.details == {"resource_version": "7"}
 
 
-def test_an_answer_that_is_not_json_is_an_error() -> None:
+def test_a_response_that_is_not_json_is_an_error() -> None:
     with serving([]) as (client, _), pytest.raises(Unavailable, match="not JSON"):
         client.call("GET", "/x")
 

@@ -80,6 +80,6 @@ def test_endpoints_select_the_backend_etcd() -> None:
     assert (settings.store.backend, settings.store.endpoints) == ("etcd", ("a:1", "b:2"))
 
 
-def test_an_assignment_without_a_value_is_refused() -> None:
+def test_an_assignment_without_a_value_is_rejected() -> None:
     with pytest.raises(Invalid, match=r'"node.id" is not KEY=VALUE'):
         StartupOptions(assignments=("node.id",)).load()

@@ -20,7 +20,7 @@ TIMEOUT_S = 0.1
 
 
 def respond_late(request: BaseHTTPRequestHandler) -> None:
-    """Answer later than the client's timeout."""
+    """Respond later than the client's timeout."""
     threading.Event().wait(3 * TIMEOUT_S)
     send(request, b"{}" if request.path.endswith("/status") else b"an archive")
 

@@ -33,14 +33,14 @@ class Server:
                 self.dropped += 1
                 self.has_dropped.set()
                 return
-            answer: dict[str, object] = {"phase": "idle", "progress": 0}
+            response: dict[str, object] = {"phase": "idle", "progress": 0}
         elif request.path.endswith("/verify"):
             self.has_dropped.wait(WAIT_S_MAX)
-            answer = {"id": SNAPSHOT, "valid": True, "chunks_checked": 1, "bytes_checked": 1}
-            answer |= {"image_checked": True, "errors": []}
+            response = {"id": SNAPSHOT, "valid": True, "chunks_checked": 1, "bytes_checked": 1}
+            response |= {"image_checked": True, "errors": []}
         else:
-            answer = {"snapshot": {"id": SNAPSHOT}}
-        send(request, json.dumps(answer).encode())
+            response = {"snapshot": {"id": SNAPSHOT}}
+        send(request, json.dumps(response).encode())
 
 
 def test_a_result_is_reported_although_its_progress_was_not(

@@ -48,7 +48,7 @@ def test_several_servers_on_one_machine_name_their_entry() -> None:
     assert find(peers, "127.0.0.1:2381").name == "127.0.0.1:2381"
 
 
-def test_a_list_without_this_machine_is_refused() -> None:
+def test_a_list_without_this_machine_is_rejected() -> None:
     with pytest.raises(StartFailure, match=r"none of node\.peer_addresses"):
         find("198.51.100.1:2380,198.51.100.2:2380,198.51.100.3:2380")
 

@@ -21,8 +21,8 @@ BEGIN = datetime(2026, 1, 1, tzinfo=UTC)
 YEAR = timedelta(days=365)
 
 
-def authority_of(country: str) -> CertificateAuthority:
-    """Make an authority like other tools, which do not check the length of a country's name."""
+def ca_of(country: str) -> CertificateAuthority:
+    """Make a CA like other tools, which do not check the length of a country's name."""
     key = ec.generate_private_key(ec.SECP256R1())
     with pytest.warns(UserWarning, match="length"):
         attribute = x509.NameAttribute(NameOID.COUNTRY_NAME, country, _validate=False)
@@ -45,12 +45,12 @@ def authority_of(country: str) -> CertificateAuthority:
 @pytest.mark.parametrize("country", ["USA", "D"])
 def test_a_country_name_of_any_length_causes_no_warning(country: str) -> None:
     """The command printed a warning of the library. Tests treat warnings as errors."""
-    authority = authority_of(country)
+    ca = ca_of(country)
     request = LeafRequest("leaf", ("localhost",), server=True, client=False)
-    issued = issue(authority, request, Validity(BEGIN, YEAR))
+    issued = issue(ca, request, Validity(BEGIN, YEAR))
     (leaf,) = read_certificates(issued.certificate)
     assert certificate_info(leaf).issuer == f"C={country}"
-    assert certificate_info(authority_of(country).certificate).subject == f"C={country}"
+    assert certificate_info(ca_of(country).certificate).subject == f"C={country}"
 
 
 @pytest.mark.parametrize(
@@ -63,12 +63,12 @@ def test_a_country_name_of_any_length_causes_no_warning(country: str) -> None:
         (lambda _: b"0\x82\x01\x02", "the file is DER, not PEM: convert it"),
     ],
 )
-def test_a_file_in_another_encoding_is_refused_with_the_cause(
+def test_a_file_in_another_encoding_is_rejected_with_the_cause(
     change: Callable[[bytes], bytes], complaint: str
 ) -> None:
-    """Such files were accepted for one listener and refused for another, without the cause."""
-    authority = authority_of("USA")
-    pem = change(authority.certificate.public_bytes(serialization.Encoding.PEM))
+    """Such files were accepted for one listener and rejected for another, without the cause."""
+    ca = ca_of("USA")
+    pem = change(ca.certificate.public_bytes(serialization.Encoding.PEM))
     with pytest.raises(ValueError, match=complaint):
         read_certificates(pem)
     with pytest.raises(ValueError, match=complaint):

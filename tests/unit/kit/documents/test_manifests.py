@@ -40,7 +40,7 @@ def test_keys_are_resolved_and_printed() -> None:
 
 
 def test_items_of_a_typed_list_get_its_kind() -> None:
-    """An API server lists them without one, and `decube apply` refused that."""
+    """An API server lists them without one, and `decube apply` rejected that."""
     listed = {"apiVersion": "v1", "kind": "ConfigMapList", "items": [{"data": {}}]}
     assert list_items(listed) == [{"apiVersion": "v1", "kind": "ConfigMap", "data": {}}]
     assert list_items({"kind": "List", "items": None}) == []

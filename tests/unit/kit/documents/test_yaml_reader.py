@@ -43,9 +43,9 @@ def test_a_value_can_be_used_again() -> None:
     ],
 )
 def test_an_error_names_the_cause(text: str, reason: str) -> None:
-    with pytest.raises(YamlError, match=reason) as refused:
+    with pytest.raises(YamlError, match=reason) as rejected:
         parse_document(text)
-    assert "\n" not in str(refused.value)
+    assert "\n" not in str(rejected.value)
 
 
 def test_spaces_of_web_pages_are_spaces_in_settings_and_kept_in_texts() -> None:

@@ -36,7 +36,7 @@ def test_an_address_is_parsed_and_formatted(text: str, host: str, port: int, wri
         ("a b:1", "without a URL"),
     ],
 )
-def test_an_invalid_address_is_refused_with_the_reason(text: str, complaint: str) -> None:
+def test_an_invalid_address_is_rejected_with_the_reason(text: str, complaint: str) -> None:
     with pytest.raises(ValueError, match=complaint):
         parse_address(text)
 

@@ -1,4 +1,4 @@
-"""Which addresses are refused. Nothing is connected here."""
+"""Which addresses are rejected. Nothing is connected here."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from decube.kit.net.denied_addresses import denial_reason, read_address
     [
         "127.0.0.1",
         "127.8.9.10",
-        "0.0.0.0",  # noqa: S104 - an address to refuse
+        "0.0.0.0",  # noqa: S104 - an address to reject
         "169.254.169.254",
         "100.100.100.200",
         "168.63.129.16",
@@ -41,7 +41,7 @@ from decube.kit.net.denied_addresses import denial_reason, read_address
         "2001:0:1:2::",
     ],
 )
-def test_special_addresses_are_refused(address: str) -> None:
+def test_special_addresses_are_rejected(address: str) -> None:
     assert denial_reason(read_address(address))
 
 

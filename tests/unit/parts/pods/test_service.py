@@ -73,10 +73,10 @@ def test_a_star_selects_all_namespaces() -> None:
 
 
 @pytest.mark.parametrize("text", ["x", "-1", "1.0", " 1", "9223372036854775808", "1" * 5000, "²"])
-def test_an_invalid_resource_version_is_refused(text: str) -> None:
-    with pytest.raises(Invalid) as refused:
+def test_an_invalid_resource_version_is_rejected(text: str) -> None:
+    with pytest.raises(Invalid) as rejected:
         parse_resource_version(text)
-    assert refused.value.field == "resource_version"
+    assert rejected.value.field == "resource_version"
 
 
 async def test_pods_with_containers_do_not_change_without_the_orchestrator() -> None:

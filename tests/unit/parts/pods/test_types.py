@@ -50,9 +50,9 @@ def test_the_view_of_a_pod_is_flat() -> None:
         (pod(app="-"), "labels.app"),
     ],
 )
-def test_an_invalid_pod_is_refused_with_the_name_of_the_flat_field(
+def test_an_invalid_pod_is_rejected_with_the_name_of_the_flat_field(
     invalid: Pod, field: str
 ) -> None:
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         validate_pod(invalid)
-    assert refused.value.field == field
+    assert rejected.value.field == field

@@ -27,7 +27,7 @@ VALUES = {b"key-%d" % number: noise(50 * KIB, number) for number in range(4)}
 
 
 class EngineDirectory(DirectoryLocation):
-    """A directory that refuses to move chunks through Python, and that can delay the last one."""
+    """A directory that cannot move chunks through Python, and that can delay the last one."""
 
     may_continue: asyncio.Event | None = None
     begun = asyncio.Event()

@@ -61,10 +61,10 @@ def test_a_place_is_a_location_or_one_snapshot_in_it(
         (f"/srv/{ID}", "ends with the id of a snapshot"),
     ],
 )
-def test_an_invalid_location_is_refused_without_showing_secrets(text: str, expected: str) -> None:
-    with pytest.raises(Invalid, match=expected) as refused:
+def test_an_invalid_location_is_rejected_without_showing_secrets(text: str, expected: str) -> None:
+    with pytest.raises(Invalid, match=expected) as rejected:
         open_location(text, {})
-    assert "secret" not in refused.value.message
+    assert "secret" not in rejected.value.message
 
 
 def test_a_tilde_is_replaced_with_the_home_directory() -> None:

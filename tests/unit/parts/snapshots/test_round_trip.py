@@ -221,7 +221,7 @@ def test_key_files_of_age_are_read(tmp_path: Path) -> None:
     assert pyrage.decrypt(b"".join(sealed), [KEY]) == b"secret"
 
 
-def test_a_file_without_a_key_is_refused_without_showing_its_content(tmp_path: Path) -> None:
+def test_a_file_without_a_key_is_rejected_without_showing_its_content(tmp_path: Path) -> None:
     path = tmp_path / "key.txt"
     path.write_text("AGE-SECRET-KEY-1MISTYPED\n")
     with pytest.raises(Invalid, match="contains no usable age or SSH private key") as caught:
@@ -230,7 +230,7 @@ def test_a_file_without_a_key_is_refused_without_showing_its_content(tmp_path: P
     assert caught.value.__cause__ is None
 
 
-def test_an_invalid_recipient_is_refused() -> None:
+def test_an_invalid_recipient_is_rejected() -> None:
     with pytest.raises(Invalid, match='"age1nobody" is not a recipient') as caught:
         Recipients.parse([str(KEY.to_public()), "age1nobody"])
     assert caught.value.field == "snapshot.encryption.recipients"

@@ -37,7 +37,7 @@ PLAN = SchedulePlan(interval_s=HOUR_S, retention_count=2)
 
 
 class FlakyDirectory(DirectoryLocation):
-    """A directory that can be unavailable, refuse deletions, or delay the reads of chunks."""
+    """A directory that can be unavailable, reject deletions, or delay the reads of chunks."""
 
     unavailable = False
     is_append_only = False

@@ -130,9 +130,9 @@ async def test_only_one_snapshot_is_created_at_a_time(scene: Scene) -> None:
     begun, task = scene.service.begin(SnapshotDraft())
     assert begun.status == "creating"
     await scene.location.waited.wait()
-    with pytest.raises(Conflict, match=begun.id) as refused:
+    with pytest.raises(Conflict, match=begun.id) as rejected:
         await scene.service.create(SnapshotDraft())
-    assert refused.value.details["id"] == begun.id
+    assert rejected.value.details["id"] == begun.id
     scene.location.may_continue.set()
     assert (await task).id == begun.id
     assert await scene.create() != begun.id
@@ -327,9 +327,9 @@ async def test_a_store_without_restore_in_place_suggests_the_alternative(tmp_pat
             SnapshotOptions(),
         )
         snapshot = await service.create(SnapshotDraft())
-        with pytest.raises(Invalid, match="on the backend etcd") as refused:
+        with pytest.raises(Invalid, match="on the backend etcd") as rejected:
             await service.restore(snapshot.id)
-        assert "--to-endpoint" in str(refused.value.details["hint"])
+        assert "--to-endpoint" in str(rejected.value.details["hint"])
         await service.close()
 
 
@@ -377,14 +377,14 @@ async def test_damage_that_only_the_store_finds_is_reported_with_the_snapshot(
 @pytest.mark.parametrize("name", ["x", "snap-1", "../a"])
 async def test_an_unknown_name_is_not_found(scene: Scene, name: str) -> None:
     for call in (scene.service.get, scene.service.progress, scene.service.restore):
-        with pytest.raises(NotFound) as refused:
+        with pytest.raises(NotFound) as rejected:
             await call(name)
-        assert refused.value.message == f"there is no snapshot with the id or name '{name}'"
+        assert rejected.value.message == f"there is no snapshot with the id or name '{name}'"
     assert not await scene.service.delete(name)
 
 
 async def test_a_unique_name_is_accepted_instead_of_an_id(scene: Scene) -> None:
-    """`snapshots restore NAME` refused the name that the list shows."""
+    """`snapshots restore NAME` rejected the name that the list shows."""
     snapshot = await scene.service.create(SnapshotDraft(name="before upgrade"))
     assert (await scene.service.get("before upgrade")).id == snapshot.id
     assert (await scene.service.progress("before upgrade")).id == snapshot.id
@@ -395,12 +395,12 @@ async def test_a_unique_name_is_accepted_instead_of_an_id(scene: Scene) -> None:
     assert (await scene.service.list()).snapshots == []
 
 
-async def test_a_name_of_several_snapshots_is_refused_with_their_ids(scene: Scene) -> None:
+async def test_a_name_of_several_snapshots_is_rejected_with_their_ids(scene: Scene) -> None:
     made = [await scene.service.create(SnapshotDraft(name="daily")) for _ in range(2)]
-    with pytest.raises(Invalid, match="2 snapshots have the name 'daily'") as refused:
+    with pytest.raises(Invalid, match="2 snapshots have the name 'daily'") as rejected:
         await scene.service.delete("daily")
     for snapshot in made:
-        assert snapshot.id in refused.value.message
+        assert snapshot.id in rejected.value.message
     assert len((await scene.service.list()).snapshots) == len(made)
 
 
@@ -568,7 +568,7 @@ async def test_an_upload_fails_if_a_failed_upload_to_another_server_removed_its_
     assert (await other.service.verify(name)).valid
 
 
-async def test_a_second_upload_of_the_same_snapshot_is_refused_until_the_first_ends(
+async def test_a_second_upload_of_the_same_snapshot_is_rejected_until_the_first_ends(
     scene: Scene,
 ) -> None:
     name, archive = await make_archive(scene)

@@ -23,7 +23,7 @@ async def pieces(content: bytes) -> AsyncIterator[bytes]:
     yield content
 
 
-async def test_a_member_of_negative_size_is_refused() -> None:
+async def test_a_member_of_negative_size_is_rejected() -> None:
     info = tarfile.TarInfo(f"{ID}/manifest.json")
     info.size = -5
     header = info.tobuf(tarfile.GNU_FORMAT)

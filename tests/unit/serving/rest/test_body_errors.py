@@ -45,6 +45,6 @@ def test_a_value_that_is_not_a_choice_gets_the_choices() -> None:
 
 def explained(body: str) -> tuple[str, str]:
     """Return the error about a job."""
-    with pytest.raises(msgspec.ValidationError) as refused:
+    with pytest.raises(msgspec.ValidationError) as rejected:
         msgspec.json.decode(body, type=JobBody)
-    return explain_validation_error(str(refused.value), JobBody, body.encode())
+    return explain_validation_error(str(rejected.value), JobBody, body.encode())

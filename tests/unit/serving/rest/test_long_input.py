@@ -16,7 +16,7 @@ LENGTH = 1 << 20
 
 
 @pytest.mark.parametrize("start", [b"", b"1", b'"1",'])
-def test_a_long_malformed_condition_is_refused(start: bytes) -> None:
+def test_a_long_malformed_condition_is_rejected(start: bytes) -> None:
     """A header of 30 KB with spaces stopped the server for 12 s."""
     with pytest.raises(HttpError, match="not a list of ETags"):
         ETags(IF_MATCH, start + b" " * LENGTH + b"x")

@@ -19,7 +19,7 @@ from decube.serving.rest.errors import HttpError, error_response
 from decube.store.types import QUOTA, QUOTA_HINT
 
 
-def answer_to(error: Exception) -> tuple[int, dict[str, Any], dict[bytes, bytes]]:
+def response_to(error: Exception) -> tuple[int, dict[str, Any], dict[bytes, bytes]]:
     response = error_response(error, 1024, "request-1")
     body = json.loads(response.body)
     assert body.keys() == {"error"}
@@ -37,7 +37,7 @@ def error_of(kind: type[DecubeError]) -> DecubeError:
 
 @pytest.mark.parametrize("kind", ERROR_MAPPINGS)
 def test_every_error_has_its_status_and_code(kind: type[DecubeError]) -> None:
-    status, error, headers = answer_to(error_of(kind))
+    status, error, headers = response_to(error_of(kind))
     assert status == ERROR_MAPPINGS[kind].http_status
     assert (error["code"], error["message"]) == (kind.code, "what")
     assert (b"retry-after" in headers) == (status in (429, 503))
@@ -47,35 +47,35 @@ def test_every_error_has_its_status_and_code(kind: type[DecubeError]) -> None:
 def test_an_error_with_a_time_to_wait_sets_retry_after(
     kind: type[Unavailable | Exhausted],
 ) -> None:
-    _, _, headers = answer_to(kind("what", retry_after_s=2.3))
+    _, _, headers = response_to(kind("what", retry_after_s=2.3))
     assert headers[b"retry-after"] == b"3"
 
 
 def test_a_full_quota_does_not_set_retry_after() -> None:
     full = Exhausted("what", reason=QUOTA, hint=QUOTA_HINT)
-    status, error, headers = answer_to(full)
+    status, error, headers = response_to(full)
     assert (status, error["code"]) == (429, "exhausted")
     assert error["details"] == {"reason": "quota", "hint": QUOTA_HINT}
     assert b"retry-after" not in headers
 
 
 def test_a_standby_reports_its_leader() -> None:
-    status, error, _ = answer_to(NotLeader("what", leader="10.0.0.1:8080"))
+    status, error, _ = response_to(NotLeader("what", leader="10.0.0.1:8080"))
     assert (status, error["details"]) == (503, {"leader": "10.0.0.1:8080"})
 
 
 def test_an_internal_error_contains_only_its_request_id() -> None:
     for cause in (ValueError("secret"), InternalServerException("secret")):
-        status, error, _ = answer_to(cause)
+        status, error, _ = response_to(cause)
         assert (status, error["code"]) == (500, "internal")
         assert error["details"] == {"request_id": "request-1"}
         assert "secret" not in error["message"]
 
 
 def test_a_client_that_disconnects_is_not_an_internal_error() -> None:
-    assert answer_to(InternalServerException("client disconnected prematurely"))[0] == 400
+    assert response_to(InternalServerException("client disconnected prematurely"))[0] == 400
 
 
-def test_a_problem_and_a_refusal_of_the_framework_keep_their_status() -> None:
-    assert answer_to(HttpError(415, "unsupported_media_type", "what", field="x"))[0] == 415
-    assert answer_to(HTTPException("what", status_code=400))[1]["code"] == "invalid"
+def test_a_problem_and_a_rejection_of_the_framework_keep_their_status() -> None:
+    assert response_to(HttpError(415, "unsupported_media_type", "what", field="x"))[0] == 415
+    assert response_to(HTTPException("what", status_code=400))[1]["code"] == "invalid"

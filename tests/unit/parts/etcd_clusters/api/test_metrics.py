@@ -15,8 +15,8 @@ def test_prometheus_reads_the_page() -> None:
     families = {family.name: family for family in text_string_to_metric_families(cluster_page())}
     assert families["decube_cluster_healthy"].samples[0].value == 1
     assert families["decube_cluster_last_backup_timestamp_seconds"].samples[0].value > 1.7e9
-    refused = families["decube_cluster_gossip_frames_refused"].samples[0]
-    assert (refused.labels, refused.value) == ({"reason": 'a "key"'}, 3)
+    rejected = families["decube_cluster_gossip_frames_refused"].samples[0]
+    assert (rejected.labels, rejected.value) == ({"reason": 'a "key"'}, 3)
 
 
 def test_each_metric_is_described() -> None:

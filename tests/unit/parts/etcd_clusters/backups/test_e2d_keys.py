@@ -26,12 +26,12 @@ def ca_key() -> Callable[[Encoding], bytes]:
 
 
 def test_the_key_of_e2d_is_the_hash_of_the_der_form(ca_key: Callable[[Encoding], bytes]) -> None:
-    wanted = hashlib.new("sha512_256", ca_key(Encoding.DER)).digest()
-    assert e2d.e2d_key(ca_key(Encoding.PEM)) == wanted
+    expected = hashlib.new("sha512_256", ca_key(Encoding.DER)).digest()
+    assert e2d.e2d_key(ca_key(Encoding.PEM)) == expected
 
 
 @pytest.mark.parametrize("content", [b"", b"a text", b"-----BEGIN PRIVATE KEY-----\nx-----END "])
-def test_another_file_is_refused_without_showing_its_content(content: bytes) -> None:
+def test_another_file_is_rejected_without_showing_its_content(content: bytes) -> None:
     with pytest.raises(Invalid, match="the key of the CA is not") as caught:
         e2d.e2d_key(content)
     assert caught.value.__cause__ is None

@@ -48,7 +48,7 @@ def test_urls_of_e2d_are_divided(url: str, location: str, key: str) -> None:
         "gs://b",
     ],
 )
-def test_other_urls_are_refused(url: str, tmp_path: Path) -> None:
+def test_other_urls_are_rejected(url: str, tmp_path: Path) -> None:
     with pytest.raises(Invalid):
         parse_file_url(url)
     if url:

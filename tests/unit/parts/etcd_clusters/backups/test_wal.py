@@ -70,7 +70,7 @@ def test_a_new_file_continues_the_one_before(tmp_path: Path) -> None:
     assert committed(tmp_path) == (2, 9, 7)
 
 
-def test_a_directory_without_a_log_is_refused(tmp_path: Path) -> None:
+def test_a_directory_without_a_log_is_rejected(tmp_path: Path) -> None:
     with pytest.raises(Damaged, match="there is no log"):
         wal.commit_all(tmp_path)
     (tmp_path / "1.wal").write_bytes(BLANK)

@@ -1,4 +1,4 @@
-"""Addresses in `cluster.yaml` are refused at the start if etcd could not listen on them."""
+"""Addresses in `cluster.yaml` are rejected at the start if etcd could not listen on them."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def member(text: str) -> MemberOptions:
         ("apiAddr: ':2380'", "apiAddr: peerAddr uses the port 2380 already"),
     ],
 )
-def test_an_address_that_etcd_cannot_use_is_refused(text: str, reason: str) -> None:
+def test_an_address_that_etcd_cannot_use_is_rejected(text: str, reason: str) -> None:
     """Etcd ended at once, and was started again without an end."""
     with pytest.raises(Invalid, match=reason):
         member(text)

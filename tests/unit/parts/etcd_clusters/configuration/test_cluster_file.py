@@ -16,7 +16,7 @@ from decube.parts.etcd_clusters.configuration.file import read_cluster_file
         ("etcd: {binary: a, Binary: b}", 'the key "binary" is there twice, once as "Binary"'),
     ],
 )
-def test_a_repeated_key_is_refused(text: str, reason: str) -> None:
+def test_a_repeated_key_is_rejected(text: str, reason: str) -> None:
     """The last one counted, so that a manager could use another directory than the file names."""
     with pytest.raises(Invalid, match=f"cluster.yaml.*{reason}"):
         read_cluster_file(text, "cluster.yaml")

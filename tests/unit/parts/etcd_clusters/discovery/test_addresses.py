@@ -37,10 +37,10 @@ def test_a_peer_that_means_this_machine_is_left_out() -> None:
         ("", "is empty"),
     ],
 )
-def test_wrong_peers_are_refused(written: str, reason: str) -> None:
-    with pytest.raises(Invalid, match=reason) as refused:
+def test_wrong_peers_are_rejected(written: str, reason: str) -> None:
+    with pytest.raises(Invalid, match=reason) as rejected:
         read_peers([written], 7980)
-    assert refused.value.field == "discovery.initialPeers"
+    assert rejected.value.field == "discovery.initialPeers"
 
 
 @pytest.mark.parametrize("end", ["\n", "\r\n", "\r"])
@@ -56,7 +56,7 @@ def test_a_wrong_line_is_named() -> None:
         read_list(b"# one\n\n10.0.0.1 node-1\n", 7980, "/etc/peers")
 
 
-def test_a_file_that_is_not_a_list_is_refused() -> None:
+def test_a_file_that_is_not_a_list_is_rejected() -> None:
     with pytest.raises(Invalid, match="not a list"):
         read_list(b"#" * (LIST_BYTES_MAX + 1), 7980, "peers")
     with pytest.raises(Invalid, match="line 2 is not valid UTF-8"):

@@ -32,7 +32,7 @@ async def test_a_command_that_cannot_start_is_invalid() -> None:
         await AddressCommand(("/no/such",), 7980, os.environ).find()
 
 
-async def test_endless_output_is_refused() -> None:
+async def test_endless_output_is_rejected() -> None:
     with pytest.raises(Invalid, match="the output of yes is not a list of addresses"):
         await AddressCommand(("yes", "10.0.0.1"), 7980, os.environ).find()
 

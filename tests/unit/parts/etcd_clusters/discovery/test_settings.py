@@ -27,21 +27,21 @@ def test_types_may_differ_in_case_and_blanks() -> None:
 
 
 def test_an_unknown_type_lists_the_known_ones() -> None:
-    with pytest.raises(Invalid, match=r'the type "k8s" is unknown: use .+') as refused:
+    with pytest.raises(Invalid, match=r'the type "k8s" is unknown: use .+') as rejected:
         read(type="k8s")
-    assert all(name in str(refused.value) for name in TYPES)
-    assert refused.value.field == "discovery.type"
+    assert all(name in str(rejected.value) for name in TYPES)
+    assert rejected.value.field == "discovery.type"
 
 
 def test_a_missing_setting_is_named_with_all_that_the_type_reads() -> None:
     with pytest.raises(
         Invalid, match="dnsName is missing: the type dns/srv reads dnsName, resolver, port, init"
-    ) as refused:
+    ) as rejected:
         read(type="dns/srv")
-    assert refused.value.field == "discovery.dnsName"
+    assert rejected.value.field == "discovery.dnsName"
 
 
-def test_a_setting_without_effect_is_refused() -> None:
+def test_a_setting_without_effect_is_rejected() -> None:
     with pytest.raises(Invalid, match="dnsName has no effect: the type file reads file"):
         read(type="file", file="/etc/peers", dnsName="example.com")
 
@@ -56,9 +56,9 @@ def test_matches_and_extra_args_are_one_setting() -> None:
 
 @pytest.mark.parametrize("url", ["api.example.com", "ftp://a", "http://", "http://a:b", "http://["])
 def test_an_endpoint_is_a_url(url: str) -> None:
-    with pytest.raises(Invalid, match="is not a URL like") as refused:
+    with pytest.raises(Invalid, match="is not a URL like") as rejected:
         read(type="aws/tags", matches={"a": "b"}, endpoint=url)
-    assert refused.value.field == "discovery.endpoint"
+    assert rejected.value.field == "discovery.endpoint"
 
 
 def test_the_token_is_not_printed() -> None:
@@ -87,9 +87,9 @@ def test_a_group_is_matched_by_its_name_only() -> None:
 @pytest.mark.parametrize("token", [{}, {"DIGITALOCEAN_TOKEN": " "}, {"ACCESS_TOKEN": "a\nb"}])
 def test_digitalocean_needs_a_token(token: dict[str, str]) -> None:
     settings = DiscoverySettings(type="digitalocean/tags", matches={"etcd": ""})
-    with pytest.raises(Invalid, match=r"token is .*DIGITALOCEAN_ACCESS_TOKEN") as refused:
+    with pytest.raises(Invalid, match=r"token is .*DIGITALOCEAN_ACCESS_TOKEN") as rejected:
         open_discovery(settings, 7980, token)
-    assert "a\nb" not in str(refused.value)
+    assert "a\nb" not in str(rejected.value)
 
 
 def test_a_resolver_is_an_ip_address() -> None:

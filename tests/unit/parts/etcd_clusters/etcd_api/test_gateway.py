@@ -1,4 +1,4 @@
-"""Answers of etcd members."""
+"""Responses of etcd members."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from http.server import BaseHTTPRequestHandler
 
 
-class Answer(msgspec.Struct):
-    """An answer that knows which thread has decoded it."""
+class DecodedResponse(msgspec.Struct):
+    """A response that knows which thread has decoded it."""
 
     thread: int = 0
 
@@ -25,7 +25,7 @@ class Answer(msgspec.Struct):
         self.thread = threading.get_ident()
 
 
-def test_answers_are_decoded_in_one_thread() -> None:
+def test_responses_are_decoded_in_one_thread() -> None:
     """Each call decoded in its own thread: the first ones could end the manager by SIGSEGV."""
 
     def respond(request: BaseHTTPRequestHandler) -> None:
@@ -33,5 +33,5 @@ def test_answers_are_decoded_in_one_thread() -> None:
 
     with responding(respond) as address:
         target = GatewayTarget(f"http://{address}", "/version", timeout_s=5)
-        answer = asyncio.run(Gateway().call(target, None, Answer))
-    assert answer.thread == threading.get_ident()
+        response = asyncio.run(Gateway().call(target, None, DecodedResponse))
+    assert response.thread == threading.get_ident()

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def install(path: Path, version: str) -> Path:
-    """Install a program that answers `--version` like etcd."""
+    """Install a program that responds to `--version` like etcd."""
     path.parent.mkdir(parents=True, exist_ok=True)
     partial = path.with_name("partial")
     partial.write_text(f"#!/bin/sh\necho 'etcd Version: {version}'\n")

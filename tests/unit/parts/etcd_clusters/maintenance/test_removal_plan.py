@@ -15,7 +15,7 @@ from decube.parts.etcd_clusters.maintenance.removal_plan import (
 
 
 def members(*dead_s: float, learners: int = 0) -> tuple[ObservedMember, ...]:
-    """Make members m1, m2, ... of which m1 leads. 0 means that one answers."""
+    """Make members m1, m2, ... of which m1 leads. 0 means that one responds."""
     return tuple(
         ObservedMember(
             id=MemberId(number),

@@ -23,7 +23,7 @@ INSTALLED = ("3.7.2", "3.7.1", "3.6.17", "3.6.5", "3.5.33", "3.5.1")
 
 
 def cluster(
-    wanted: str,
+    expected: str,
     *running: str,
     agreed: str = "",
     storage: str = "",
@@ -46,7 +46,7 @@ def cluster(
             for number, version in enumerate(running, 1)
         ),
         size=len(running),
-        shared=SharedSettings(version=wanted),
+        shared=SharedSettings(version=expected),
         versions=VersionResponse(etcdcluster=agreed or lowest, storage=storage),
     )
 

@@ -90,7 +90,7 @@ async def test_keys_are_replaced_without_an_interruption(members: Members) -> No
     second.set_keys([new, KEY])
     first.set_keys([new])
     second.publish(b"later")
-    # A frame with the old key can still be on its way, and is refused.
+    # A frame with the old key can still be on its way, and is rejected.
     (peer,) = await wait_for(first, lambda peers: [p.metadata for p in peers] == [b"later"])
     assert peer.state == "alive"
 

@@ -49,9 +49,9 @@ def test_only_the_token_in_the_file_is_accepted(tmp_path: Path) -> None:
     assert ADMINISTRATORS in access.user_of(request(token_in(tmp_path))).groups
     access.check_token(token_in(tmp_path))
     for wrong in (request(), request("x" * 43), request(token_in(tmp_path), "Basic ")):
-        with pytest.raises(Unauthenticated, match="local-token") as refused:
+        with pytest.raises(Unauthenticated, match="local-token") as rejected:
             access.user_of(wrong)
-        assert token_in(tmp_path) not in str(refused.value.details)
+        assert token_in(tmp_path) not in str(rejected.value.details)
 
 
 def test_the_token_stays_unless_others_could_read_it(tmp_path: Path) -> None:

@@ -18,12 +18,12 @@ def job(*parameters: Parameter, secrets: tuple[str, ...] = ()) -> Job:
     return Job(ObjectMeta(name=Name("hello")), JobSpec(command=("true",), env_vars=variables))
 
 
-def refusal(parameter: Parameter, value: str) -> Invalid:
-    with pytest.raises(Invalid) as refused:
+def rejection(parameter: Parameter, value: str) -> Invalid:
+    with pytest.raises(Invalid) as rejected:
         resolve_arguments(job(parameter), {parameter.name: value})
-    assert refused.value.field == parameter.name
-    assert parameter.name in refused.value.message
-    return refused.value
+    assert rejected.value.field == parameter.name
+    assert parameter.name in rejected.value.message
+    return rejected.value
 
 
 def test_defaults_are_filled_in_and_secret_values_are_separate() -> None:
@@ -71,7 +71,7 @@ def test_values_have_their_type(
     for value in valid:
         assert resolve_arguments(job(parameter), {"p": value}).plain == {"p": value}
     for value in invalid:
-        refusal(parameter, value)
+        rejection(parameter, value)
 
 
 def test_errors_contain_no_secret_value() -> None:
@@ -80,11 +80,11 @@ def test_errors_contain_no_secret_value() -> None:
         Parameter("p", secret=True, choices=("a",)),
         Parameter("p", secret=True, pattern="a+"),
     ):
-        assert "horse" not in refusal(parameter, "horse").message
+        assert "horse" not in rejection(parameter, "horse").message
 
 
 def test_no_pattern_stops_the_server() -> None:
     """Python's own `re` needs 2**40 steps for this value."""
     began_s = time.process_time()
-    refusal(Parameter("p", pattern="(a+)+b"), "a" * 40)
+    rejection(Parameter("p", pattern="(a+)+b"), "a" * 40)
     assert time.process_time() - began_s < 10

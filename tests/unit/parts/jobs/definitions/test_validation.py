@@ -34,9 +34,9 @@ def test_names_of_octavius_are_valid() -> None:
 
 @pytest.mark.parametrize("name", ["", "a/b", "-a", "a b", "..", "a$b", "é", "a" * 64])
 def test_names_need_no_quotes(name: str) -> None:
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         validate_job(job(name))
-    assert refused.value.field == "name"
+    assert rejected.value.field == "name"
 
 
 @pytest.mark.parametrize(
@@ -64,9 +64,9 @@ def test_names_need_no_quotes(name: str) -> None:
     ids=str,
 )
 def test_a_wrong_field_is_named(field: str, fields: dict[str, Any]) -> None:
-    with pytest.raises(Invalid) as refused:
+    with pytest.raises(Invalid) as rejected:
         validate_job(job(**fields))
-    assert refused.value.field == field
+    assert rejected.value.field == field
 
 
 @pytest.mark.parametrize(
@@ -103,7 +103,7 @@ async def test_choices_are_checked_in_linear_time() -> None:
     async def check(size: int) -> None:
         validate_job(job(env_vars=args(choices=[f"c{number:06}" for number in range(size)])))
 
-    assert await cpu_ratio(partial(check, 1000), partial(check, 10_000), wanted_below=25) < 25
+    assert await cpu_ratio(partial(check, 1000), partial(check, 10_000), expected_below=25) < 25
 
 
 def test_compiling_a_pattern_leaves_the_loop_once() -> None:

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 
 from decube.kit.errors import Denied, Unavailable
 from decube.kit.http.messages import encode_response_head, read_request_head
@@ -31,7 +31,7 @@ class Network:
         self.proxied: list[tuple[str, str]] = []
         self.port = self.proxy_port = 0
         self.directory = directory
-        self.ca = TestAuthority(directory)
+        self.ca = TestCa(directory)
 
     def cluster(self, **user: object) -> NamespaceClient:
         """Return a client with a kubeconfig that has this user."""

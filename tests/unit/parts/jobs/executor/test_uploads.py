@@ -1,4 +1,4 @@
-"""Uploads of logs to a server that answers late."""
+"""Uploads of logs to a server that responds late."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LOGS = 40
 
 
 class SilentServer:
-    """Takes requests and does not answer: the logs are not saved yet."""
+    """Takes requests and does not respond: the logs are not saved yet."""
 
     async def append_logs(self, appends: Sequence[LogAppend]) -> list[LogOutcome]:
         await asyncio.Event().wait()

@@ -59,9 +59,9 @@ async def test_an_executor_can_change_the_server_during_a_run(
     await a.writer.flush()
     await a.writer.append(LOG, 8, b"not saved yet, ")
     async with running(b):
-        with pytest.raises(Conflict) as refused:
+        with pytest.raises(Conflict) as rejected:
             await b.writer.append(LOG, 23, b"from b")
-        assert refused.value.details == {"offset": 8}
+        assert rejected.value.details == {"offset": 8}
         await b.writer.append(LOG, 8, b"not saved yet, from b")
         await a.writer.flush()
         await b.writer.append(LOG, 29, b", the end", is_end=True)

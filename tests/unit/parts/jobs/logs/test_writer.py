@@ -45,9 +45,9 @@ async def test_repeated_and_overlapping_appends_are_kept_once(logs: LogService) 
 
 async def test_a_gap_is_a_conflict_with_the_offset_to_continue_at(logs: LogService) -> None:
     await logs.writer.append(LOG, 0, b"one\n")
-    with pytest.raises(Conflict, match="has only 4 bytes") as refused:
+    with pytest.raises(Conflict, match="has only 4 bytes") as rejected:
         await logs.writer.append(LOG, 5, b"two\n")
-    assert refused.value.details == {"offset": 4}
+    assert rejected.value.details == {"offset": 4}
     assert await text_of(logs) == b"one\n"
 
 
@@ -78,9 +78,9 @@ async def test_after_a_crash_the_executor_repeats_what_was_not_saved(
     await logs.writer.flush()
     await logs.writer.append(LOG, 6, b"lost ")
     restarted = logs_in(location)
-    with pytest.raises(Conflict) as refused:
+    with pytest.raises(Conflict) as rejected:
         await restarted.writer.append(LOG, 11, b"new")
-    assert refused.value.details == {"offset": 6}
+    assert rejected.value.details == {"offset": 6}
     await restarted.writer.append(LOG, 6, b"lost new")
     assert await text_of(restarted) == b"saved lost new"
 

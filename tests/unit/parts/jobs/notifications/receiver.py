@@ -14,7 +14,7 @@ ACCEPTED = b"HTTP/1.1 204 No Content\r\n\r\n"
 
 @asynccontextmanager
 async def receiver(response: bytes) -> AsyncIterator[tuple[str, list[bytes]]]:
-    """Listen on loopback; yield the URL and the received requests. b"" answers nothing."""
+    """Listen on loopback; yield the URL and the received requests. b"" sends no response."""
     received: list[bytes] = []
     ended = asyncio.Event()
 

@@ -18,7 +18,7 @@ async def test_a_mail_is_sent_and_a_rejected_receiver_is_final() -> None:
         await MailServer(url=url).send(mail)
     assert b"Subject: backup: failed with exit code 3\r\n" in mails[0]
     assert b"To: ops@example.com\r\n" in mails[0]
-    async with mail_server(refused="ops@example.com", refusal="550 unknown") as (url, mails):
+    async with mail_server(rejected="ops@example.com", rejection="550 unknown") as (url, mails):
         with pytest.raises(Invalid, match="rejects the receiver ops@example"):
             await MailServer(url=url).send(mail)
     assert mails == []
@@ -29,6 +29,6 @@ async def test_a_mail_is_sent_and_a_rejected_receiver_is_final() -> None:
 async def test_a_receiver_can_be_rejected_for_a_moment() -> None:
     """Many mail servers do that with the first mail of a sender, which was given up then."""
     mail = mail_message(ended_run(), "decube@example.com", "ops@example.com")
-    async with mail_server(refused="ops@example.com", refusal="451 try later") as (url, _):
+    async with mail_server(rejected="ops@example.com", rejection="451 try later") as (url, _):
         with pytest.raises(ReceiverUnavailable, match="at the moment"):
             await MailServer(url=url).send(mail)

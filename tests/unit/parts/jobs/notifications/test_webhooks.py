@@ -20,7 +20,7 @@ LOOPBACK = (ip_network("127.0.0.0/8"),)
 
 
 class Network:
-    """A resolver with fixed answers, and connections that fail but are recorded."""
+    """A resolver with fixed addresses, and connections that fail but are recorded."""
 
     def __init__(self, *addresses: str) -> None:
         self.addresses = addresses
@@ -85,9 +85,9 @@ async def test_a_redirect_is_not_followed() -> None:
     async with receiver(ACCEPTED) as (other, followed):
         redirect = f"HTTP/1.1 307 Temporary Redirect\r\nLocation: {other}/secret\r\n\r\n"
         async with receiver(redirect.encode()) as (url, _):
-            with pytest.raises(ReceiverUnavailable, match="redirects to 'http://127") as refused:
+            with pytest.raises(ReceiverUnavailable, match="redirects to 'http://127") as rejected:
                 await WebhookClient(LOOPBACK).post(parse_webhook_url(url, "to"), {}, b"{}")
-    assert "secret" not in refused.value.message
+    assert "secret" not in rejected.value.message
     assert followed == []
 
 

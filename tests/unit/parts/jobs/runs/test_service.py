@@ -139,7 +139,7 @@ async def test_runs_with_long_commands_are_queued_together(server: Server) -> No
 
 
 async def test_servers_can_make_the_same_id(server: Server) -> None:
-    """Runs were queued and then refused, because another server had the id of one of them."""
+    """Runs were queued and then rejected, because another server had the id of one of them."""
     await server.jobs.create("a", JobSpec(command=("true",)), {})
     taken = await server.runs.queue(OWNER, RunRequest(job="a"))
     server.runs.new_id = chain([taken.metadata.name], iter(server.runs.new_id, None)).__next__

@@ -49,7 +49,7 @@ class RunsInMemory:
         self.users: list[User] = []
         self.ended: set[str] = set()
         self.cancelled: list[str] = []
-        self.refusal: DecubeError | None = None
+        self.rejection: DecubeError | None = None
         self.before_queueing: Callable[[], Awaitable[object]] | None = None
         self.after_queueing: Callable[[], object] = lambda: None
 
@@ -65,8 +65,8 @@ class RunsInMemory:
         return Name(f"run-{next(self._numbers)}")
 
     async def queue(self, user: User, run: ScheduledRun, *, companions: Companions) -> None:
-        if self.refusal is not None:
-            raise self.refusal
+        if self.rejection is not None:
+            raise self.rejection
         if self.before_queueing is not None:
             await self.before_queueing()
         write = Txn(compares=companions.compares, success=companions.writes)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from datetime import UTC, datetime
 
-from tests.support.waiting import WAIT_S_MAX, wait_until_refused
+from tests.support.waiting import WAIT_S_MAX, wait_until_rejected
 from tests.unit.parts.jobs.schedules.conftest import ADA, Scene
 
 from decube.kit.clock import ManualClock
@@ -86,13 +86,13 @@ async def test_a_run_whose_confirmation_was_lost_is_not_repeated_by_the_next_lea
     await scene.schedules.create("hourly", HOURLY, ADA)
     leader = "first"
 
-    def lose_leadership_and_answer() -> None:
+    def lose_leadership_and_response() -> None:
         nonlocal leader
         leader = "second"
         scene.runs.after_queueing = lambda: None
         raise Unavailable("the connection was lost")
 
-    scene.runs.after_queueing = lose_leadership_and_answer
+    scene.runs.after_queueing = lose_leadership_and_response
     async with scene.timer(lambda: leader == "first"), scene.timer(lambda: leader == "second"):
         await scene.advance_to("13:05")
         await scene.wait_for_runs(1)
@@ -150,12 +150,12 @@ async def test_a_change_at_a_server_whose_clock_is_behind_repeats_no_time(scene:
 
 async def test_a_run_that_is_rejected_is_recorded_and_later_times_still_run(scene: Scene) -> None:
     await scene.schedules.create("hourly", HOURLY, ADA)
-    scene.runs.refusal = NotFound("job backup not found")
+    scene.runs.rejection = NotFound("job backup not found")
     async with scene.timer():
         await scene.advance_to("13:30")
         status = (await scene.schedules.get("hourly")).status
         assert (status.last_run, status.last_reason) == ("", "job backup not found")
-        scene.runs.refusal = None
+        scene.runs.rejection = None
         await scene.advance_to("14:30")
         await scene.wait_for_runs(1)
     assert scene.runs.times == ["14:00"]
@@ -170,5 +170,5 @@ async def test_a_date_runs_once_and_its_schedule_is_deleted_later(scene: Scene) 
         assert (await scene.schedules.get("once")).status.last_run == "run-1"
     await scene.clock.advance(8 * 24 * 3600)
     async with scene.timer():
-        await wait_until_refused(NotFound, lambda: scene.schedules.get("once"))
+        await wait_until_rejected(NotFound, lambda: scene.schedules.get("once"))
     assert scene.runs.times == ["14:00"]

@@ -20,7 +20,7 @@ NOW = datetime(2026, 1, 2, tzinfo=UTC)
 
 
 @pytest.mark.parametrize(
-    ("seconds", "wanted"),
+    ("seconds", "expected"),
     [
         (0, "0s"),
         (119, "119s"),
@@ -36,8 +36,8 @@ NOW = datetime(2026, 1, 2, tzinfo=UTC)
         (-60, "<invalid>"),
     ],
 )
-def test_durations_are_short(seconds: int, wanted: str) -> None:
-    assert human_duration(seconds) == wanted
+def test_durations_are_short(seconds: int, expected: str) -> None:
+    assert human_duration(seconds) == expected
 
 
 def container(name: str = "a", *, ready: bool = False, **state: Any) -> dict[str, Any]:  # noqa: ANN401
@@ -73,7 +73,7 @@ def test_restarts_have_the_time_of_the_last_one() -> None:
 
 
 @pytest.mark.parametrize(
-    ("metrics", "current", "wanted"),
+    ("metrics", "current", "expected"),
     [
         ([], [], "<none>"),
         (["averageUtilization"], [], "cpu: <unknown>/50%"),
@@ -83,7 +83,7 @@ def test_restarts_have_the_time_of_the_last_one() -> None:
     ],
 )
 def test_an_autoscaler_shows_its_load(
-    metrics: list[str], current: list[dict[str, Any]], wanted: str
+    metrics: list[str], current: list[dict[str, Any]], expected: str
 ) -> None:
     """`kubectl get hpa` had no column with the load, which people look for."""
     specs = [
@@ -97,21 +97,21 @@ def test_an_autoscaler_shows_its_load(
     columns = {
         column.name: column for column in AUTOSCALER_COLUMNS["horizontalpodautoscalers.autoscaling"]
     }
-    assert columns["Targets"].cell(scaler, NOW) == wanted
+    assert columns["Targets"].cell(scaler, NOW) == expected
 
 
 @pytest.mark.parametrize(
-    ("status", "wanted"),
+    ("status", "expected"),
     [
         ({}, "Pending"),
         ({"conditions": [{"type": "Denied"}]}, "Denied"),
         ({"conditions": [{"type": "Approved"}], "certificate": "Y2VydA=="}, "Approved,Issued"),
     ],
 )
-def test_a_certificate_request_shows_its_state(status: dict[str, Any], wanted: str) -> None:
+def test_a_certificate_request_shows_its_state(status: dict[str, Any], expected: str) -> None:
     """`kubectl get csr` showed only names, so nobody could see what to approve."""
     columns = EXTENSION_COLUMNS["certificatesigningrequests.certificates.k8s.io"]
-    assert columns[-1].cell({"spec": {}, "status": status}, NOW) == wanted
+    assert columns[-1].cell({"spec": {}, "status": status}, NOW) == expected
 
 
 def test_rows_of_pods_have_all_cells_and_no_managed_fields() -> None:

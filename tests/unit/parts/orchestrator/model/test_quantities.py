@@ -8,7 +8,7 @@ from decube.parts.orchestrator.model.quantities import canonical, parse_quantity
 
 
 @pytest.mark.parametrize(
-    ("text", "wanted"),
+    ("text", "expected"),
     [
         ("0.5", "500m"),
         ("1000m", "1"),
@@ -27,12 +27,12 @@ from decube.parts.orchestrator.model.quantities import canonical, parse_quantity
         ("99999999999999999999", "9223372036854775807"),
     ],
 )
-def test_a_quantity_has_one_form(text: str, wanted: str) -> None:
-    assert canonical(text) == wanted
+def test_a_quantity_has_one_form(text: str, expected: str) -> None:
+    assert canonical(text) == expected
 
 
 @pytest.mark.parametrize("text", ["", "1.2.3", "1 Gi", "Gi", "1gi", "0x10", "1e", "½"])
-def test_other_texts_are_refused(text: str) -> None:
+def test_other_texts_are_rejected(text: str) -> None:
     with pytest.raises(ValueError, match="quantities must match"):
         canonical(text)
 

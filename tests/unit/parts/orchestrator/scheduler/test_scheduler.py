@@ -45,7 +45,7 @@ class Cluster:
     def __init__(self, store: Store, registry: Registry, caches: WatchCaches) -> None:
         self.store = store
         self.registry = registry
-        self._feeds = caches
+        self._watch_caches = caches
 
     async def node(self, name: str, cpu: str = "2") -> None:
         await self.registry.create(NODES, {"metadata": {"name": name}}, WriteOptions())
@@ -65,7 +65,7 @@ class Cluster:
 
     async def when(self, kind: ResourceKind, holds: Callable[[Object], Any]) -> Object:
         """Return the first object for which a condition holds."""
-        cache = self._feeds.of(kind).cache
+        cache = self._watch_caches.of(kind).cache
         async with asyncio.timeout(WAIT_S_MAX):
             await cache.wait_until_loaded()
             seen = cache.revision

@@ -50,7 +50,7 @@ class Written(asyncio.Transport):
     def resume_reading(self) -> None: ...
 
 
-async def answered(request: bytes, *, at_once: bool, value: bytes = b"text") -> list[bytes]:
+async def respond_to(request: bytes, *, at_once: bool, value: bytes = b"text") -> list[bytes]:
     """Return what the server writes for a request."""
     is_over = asyncio.Event()
 
@@ -79,8 +79,8 @@ GET = b"GET / HTTP/1.1\r\nhost: a\r\n\r\n"
 
 
 async def test_a_complete_response_is_written_at_once() -> None:
-    (whole,) = await answered(GET, at_once=True)
-    assert whole == b"".join(await answered(GET, at_once=False))
+    (whole,) = await respond_to(GET, at_once=True)
+    assert whole == b"".join(await respond_to(GET, at_once=False))
 
 
 @pytest.mark.parametrize(
@@ -92,9 +92,9 @@ async def test_a_complete_response_is_written_at_once() -> None:
     ],
 )
 async def test_uvicorn_sends_what_ends_differently(request_: bytes) -> None:
-    assert await answered(request_, at_once=True) == await answered(request_, at_once=False)
+    assert await respond_to(request_, at_once=True) == await respond_to(request_, at_once=False)
 
 
 async def test_a_value_cannot_add_a_header() -> None:
-    written = b"".join(await answered(GET, at_once=True, value=b"a\r\nset-cookie: b"))
+    written = b"".join(await respond_to(GET, at_once=True, value=b"a\r\nset-cookie: b"))
     assert b"set-cookie" not in written

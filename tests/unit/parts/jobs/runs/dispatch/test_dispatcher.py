@@ -159,9 +159,9 @@ async def test_the_runs_of_a_lost_executor_start_again_elsewhere(store: Embedded
         await dispatcher.handle_lost_executors()
         (again,) = (await second.work(wait_s=5)).assignments
         assert (again.run, again.attempt) == (lost.run, 2)
-        with pytest.raises(Conflict) as refused:
+        with pytest.raises(Conflict) as rejected:
             await first.report(lost, "SUCCEEDED", 0)
-        assert refused.value.details["reason"] == "session_over"
+        assert rejected.value.details["reason"] == "session_over"
 
 
 async def test_a_restarted_executor_keeps_what_still_runs(store: EmbeddedStore) -> None:

@@ -32,7 +32,7 @@ def names(response: JsonResponse) -> list[str]:
 
 
 async def test_the_selected_objects_of_a_collection_are_deleted(api: OwnApi) -> None:
-    """The answer to such a request was 415."""
+    """The response to such a request was 415."""
     deleted = await api.send(Request("DELETE", f"{MAPS}?labelSelector=team%3Dred"))
     assert names(deleted) == ["a", "b"]
     assert names(await api.send(Request("GET", MAPS))) == ["c"]
@@ -44,7 +44,7 @@ async def test_a_dry_run_deletes_nothing(api: OwnApi) -> None:
 
 
 async def test_the_response_to_a_large_deletion_is_chunked(api: OwnApi) -> None:
-    """All deleted objects were in memory, and the answer, too."""
+    """All deleted objects were in memory, and the response, too."""
     expected = ["a", "b", "c"]
     for number in range(20):
         name, text = f"large-{number:02}", "x" * 50_000

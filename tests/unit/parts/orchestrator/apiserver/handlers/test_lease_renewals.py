@@ -19,7 +19,7 @@ PATH = f"/apis/coordination.k8s.io/v1/namespaces/{NODE_LEASE_NAMESPACE}/leases"
 
 
 class Node:
-    """A client that renews its lease as agents do: it sends the last answer with a new time."""
+    """A client that renews its lease as agents do: it sends the last response with a new time."""
 
     def __init__(self, api: OwnApi) -> None:
         self.api = api

@@ -42,8 +42,8 @@ async def join(api: OwnApi, token: str, node: str = "new", request: str = "") ->
     return await api.send(Request("POST", "/decube/v1/node-certificates", body, token=token))
 
 
-async def token(api: OwnApi, **wanted: object) -> str:
-    made = await api.send(Request("POST", "/decube/v1/node-tokens", wanted))
+async def token(api: OwnApi, **expected: object) -> str:
+    made = await api.send(Request("POST", "/decube/v1/node-tokens", expected))
     assert made.status == 201
     found: str = made.item["token"]
     return found

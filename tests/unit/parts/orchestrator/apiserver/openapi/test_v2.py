@@ -32,8 +32,8 @@ def test_custom_kinds_have_types() -> None:
     """The document was always empty, so that clients of version 2 did not know custom kinds."""
     found = definition({"type": "object", "description": "a widget", "properties": {"a": TEXT}})
     assert (found["description"], found["a"]) == ("a widget", TEXT)
-    wanted = "#/definitions/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
-    assert found["properties"]["metadata"]["$ref"] == wanted
+    expected = "#/definitions/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
+    assert found["properties"]["metadata"]["$ref"] == expected
 
 
 def test_values_that_this_version_cannot_describe_have_no_type() -> None:

@@ -121,7 +121,7 @@ def test_a_claim_waits_for_its_first_consumer() -> None:
     assert (found.steps, [event.reason for event in found.events]) == ([], ["WaitForFirstConsumer"])
 
 
-def test_a_provisioner_learns_that_it_is_wanted() -> None:
+def test_a_provisioner_learns_that_it_is_needed() -> None:
     found = plan(claim(storageClassName="fast"), storage_class())
     (step,) = found.steps
     assert isinstance(step, Update)
@@ -136,7 +136,7 @@ def test_a_claim_without_its_volume_is_lost() -> None:
     assert settle(bound)["data"]["status"] == {"phase": "Lost"}
 
 
-def test_a_wanted_volume_must_suit() -> None:
+def test_a_requested_volume_must_suit() -> None:
     found = plan(claim(volumeName="a"), volume("a", "1Mi"))
     assert [event.message for event in found.events] == [
         'Cannot bind to requested volume "a": requested PV is too small'

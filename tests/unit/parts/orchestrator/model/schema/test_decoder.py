@@ -67,12 +67,12 @@ def test_a_wrong_type_names_its_path() -> None:
 
 
 @pytest.mark.parametrize(
-    ("given", "wanted"),
+    ("given", "expected"),
     [
         ("2026-01-02T03:04:05.678Z", "2026-01-02T03:04:05Z"),
         ("2026-01-02T03:04:05+01:00", "2026-01-02T02:04:05Z"),
     ],
 )
-def test_times_are_utc_with_whole_seconds(given: str, wanted: str) -> None:
+def test_times_are_utc_with_whole_seconds(given: str, expected: str) -> None:
     found = normalize({"metadata": {"creationTimestamp": given}}, "core/v1.Pod", UnknownFields())
-    assert found["metadata"]["creationTimestamp"] == wanted
+    assert found["metadata"]["creationTimestamp"] == expected

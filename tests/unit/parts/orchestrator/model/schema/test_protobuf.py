@@ -20,13 +20,13 @@ def envelope(api_version: str, kind: str, content: bytes) -> bytes:
 def test_a_config_map_is_decoded() -> None:
     entry = field(1, "x") + field(2, "1")
     body = envelope("v1", "ConfigMap", field(1, field(1, "a")) + field(2, entry))
-    wanted = {
+    expected = {
         "apiVersion": "v1",
         "kind": "ConfigMap",
         "metadata": {"name": "a"},
         "data": {"x": "1"},
     }
-    assert decode(body) == wanted
+    assert decode(body) == expected
 
 
 def test_options_of_a_deletion_have_the_version_of_any_kind() -> None:

@@ -7,7 +7,7 @@ from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from tests.support.access.certificates import TestAuthority
+from tests.support.access.certificates import TestCa
 from tests.support.orchestrator.webhook_server import WebhookServer, patch
 from tests.support.store.backends import embedded
 from tools.ports import free_port
@@ -32,7 +32,7 @@ VERSION = "admissionregistration.k8s.io/v1"
 
 @pytest.fixture(scope="module")
 def webhooks(tmp_path_factory: pytest.TempPathFactory) -> Iterator[WebhookServer]:
-    with WebhookServer(TestAuthority(tmp_path_factory.mktemp("certificates"))) as server:
+    with WebhookServer(TestCa(tmp_path_factory.mktemp("certificates"))) as server:
         yield server
 
 

@@ -14,9 +14,9 @@ from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 
 STRATEGY = strategy_of(kind_of("certificates.k8s.io/v1", "ClusterTrustBundle"))
 VALIDITY = Validity(datetime(2026, 1, 1, tzinfo=UTC), timedelta(days=1))
-AUTHORITY = create_root_ca("a", VALIDITY)
-LEAF = issue(AUTHORITY.signer(), LeafRequest("b", (), server=False, client=True), VALIDITY)
-ROOT = AUTHORITY.certificate.decode()
+CA = create_root_ca("a", VALIDITY)
+LEAF = issue(CA.signer(), LeafRequest("b", (), server=False, client=True), VALIDITY)
+ROOT = CA.certificate.decode()
 
 
 def bundle(name: str, signer: str = "", text: str = ROOT) -> dict[str, Any]:
@@ -50,7 +50,7 @@ def test_the_name_begins_with_that_of_the_signer(name: str, signer: str, problem
         (ROOT + ROOT, "duplicate trust anchor (indices [0 1])"),
     ],
 )
-def test_a_bundle_has_authorities(text: str, problem: str) -> None:
+def test_a_bundle_has_ca_certificates(text: str, problem: str) -> None:
     errors = FieldErrors()
     STRATEGY.validate_create(bundle("a", text=text), errors)
     STRATEGY.validate_update(bundle("a", text=text), bundle("a"), errors)
