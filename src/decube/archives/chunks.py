@@ -105,21 +105,21 @@ class ChunkEncoder:
 
 
 class ChunkDecoder:
-    """Verifies, decrypts and decompresses one chunk. `name` identifies it in errors.
+    """Verifies, decrypts and decompresses one chunk. `title` identifies it in errors.
 
     Without `check_hash`, most damage is still found by zstd's checksum, by age and by the length.
     """
 
     def __init__(
         self,
-        what: str,
+        title: str,
         entry: ChunkEntry,
         compression: Compression,
         keys: DecryptionKeys | None,
         *,
         check_hash: bool,
     ) -> None:
-        self._name = what
+        self._title = title
         self._entry = entry
         self._keys = keys
         self._hash = hashlib.sha256() if check_hash else None
@@ -139,21 +139,21 @@ class ChunkDecoder:
     def finish(self) -> list[bytes]:
         """Return the remaining plain bytes after all checks. Raises `Damaged` and `Denied`."""
         if self._hash is not None and self._hash.hexdigest() != self._entry.sha256:
-            raise Damaged(f"{self._name} is damaged: its SHA-256 differs from the manifest's")
+            raise Damaged(f"{self._title} is damaged: its SHA-256 differs from the manifest's")
         rest: list[bytes] = []
         if self._keys is not None:
-            for piece in self._keys.decrypt(self._encrypted, self._name):
+            for piece in self._keys.decrypt(self._encrypted, self._title):
                 rest += self._plain(piece)
         is_complete = self._decompressor is None or self._decompressor.eof
         if not is_complete or self._plain_bytes != self._entry.plain_bytes:
-            raise Damaged(f"{self._name} is damaged: it ends too early")
+            raise Damaged(f"{self._title} is damaged: it ends too early")
         return rest
 
     def _plain(self, piece: bytes) -> list[bytes]:
         pieces = [piece] if self._decompressor is None else self._decompressed(piece)
         self._plain_bytes += sum(map(len, pieces))
         if self._plain_bytes > self._entry.plain_bytes:
-            raise Damaged(f"{self._name} is damaged: it is longer than the manifest says")
+            raise Damaged(f"{self._title} is damaged: it is longer than the manifest says")
         return pieces
 
     def _decompressed(self, piece: bytes) -> list[bytes]:
@@ -169,5 +169,5 @@ class ChunkDecoder:
                 if decompressor.needs_input:
                     break
         except zstd.ZstdError as error:
-            raise Damaged(f"{self._name} is damaged: it does not decompress") from error
+            raise Damaged(f"{self._title} is damaged: it does not decompress") from error
         return pieces

@@ -21,7 +21,6 @@ from decube.kit.errors import Damaged, DecubeError, NotFound, Unavailable, Unimp
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Collection, Sequence
 
-    from decube.archives.index import ManifestIndex
     from decube.archives.location.protocol import Location, StoredObject
     from decube.archives.manifest import ManifestFormat
     from decube.kit.clock import Clock

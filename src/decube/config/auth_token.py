@@ -16,7 +16,7 @@ _OPTIONS: Final = ("sign-method", "pub-key", "priv-key", "ttl")
 
 
 class JwtSettings(msgspec.Struct, frozen=True, kw_only=True):
-    """How JSON Web Tokens are signed. `ttl` replaces `etcd.auth_token_ttl`."""
+    """The signing options of JSON Web Tokens. `ttl` replaces `etcd.auth_token_ttl`."""
 
     sign_method: str
     public_key_file: Path | None = None

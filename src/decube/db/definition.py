@@ -103,12 +103,12 @@ class Definition(msgspec.Struct, Generic[Row], frozen=True):
         return Mark.AUTO_INCREMENT in self.key.marks
 
 
-def validate_name(name: str, what: str) -> str:
+def validate_name(name: str, noun: str) -> str:
     """Validate the name of a table or namespace, and return it. Raises `Invalid`."""
     if not _NAME.fullmatch(name):
         raise Invalid(
-            f"{what} {name!r} is not a name: use up to 100 of a-z, 0-9, '_', '-' and '.'",
-            field=what,
+            f"{noun} {name!r} is not a name: use up to 100 of a-z, 0-9, '_', '-' and '.'",
+            field=noun,
         )
     return name
 

@@ -49,7 +49,7 @@ _ORDERS: Final[Mapping[Operator, Callable[[Any, Any], bool]]] = {
 
 
 class Plan(msgspec.Struct, frozen=True):
-    """How a query finds its rows: by the primary key or an index on `field`, or in all rows.
+    """A query plan: a lookup by the primary key or an index on `field`, or a full scan.
 
     With `sorts`, it reads all that match before it returns the first one.
     """

@@ -100,17 +100,17 @@ class Select(Generic[Row]):
 
     async def first(self) -> Row | None:
         """Return the first row, or None."""
-        found = await self.limit(1).all()
-        return found[0] if found else None
+        matched = await self.limit(1).all()
+        return matched[0] if matched else None
 
     async def one(self) -> Row:
         """Return the only row. Raises `NotFound` without one, and `Invalid` if there are more."""
-        found = await self.limit(2).all()
-        if not found:
+        matched = await self.limit(2).all()
+        if not matched:
             raise NotFound(f"there is no such {self._table.__name__}")
-        if len(found) > 1:
+        if len(matched) > 1:
             raise Invalid(f"there is more than one such {self._table.__name__}")
-        return found[0]
+        return matched[0]
 
     async def count(self) -> int:
         """Return the number of rows."""
@@ -187,10 +187,10 @@ class Select(Generic[Row]):
                     query = transaction.select(self._table).where(
                         field(key).in_(keys), *self._query.conditions
                     )
-                    found = await query.all()
-                    for row in found:
+                    matched = await query.all()
+                    for row in matched:
                         await change(transaction, row)
-                    return len(found)
+                    return len(matched)
 
                 count += await self._source.run(batch)
         return count

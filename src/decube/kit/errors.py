@@ -168,7 +168,7 @@ class Internal(DecubeError):
 
 @dataclass(frozen=True, slots=True)
 class ErrorMapping:
-    """How a kind of error is reported: HTTP status, gRPC code and the CLI's exit code."""
+    """The HTTP status, gRPC code and CLI exit code of a kind of error."""
 
     http_status: int
     grpc_code: str

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, kw_only=True)
 class MigrationOptions:
-    """Which keys and users to migrate, and whether and how to cut over (switch).
+    """The keys and users to migrate, and the options of the cutover (switch).
 
     A switch that takes longer than `switch_s_max` is undone. `passwords` has those of all users of
     the source; None leaves users and roles out.

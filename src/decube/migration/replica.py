@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from decube.migration.leases import LeaseMirror
     from decube.migration.options import MigrationContext
     from decube.migration.record import MigrationRecord
-    from decube.migration.replica import Replica
     from decube.migration.source import KeyWrite, Page, PrefixMapping
     from decube.migration.target import Target
     from decube.store.types import Event, KeyRange

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class TikvOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """How to reach the cluster. Without `endpoints` the data is in memory, for tests.
+    """The options of a TiKV client. Without `endpoints` the data is in memory, for tests.
 
     `endpoints` are the placement drivers. The PEM files are for connections to all servers of the
     cluster. `secret` is used if the store is new; later servers adopt the stored one. A server

@@ -1,4 +1,4 @@
-"""How a section declares its keys: the base class, and descriptions with bounds.
+"""The base class of settings sections, and helpers that declare their keys.
 
 A key is a field `Annotated[type, Meta(...)]`. Its `extra` may contain:
 

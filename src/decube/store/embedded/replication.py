@@ -33,7 +33,7 @@ class PeerTls(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ReplicationOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """How a server replicates. `role` applies to its first start; later roles are in the store.
+    """Replication options. `role` applies to the first start; later roles are in the store.
 
     A peer that is silent for `peer_timeout_s` is disconnected and dialed again after
     `retry_interval_s`. After `retries_max` failures it is reported as down, and dialed less often.

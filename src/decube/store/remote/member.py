@@ -22,7 +22,6 @@ if TYPE_CHECKING:
         MaintenanceAsyncStub,
         WatchAsyncStub,
     )
-    from decube.store.remote.member import Member
     from decube.store.remote.options import Endpoint, Metadata, RemoteOptions
 # The first patch release of a minor version whose responses to progress requests do not overtake
 # events (https://github.com/etcd-io/etcd/issues/15220). Later minor versions have no such bug.
