@@ -162,11 +162,12 @@ class Listers:
         key = (kind.group_resource, kind.version, namespace)
         changes, objects = self._lists.get(key, (-1, []))
         if changes != cache.changes:
+            changes = cache.changes  # the cache can change while a webhook converts the rows
             entries = cache.select("namespace", namespace) if namespace else cache.entries()
             stored = sorted((entry.row for entry in entries), key=_ROW_KEY)
             rows = await rows_in_version(kind, stored, self.converter)
             objects = [decode(kind, row.value, row.mod_revision) for row in rows]
             if len(self._lists) >= _LISTS_MAX:
                 self._lists.clear()
-            self._lists[key] = (cache.changes, objects)
+            self._lists[key] = (changes, objects)
         return objects

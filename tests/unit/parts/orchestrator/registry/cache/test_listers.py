@@ -1,0 +1,83 @@
+"""Listers memoize lists, but never a stale one."""
+
+from __future__ import annotations
+
+import asyncio
+from typing import TYPE_CHECKING, Any
+
+from tests.support.access.certificates import TestCa
+from tests.support.orchestrator.webhook_server import WebhookServer
+from tests.support.store.backends import embedded
+
+from decube.kit.clock import SystemClock
+from decube.kit.ids import RandomIds
+from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.registry.cache.listers import Listers
+from decube.parts.orchestrator.registry.cache.watch_caches import WatchCaches
+from decube.parts.orchestrator.registry.options import WriteOptions
+from decube.parts.orchestrator.registry.service import Registry
+from decube.store.types import Revision
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+def definition(client_config: dict[str, str]) -> dict[str, Any]:
+    """Return a CRD that is stored in v1 and converted to v2 by a webhook."""
+    schema = {"openAPIV3Schema": {"type": "object"}}
+    names = {"plural": "boxes", "singular": "box", "kind": "Box", "listKind": "BoxList"}
+    webhook = {"clientConfig": client_config, "conversionReviewVersions": ["v1"]}
+    return {
+        "metadata": {"name": "boxes.example.com"},
+        "spec": {
+            "group": "example.com",
+            "scope": "Cluster",
+            "names": names,
+            "versions": [
+                {"name": name, "served": True, "storage": name == "v1", "schema": schema}
+                for name in ("v1", "v2")
+            ],
+            "conversion": {"strategy": "Webhook", "webhook": webhook},
+        },
+    }
+
+
+def establish(crd: dict[str, Any]) -> dict[str, Any]:
+    conditions = [{"type": name, "status": "True"} for name in ("NamesAccepted", "Established")]
+    status = {**crd["status"], "acceptedNames": crd["spec"]["names"], "conditions": conditions}
+    return {**crd, "status": status}
+
+
+async def test_a_change_during_a_conversion_is_in_the_next_list(tmp_path: Path) -> None:
+    loop = asyncio.get_running_loop()
+    async with embedded() as store, asyncio.TaskGroup() as tasks:
+        caches, clock = WatchCaches(store), SystemClock()
+        running = tasks.create_task(caches.run())
+        listers = Listers(store, caches, clock)
+        registry = Registry(store, clock, RandomIds(), listers=listers)
+
+        async def create_box(name: str) -> None:
+            box = await registry.create(v1, {"metadata": {"name": name}}, WriteOptions())
+            await caches.of(v2).cache.wait_until(Revision(int(box["metadata"]["resourceVersion"])))
+
+        def convert(request: dict[str, Any]) -> dict[str, Any]:
+            if len(webhooks.received) == 1:
+                asyncio.run_coroutine_threadsafe(create_box("b"), loop).result()
+            version = request["desiredAPIVersion"]
+            converted = [{**box, "apiVersion": version} for box in request["objects"]]
+            return {"result": {"status": "Success"}, "convertedObjects": converted}
+
+        with WebhookServer(TestCa(tmp_path)) as webhooks:
+            webhooks.responders["/convert"] = convert
+            crd = definition(webhooks.client_config("/convert"))
+            await registry.create(CUSTOM_RESOURCE_DEFINITIONS, crd, WriteOptions())
+            key, options = ("", name_of(crd)), WriteOptions(subresource="status")
+            await registry.update(CUSTOM_RESOURCE_DEFINITIONS, key, establish, options)
+            await caches.definitions.wait_until(Revision(await registry.revision()))
+            v2, v1 = caches.definitions.kinds()
+            await create_box("a")
+
+            assert [name_of(box) for box in await listers.all(v2)] == ["a"]
+            assert [name_of(box) for box in await listers.all(v2)] == ["a", "b"]
+        running.cancel()
