@@ -82,7 +82,7 @@ async def evict(
 
     await registry.update(PODS, key_of(pod), add_condition, status_write)
     # Admission has seen the eviction, and does not run again for the deletion.
-    await registry.delete(PODS, metadata["namespace"], metadata["name"], options, None)
+    await registry.delete(PODS, metadata["namespace"], metadata["name"], options, is_admitted=True)
 
 
 def _needs_no_disruption(pod: Pod, budget: PodDisruptionBudget) -> bool:

@@ -96,7 +96,6 @@ _UNDELETABLE: Final[Mapping[tuple[ResourceKind, str], str]] = {
         for name in SYSTEM_PRIORITIES
     },
 }
-_INTERNAL: Final = WriteOptions()
 
 
 class Registry:
@@ -254,22 +253,25 @@ class Registry:
                     self._listers.record_write(RESOURCE_QUOTAS, outcome)
         return outcome
 
-    async def delete(
+    async def delete(  # noqa: PLR0913 - the parts of a request
         self,
         kind: ResourceKind[ObjectT],
         namespace: str,
         name: str,
         options: DeleteOptions,
-        client: WriteOptions | None = _INTERNAL,
+        client: WriteOptions | None = None,
+        *,
+        is_admitted: bool = False,
     ) -> tuple[ObjectT, bool]:
         """Remove an object or mark it as terminating. Return its last state and `is_gone`.
 
-        `client` carries the requesting user. None skips admission, for a caller that has run it
-        already. Raises `StatusError`.
+        `client` carries the requesting user; this server's own deletions need none. `is_admitted`
+        skips admission, for a caller that has run it already. Raises `StatusError`.
         """
+        client = client or WriteOptions()
 
         async def admit(item: Object, *, is_readable: bool = True) -> None:
-            if client is None:
+            if is_admitted:
                 return
             reason = _UNDELETABLE.get((kind, name))
             if reason and client.user is not None and is_readable:
@@ -295,7 +297,7 @@ class Registry:
                 await self._empty_namespace(name)
 
         # Other controllers replace pods, which is only safe after their agents have stopped them.
-        can_skip_grace = client is not None and (client.user is not None or client.is_cleanup)
+        can_skip_grace = client.user is not None or client.is_cleanup
         deleted, is_gone = await self._deleter.delete(
             kind, (namespace, name), options, admit, prepare_removal if can_skip_grace else None
         )

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import gc
+import tracemalloc
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Any
 
@@ -131,6 +133,23 @@ async def test_deletions_are_validated(webhooks: WebhookServer) -> None:
         await create(registry)
         with pytest.raises(StatusError, match="denied the request"):
             await registry.delete(CONFIG_MAPS, "default", "a", DeleteOptions())
+
+
+async def test_internal_deletions_retain_no_warnings(webhooks: WebhookServer) -> None:
+    warning = "w" * 200_000
+    hook = webhooks.hook("/warn", lambda _: {"warnings": [warning]})
+    hook["rules"][0]["operations"] = ["DELETE"]
+    async with registry_with("Validating", hook) as registry:
+        tracemalloc.start()
+        try:
+            for _ in range(20):
+                await create(registry)
+                await registry.delete(CONFIG_MAPS, "default", "a", DeleteOptions())
+            gc.collect()
+            retained_bytes, _ = tracemalloc.get_traced_memory()
+        finally:
+            tracemalloc.stop()
+    assert retained_bytes < 10 * len(warning)
 
 
 def test_endpoints_of_services_are_not_on_this_machine() -> None:
