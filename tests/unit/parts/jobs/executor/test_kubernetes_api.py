@@ -128,3 +128,9 @@ async def test_the_proxy_variables_apply(network: Network, monkeypatch: pytest.M
     monkeypatch.setenv("NO_PROXY", "127.0.0.1")
     assert await network.cluster(token="first").request("GET", "/a") == {"message": "/a"}
     assert len(network.proxied) == 2
+
+
+async def test_a_socks_proxy_is_rejected(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("HTTPS_PROXY", f"socks5://ada:pass@127.0.0.1:{network.proxy_port}")
+    with pytest.raises(Unavailable, match="socks5 proxies are not supported"):
+        network.cluster(token="first")

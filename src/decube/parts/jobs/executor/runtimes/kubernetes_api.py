@@ -26,6 +26,7 @@ from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, 
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Mapping
+    from urllib.parse import SplitResult
 
     from lightkube.config.kubeconfig import SingleConfig
     from lightkube.config.models import User
@@ -110,8 +111,6 @@ def _client_config(context: SingleConfig) -> ClientConfig:
     if user is None or url.hostname is None:
         raise ValueError("its context needs a user and the URL of a server")
     is_secure = url.scheme == "https"
-    proxies = {} if proxy_bypass(url.netloc) or proxy_bypass(url.hostname) else getproxies()
-    proxy = proxies.get(url.scheme) or proxies.get("all", "")
     destination = Destination(
         address=context.cluster.server,
         host=url.hostname,
@@ -119,11 +118,27 @@ def _client_config(context: SingleConfig) -> ClientConfig:
         base=url.path.rstrip("/"),
         context=verify_cluster(context.cluster, user, context.abs_file) if is_secure else None,
         socket=None,
-        proxy=proxy if not proxy or "://" in proxy else f"http://{proxy}",
+        proxy=_proxy_for(url),
         connect_timeout_s=CONNECT_S_MAX,
     )
     authorization = partial(_fetch_authorization, user) if user_auth(user) else None
     return ClientConfig(destination, "", context.namespace, authorization)
+
+
+def _proxy_for(server: SplitResult) -> str:
+    """Return the URL of the proxy that the environment sets for a server, or "" for none."""
+    if proxy_bypass(server.netloc) or proxy_bypass(server.hostname or ""):
+        return ""
+    proxies = getproxies()
+    proxy = proxies.get(server.scheme) or proxies.get("all", "")
+    if "://" not in proxy:
+        return proxy and f"http://{proxy}"
+    if (scheme := urlsplit(proxy).scheme) not in ("http", "https"):
+        raise Unavailable(
+            f"cannot reach the cluster: {scheme} proxies are not supported",
+            hint=f"set HTTPS_PROXY to an HTTP proxy, or add {server.hostname} to NO_PROXY",
+        )
+    return proxy
 
 
 async def _fetch_authorization(user: User) -> str:
