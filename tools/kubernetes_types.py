@@ -155,8 +155,8 @@ def main() -> None:
             continue
         properties = schema.get(name, {}).get("properties", {})
         types[name] = {
-            field["name"] or f"<{place}>": field_line(field, properties)
-            for place, field in enumerate(found["types"][name])
+            field["name"] or f"<{index}>": field_line(field, properties)
+            for index, field in enumerate(found["types"][name])
         }
         waiting += [re.split(r"[ \]]", field["type"])[-1] for field in found["types"][name]]
     lines = [f"{json.dumps(name)}: {json.dumps(types[name])}" for name in sorted(types)]

@@ -59,8 +59,16 @@ like `pods/log`.
 def roles_page(notice: str) -> str:
     """Return docs/roles.md."""
     allowed = dict(_permissions())
-    ours = {place: each for place, each in allowed.items() if place[0] == GROUP}
-    theirs = {place: each for place, each in allowed.items() if place[0] != GROUP}
+    ours = {
+        group_resource: each
+        for group_resource, each in allowed.items()
+        if group_resource[0] == GROUP
+    }
+    theirs = {
+        group_resource: each
+        for group_resource, each in allowed.items()
+        if group_resource[0] != GROUP
+    }
     return PAGE.format(notice=notice, decube=_table(ours), kubernetes=_table(theirs))
 
 
@@ -72,13 +80,13 @@ def _permissions() -> Iterator[tuple[tuple[str, str], tuple[str, ...]]]:
         if role.aggregation_rule is not None or target not in ROLES:
             continue
         for rule in role.rules or ():
-            for place in product(rule.api_groups, rule.resources):
+            for group_resource in product(rule.api_groups, rule.resources):
                 # Larger roles contain the smaller ones.
-                found = verbs.setdefault(place, [set() for _ in ROLES])
+                found = verbs.setdefault(group_resource, [set() for _ in ROLES])
                 for each in found[ROLES.index(target) :]:
                     each.update(rule.verbs)
-    for place, found in sorted(verbs.items()):
-        yield place, tuple(map(_in_words, found))
+    for group_resource, found in sorted(verbs.items()):
+        yield group_resource, tuple(map(_in_words, found))
 
 
 def _in_words(verbs: set[str]) -> str:

@@ -131,9 +131,9 @@ def _options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="tools.runtime_validation", description=__doc__)
     parser.add_argument("--focus", default="", help="a regular expression for names of specs")
     parser.add_argument("--runtimes", nargs="+", choices=KINDS, default=list(KINDS))
-    place = Path("target/runtime-validation")
-    parser.add_argument("--directory", type=Path, default=place, help="for all output")
-    parser.add_argument("--page", type=Path, default=place.with_suffix(".md"), help="for the list")
+    output = Path("target/runtime-validation")
+    parser.add_argument("--directory", type=Path, default=output, help="for all output")
+    parser.add_argument("--page", type=Path, default=output.with_suffix(".md"), help="for the list")
     return parser.parse_args()
 
 

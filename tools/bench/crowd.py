@@ -121,8 +121,8 @@ def p99_ms(plane: Plane, pods: int, requests: int) -> tuple[float, float]:
         used.append(loop_ms(pid) - before_ms)
         time.sleep(PAUSE_S)  # noqa: TID251 - the load is not as high as possible
     client.close()
-    place = requests * 99 // 100
-    return sorted(found)[place], sorted(used)[place]
+    index = requests * 99 // 100
+    return sorted(found)[index], sorted(used)[index]
 
 
 def list_kb(plane: Plane, lists: int) -> float:

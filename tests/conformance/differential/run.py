@@ -67,10 +67,10 @@ def compare(
 
 def _compare_watches(done: list[Step], ours: Side, real: Side) -> Difference | None:
     revision = real.revision()
-    for place, (one, other) in enumerate(zip(ours.watchers, real.watchers, strict=True)):
+    for index, (one, other) in enumerate(zip(ours.watchers, real.watchers, strict=True)):
         history, expected = one.history(revision), other.history(revision)
         if history != expected:
-            where = [f"watcher {place}"]
+            where = [f"watcher {index}"]
             return Difference(done, "\n".join(where + history), "\n".join(where + expected))
     return None
 

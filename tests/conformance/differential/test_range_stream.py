@@ -47,7 +47,7 @@ def pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[KVStub, KVS
 
 
 def fill(kv: KVStub) -> None:
-    puts = [pb.PutRequest(key=name(place), value=value(place)) for place in range(KEYS)]
+    puts = [pb.PutRequest(key=name(index), value=value(index)) for index in range(KEYS)]
     long = [put for put in puts if len(put.value) > REQUEST_BYTES_MAX // 4]
     short = [put for put in puts if put not in long]
     for put in long:
@@ -59,14 +59,14 @@ def fill(kv: KVStub) -> None:
     kv.DeleteRange(gone, timeout=CALL_SECONDS_MAX)
 
 
-def name(place: int) -> bytes:
-    return b"%05d" % place
+def name(index: int) -> bytes:
+    return b"%05d" % index
 
 
-def value(place: int) -> bytes:
+def value(index: int) -> bytes:
     # Together they fit into one chunk, below the size at which DeCube ends it early.
-    is_long = 700 <= place < 712
-    return b"v" * (REQUEST_BYTES_MAX // 2 if is_long else place % 60)
+    is_long = 700 <= index < 712
+    return b"v" * (REQUEST_BYTES_MAX // 2 if is_long else index % 60)
 
 
 def requests() -> Iterator[pb.RangeRequest]:

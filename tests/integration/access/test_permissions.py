@@ -125,10 +125,10 @@ def test_each_route_and_call_allows_what_the_table_says(node: NodeProcess, team:
     for method, path, needed in routes():
         if path == "/api/v1/live":
             continue  # its entry is written at its end, which has no order
-        place = path.replace("{id}", "x").replace("{namespace}", "default")
-        place = place.replace("{name}", "build" if needed.permission == WORK else "x")
+        url_path = path.replace("{id}", "x").replace("{namespace}", "default")
+        url_path = url_path.replace("{name}", "build" if needed.permission == WORK else "x")
         for user, token in team.tokens.items():
-            status = status_of(node, method, place, token)
+            status = status_of(node, method, url_path, token)
             is_own_work = needed.permission == WORK and user == "system:executor:build"
             is_allowed = is_own_work or may(user, least_role(needed.permission))
             rejection = 403 if token else 401

@@ -130,16 +130,16 @@ def test_inspect_prints_all_certificates_of_a_file(certs: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("place", "code", "message"),
+    ("target", "code", "message"),
     [
         ("nofile", 2, '"nofile" is neither a file nor HOST:PORT'),
         ("127.0.0.1:1", 7, "cannot reach 127.0.0.1:1"),
     ],
 )
 def test_inspect_reports_missing_files_and_unreachable_servers(
-    place: str, code: int, message: str
+    target: str, code: int, message: str
 ) -> None:
-    done = Cli()("certs", "inspect", place)
+    done = Cli()("certs", "inspect", target)
     assert done.returncode == code
     assert message in done.stderr
     assert "--address" not in done.stderr

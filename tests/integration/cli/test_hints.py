@@ -114,12 +114,15 @@ def test_a_snapshots_name_is_accepted_instead_of_its_id(tmp_path: Path) -> None:
         absent = cli("snapshots", "get", "two")
         assert absent.returncode == 3
         assert [cli(*command).returncode for command in suggested_commands(hint_of(absent))] == [0]
-        place = str(tmp_path / "data")
-        for target, typed in (("a", ["--from", f"{place}/one"]), ("b", ["one", "--from", place])):
+        directory = str(tmp_path / "data")
+        for target, typed in (
+            ("a", ["--from", f"{directory}/one"]),
+            ("b", ["one", "--from", directory]),
+        ):
             done = cli("snapshots", "restore", *typed, "--data-dir", str(tmp_path / target))
             assert done.returncode == 0, done.stderr
         done = cli(
-            "snapshots", "restore", "--from", f"{place}/no", "--data-dir", str(tmp_path / "c")
+            "snapshots", "restore", "--from", f"{directory}/no", "--data-dir", str(tmp_path / "c")
         )
         assert done.returncode in (2, 3)
 

@@ -83,8 +83,8 @@ def test_a_damaged_snapshot_has_exit_code_12(
     assert log.count("a snapshot was not packed") == 1
     assert "ASGI" not in log
     assert "Traceback" not in log
-    place = f"{running.directory / 'data'}/{name}"
-    done = cli("snapshots", "restore", "--from", place, "--data-dir", str(tmp_path / "new"))
+    location = f"{running.directory / 'data'}/{name}"
+    done = cli("snapshots", "restore", "--from", location, "--data-dir", str(tmp_path / "new"))
     assert done.returncode == 12
     assert "decube snapshots list" not in done.stderr  # that command needs a server
     assert "--from LOCATION/ID restores another snapshot" in done.stderr
@@ -209,9 +209,9 @@ def test_a_restore_into_etcd_requires_an_empty_store(
     cli: InnerCli, running: NodeProcess, fresh_etcd: Callable[[], str]
 ) -> None:
     cli("pods", "create", "moved")
-    place = f"{running.directory / 'data'}/{create_snapshot(cli)}"
+    location = f"{running.directory / 'data'}/{create_snapshot(cli)}"
     endpoint = fresh_etcd()
-    fill = ("snapshots", "restore", "--from", place, "--to-endpoint", endpoint)
+    fill = ("snapshots", "restore", "--from", location, "--to-endpoint", endpoint)
     done = cli(*fill, "-o", "json")
     assert done.returncode == 0, done.stderr
     found = cli("kv", "get", "--prefix", "/", "--count-only", "--endpoints", endpoint).stdout

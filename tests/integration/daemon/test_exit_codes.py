@@ -134,35 +134,35 @@ def test_a_directory_of_another_user_is_reported(tmp_path: Path) -> None:
 
 
 @contextmanager
-def mounted(place: Path, options: str) -> Iterator[Path]:
+def mounted(mount_point: Path, options: str) -> Iterator[Path]:
     """Mount a file system in memory, or skip the test."""
-    place.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(place)]
+    mount_point.mkdir()
+    mount = ["mount", "-t", "tmpfs", "-o", options, "tmpfs", str(mount_point)]
     require("mounts")
     subprocess.run(mount, check=True)
     try:
-        yield place
+        yield mount_point
     finally:
-        subprocess.run(["umount", str(place)], check=True)
+        subprocess.run(["umount", str(mount_point)], check=True)
 
 
 def test_a_full_disk_is_reported(tmp_path: Path) -> None:
-    with mounted(tmp_path / "small", "size=64k") as place:
-        (place / "filler").write_bytes(b"x" * 60 * 1024)
-        done = rejected(place / "data", code=23)
+    with mounted(tmp_path / "small", "size=64k") as mount_point:
+        (mount_point / "filler").write_bytes(b"x" * 60 * 1024)
+        done = rejected(mount_point / "data", code=23)
     assert "no room in the data directory" in done.stderr
 
 
 def test_a_disk_without_room_for_the_log_is_reported(tmp_path: Path) -> None:
-    with mounted(tmp_path / "small", "size=256k") as place:
-        (place / "filler").write_bytes(b"x" * 200 * 1024)
-        done = rejected(place / "data", code=23)
+    with mounted(tmp_path / "small", "size=256k") as mount_point:
+        (mount_point / "filler").write_bytes(b"x" * 200 * 1024)
+        done = rejected(mount_point / "data", code=23)
     assert "no room in the data directory" in done.stderr
 
 
 def test_a_read_only_file_system_is_reported(tmp_path: Path) -> None:
-    with mounted(tmp_path / "fixed", "ro") as place:
-        done = rejected(place / "data", code=22)
+    with mounted(tmp_path / "fixed", "ro") as mount_point:
+        done = rejected(mount_point / "data", code=22)
     assert "read-only file system" in done.stderr
 
 
@@ -173,8 +173,8 @@ def test_damaged_data_is_reported_with_file_and_offset(node: NodeProcess) -> Non
     node.stop()
     segment = max((node.directory / "data" / "etcd" / "wal").glob("*.log"))
     content = bytearray(segment.read_bytes())
-    place = content.index(b"b" * 64)
-    content[place] ^= 1
+    offset = content.index(b"b" * 64)
+    content[offset] ^= 1
     segment.write_bytes(content)
     done = Cli({**FREE, "DECUBE_NODE_DATA_DIR": str(node.directory / "data")})("up")
     assert done.returncode == 12, done.stderr

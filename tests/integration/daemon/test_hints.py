@@ -38,32 +38,32 @@ def test_after_a_full_disk_the_server_continues_on_the_same_data(
     node: NodeProcess, tmp_path: Path
 ) -> None:
     """The hint suggested another data directory, which starts an empty store."""
-    place = tmp_path / "disk"
-    place.mkdir()
-    mount = ["mount", "-t", "tmpfs", "-o", "size=1g", "tmpfs", str(place)]
+    mount_point = tmp_path / "disk"
+    mount_point.mkdir()
+    mount = ["mount", "-t", "tmpfs", "-o", "size=1g", "tmpfs", str(mount_point)]
     require("mounts")
     subprocess.run(mount, check=True)
     try:
-        node.environment = {**node.environment, "DECUBE_NODE_DATA_DIR": str(place / "data")}
+        node.environment = {**node.environment, "DECUBE_NODE_DATA_DIR": str(mount_point / "data")}
         node.ensure_started()
         put(node)
         node.stop()
-        (place / "data" / "decube.lock").unlink()
-        resize(place, shutil.disk_usage(place).used)
+        (mount_point / "data" / "decube.lock").unlink()
+        resize(mount_point, shutil.disk_usage(mount_point).used)
         hint = failed_start(node, 23)
         assert "data-dir" not in hint
         assert "free space on that disk" in hint
-        resize(place, 1 << 30)
+        resize(mount_point, 1 << 30)
         node.ensure_started()
         assert_kept(node)
         node.stop()
     finally:
         node.kill()
-        subprocess.run(["umount", str(place)], check=True)
+        subprocess.run(["umount", str(mount_point)], check=True)
 
 
-def resize(place: Path, size: int) -> None:
-    subprocess.run(["mount", "-o", f"remount,size={size}", str(place)], check=True)
+def resize(mount_point: Path, size: int) -> None:
+    subprocess.run(["mount", "-o", f"remount,size={size}", str(mount_point)], check=True)
 
 
 def test_the_suggested_command_creates_a_pair_that_works(node: NodeProcess, tmp_path: Path) -> None:

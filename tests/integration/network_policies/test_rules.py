@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from tests.support.network.switch import MachineNetwork
-    from tests.support.nodes.pod_network import Pod as PodPlace
+    from tests.support.nodes.pod_network import Pod as NetworkPod
 
 PLACES = {"web": (1, 2), "friend": (1, 3), "far": (2, 2)}
 
@@ -39,7 +39,7 @@ class Cluster:
     def __init__(self) -> None:
         self.network = PodNetwork()
         self.machine = self.network.machines[0]
-        self.pods = {name: self.network.add_pod(*place) for name, place in PLACES.items()}
+        self.pods = {name: self.network.add_pod(*indexes) for name, indexes in PLACES.items()}
         self.rules = PolicyTable()
         self._groups, self._reader = PodGroupIndex(), Subscriber("one")
         self._groups.set_namespace("default", {"name": "default"})
@@ -68,10 +68,10 @@ class Cluster:
         others = [client for client in self.pods if client != name]
         return " ".join(client for client in others if self.reaches(self.pods[client], name))
 
-    def reaches(self, place: PodPlace | MachineNetwork, name: str) -> bool:
+    def reaches(self, source: NetworkPod | MachineNetwork, name: str) -> bool:
         """Return whether a connection to a pod works."""
         try:
-            return ask(place, self.pods[name].address, PORT)[0] == self.pods[name].address
+            return ask(source, self.pods[name].address, PORT)[0] == self.pods[name].address
         except TimeoutError:
             return False
 

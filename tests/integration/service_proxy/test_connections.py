@@ -91,16 +91,16 @@ def cluster(machines: Cluster) -> Cluster:
 
 
 def responses(
-    place: Pod | MachineNetwork, address: str, port: int, times: int = 40
+    source: Pod | MachineNetwork, address: str, port: int, times: int = 40
 ) -> Counter[str]:
-    return Counter(ask(place, address, port)[0] for _ in range(times))
+    return Counter(ask(source, address, port)[0] for _ in range(times))
 
 
 def test_connections_are_spread_over_all_endpoints(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(0, 1, 2)),))
     every = {pod.address for pod in cluster.pods[:3]}
-    for place in (cluster.pods[3], cluster.pods[0], *cluster.network.machines):
-        assert set(responses(place, ADDRESS, 80)) == every
+    for source in (cluster.pods[3], cluster.pods[0], *cluster.network.machines):
+        assert set(responses(source, ADDRESS, 80)) == every
 
 
 def test_a_service_grows_and_shrinks(cluster: Cluster) -> None:
@@ -133,9 +133,9 @@ def test_more_endpoints_than_usual_are_all_used(cluster: Cluster) -> None:
 
 def test_a_service_without_endpoints_rejects_at_once(cluster: Cluster) -> None:
     cluster.apply(service(), slices=(slice_of("web", *cluster.endpoints(0, ready=False)),))
-    for place in (cluster.pods[0], cluster.network.machines[0]):
+    for source in (cluster.pods[0], cluster.network.machines[0]):
         with pytest.raises(ConnectionRefusedError):
-            ask(place, ADDRESS, 80)
+            ask(source, ADDRESS, 80)
 
 
 def test_an_ending_pod_serves_until_another_is_ready(cluster: Cluster) -> None:
@@ -154,8 +154,8 @@ def test_node_ports_respond_on_each_node(cluster: Cluster) -> None:
     assert ask(cluster.outside, first.address, 30080) == (pod, cluster.outside.address)
     # The response must return through the machine that has changed the address.
     assert ask(cluster.outside, second.address, 30080) == (pod, second.address)
-    for place in (*cluster.network.machines, *cluster.pods):
-        assert ask(place, first.address, 30080)[0] == ask(place, second.address, 30080)[0] == pod
+    for source in (*cluster.network.machines, *cluster.pods):
+        assert ask(source, first.address, 30080)[0] == ask(source, second.address, 30080)[0] == pod
 
 
 def test_a_local_policy_keeps_outside_clients_on_their_node(cluster: Cluster) -> None:
@@ -168,8 +168,8 @@ def test_a_local_policy_keeps_outside_clients_on_their_node(cluster: Cluster) ->
     assert ask(cluster.outside, first.address, 30080)[1] == cluster.outside.address
     with pytest.raises(TimeoutError):
         ask(cluster.outside, second.address, 30080)
-    for place in (second, cluster.pods[2]):
-        assert ask(place, second.address, 30080)[0] in own
+    for source in (second, cluster.pods[2]):
+        assert ask(source, second.address, 30080)[0] in own
 
 
 def test_an_internal_local_policy_uses_only_own_pods(cluster: Cluster) -> None:

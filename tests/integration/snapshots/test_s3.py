@@ -103,7 +103,7 @@ async def counted(pieces: AsyncIterator[bytes]) -> AsyncIterator[tuple[int, byte
 
 
 def location_at(
-    url: str, monkeypatch: pytest.MonkeyPatch, *, max_retries: int, place: str = "s3://backups"
+    url: str, monkeypatch: pytest.MonkeyPatch, *, max_retries: int, uri: str = "s3://backups"
 ) -> Location:
     """Open a location at a server that does not respond."""
     for name in ("REQUEST_LIMITS", "UPLOAD_LIMITS"):
@@ -111,7 +111,7 @@ def location_at(
     monkeypatch.setenv("AWS_ENDPOINT_URL", url)
     monkeypatch.setenv("AWS_ACCESS_KEY_ID", "a")
     monkeypatch.setenv("AWS_SECRET_ACCESS_KEY", "b")
-    return open_location(place, os.environ)
+    return open_location(uri, os.environ)
 
 
 async def test_an_unreachable_server_is_reported(
@@ -126,8 +126,8 @@ async def test_an_unreachable_server_is_reported(
 async def test_a_location_with_credentials_in_its_name_is_not_reported_as_missing_credentials(
     monkeypatch: pytest.MonkeyPatch, call: Call
 ) -> None:
-    place = "s3://token-store/credentials"
-    location = location_at("http://127.0.0.1:1", monkeypatch, max_retries=0, place=place)
+    uri = "s3://token-store/credentials"
+    location = location_at("http://127.0.0.1:1", monkeypatch, max_retries=0, uri=uri)
     with pytest.raises(Unavailable, match=r"connection refused$"):
         await call(location)
 

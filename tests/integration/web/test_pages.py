@@ -163,9 +163,9 @@ def test_messages_of_events_use_the_width_of_a_phone(server: Orchestrator, page:
     page.goto(f"http://{server.rest_address}/#/kubernetes/apps/deployments/default/web")
     message = page.get_by_text("Scaled up replica set").first
     message.wait_for()
-    place = message.bounding_box()
-    assert place is not None
-    assert place["width"] > 300
+    box = message.bounding_box()
+    assert box is not None
+    assert box["width"] > 300
 
 
 def test_a_phone_has_the_reason_of_an_event_next_to_its_age(

@@ -133,15 +133,15 @@ class Policy:
 
     def allows(self, who: User, expected: Attributes) -> bool:
         for binding in self.bindings:
-            place = binding.metadata.namespace
-            if place and (expected.path or place != expected.namespace):
+            namespace = binding.metadata.namespace
+            if namespace and (expected.path or namespace != expected.namespace):
                 continue
             names = {who.name, *(f"group:{group}" for group in who.groups)}
             if any(
                 {
                     "User": subject.name,
                     "Group": f"group:{subject.name}",
-                    "ServiceAccount": f"system:serviceaccount:{subject.namespace or place}:"
+                    "ServiceAccount": f"system:serviceaccount:{subject.namespace or namespace}:"
                     f"{subject.name}",
                 }[subject.kind]
                 in names
@@ -216,10 +216,10 @@ async def test_a_binding_that_a_user_may_write_does_not_give_it_more(seed: int) 
             await store(access, policy)
             for number in range(20):
                 writer, binding = chance.choice(USERS), policy.binding(f"new{number}")
-                place, ref = binding.metadata.namespace, binding.role_ref
+                namespace, ref = binding.metadata.namespace, binding.role_ref
                 resource = "roles" if ref.kind == "Role" else "clusterroles"
                 if policy.allows(
-                    writer, Attributes(Permission("bind", resource, GROUP), place, ref.name)
+                    writer, Attributes(Permission("bind", resource, GROUP), namespace, ref.name)
                 ):
                     continue
                 with suppress(Denied, NotFound):

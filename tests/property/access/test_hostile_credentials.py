@@ -127,9 +127,9 @@ def test_random_headers_identify_nobody(requests: Requests, header: str) -> None
 @given(data=st.data())
 def test_changed_tokens_identify_nobody(requests: Requests, data: st.DataObject) -> None:
     token = data.draw(st.sampled_from(requests.tokens))
-    place = data.draw(st.integers(0, len(token) - 1))
-    end = data.draw(st.integers(place, len(token)))
-    changed = token[:place] + data.draw(st.text("aZ0-_.=\0 é", max_size=3)) + token[end:]
+    start = data.draw(st.integers(0, len(token) - 1))
+    end = data.draw(st.integers(start, len(token)))
+    changed = token[:start] + data.draw(st.text("aZ0-_.=\0 é", max_size=3)) + token[end:]
     found = requests.send(f"Bearer {changed}")
     assert isinstance(found, User) == (changed.strip(" ") == token)
     assert isinstance(found, User) or token[-20:] not in found

@@ -43,9 +43,9 @@ class Switch:
         network = LoopbackOnly()
         machine = MachineNetwork(f"{_PREFIX}.{number}", network)
         with self.entered():
-            place = f"/proc/{os.getpid()}/fd/{network.descriptor}"
+            namespace_path = f"/proc/{os.getpid()}/fd/{network.descriptor}"
             _ip(
-                f"link add port{number} type veth peer name eth0 netns {place}",
+                f"link add port{number} type veth peer name eth0 netns {namespace_path}",
                 f"link set port{number} master switch up",
             )
         with machine.entered():

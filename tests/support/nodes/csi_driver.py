@@ -95,13 +95,13 @@ class Driver(csi_pb2_grpc.NodeServicer):
         """Mount a staged volume, or a device, or a new directory for a single pod."""
         self.note(request, context)
         volume = Path(request.staging_target_path or self._directory / "data" / request.volume_id)
-        place = Path(request.target_path)
+        target = Path(request.target_path)
         if request.volume_capability.HasField("block"):
             volume = Path("/dev/zero")
-            place.touch()
+            target.touch()
         elif not request.staging_target_path:
             volume.mkdir(exist_ok=True)
-        _mount(volume, place, is_read_only=request.readonly)
+        _mount(volume, target, is_read_only=request.readonly)
         return csi_pb2.NodePublishVolumeResponse()
 
     def NodeUnpublishVolume(  # noqa: N802
@@ -150,26 +150,26 @@ class Registrar(registration_pb2_grpc.RegistrationServicer):
         return registration_pb2.RegistrationStatusResponse()
 
 
-def _mount(source: Path, place: Path, *, is_read_only: bool = False) -> None:
+def _mount(source: Path, target: Path, *, is_read_only: bool = False) -> None:
     if source.is_dir():
-        place.mkdir(exist_ok=True)
-    if not _is_mounted(place):
-        subprocess.run(["mount", "--bind", source, place], check=True)
+        target.mkdir(exist_ok=True)
+    if not _is_mounted(target):
+        subprocess.run(["mount", "--bind", source, target], check=True)
         if is_read_only:
-            subprocess.run(["mount", "-o", "remount,bind,ro", place], check=True)
+            subprocess.run(["mount", "-o", "remount,bind,ro", target], check=True)
 
 
-def _unmount(place: Path) -> None:
-    if _is_mounted(place):
-        subprocess.run(["umount", place], check=True)
-    if place.is_dir():
-        place.rmdir()
+def _unmount(target: Path) -> None:
+    if _is_mounted(target):
+        subprocess.run(["umount", target], check=True)
+    if target.is_dir():
+        target.rmdir()
     else:
-        place.unlink(missing_ok=True)
+        target.unlink(missing_ok=True)
 
 
-def _is_mounted(place: Path) -> bool:
-    return f" {place} " in Path("/proc/self/mountinfo").read_text()
+def _is_mounted(target: Path) -> bool:
+    return f" {target} " in Path("/proc/self/mountinfo").read_text()
 
 
 def _serve(kubelet: Path, name: str) -> list[grpc.Server]:

@@ -33,10 +33,13 @@ class Pod:
     def __init__(self, machine: MachineNetwork, address: str) -> None:
         self.address = address
         self._network = LoopbackOnly()
-        place = f"/proc/self/fd/{self._network.descriptor}"
+        namespace_path = f"/proc/self/fd/{self._network.descriptor}"
         port = "p" + address.replace(".", "")
         with machine.entered():
-            _ip(f"link add {port} type veth peer name eth0 netns {place}", self._network.descriptor)
+            _ip(
+                f"link add {port} type veth peer name eth0 netns {namespace_path}",
+                self._network.descriptor,
+            )
             _ip(f"link set {port} master pods up")
             _ip(f"link set {port} type bridge_slave hairpin on")
         gateway = address.rpartition(".")[0] + ".1"
@@ -121,20 +124,20 @@ class PodNetwork:
         self._open.close()
 
 
-def ask(place: Pod | MachineNetwork, address: str, port: int) -> tuple[str, str]:
+def ask(source: Pod | MachineNetwork, address: str, port: int) -> tuple[str, str]:
     """Connect from a network. Return the pod that responds, and the client's address as it sees it.
 
     Raises `ConnectionRefusedError` or `TimeoutError`.
     """
-    with place.entered(), socket.create_connection((address, port), _RESPONSE_S_MAX) as connection:
+    with source.entered(), socket.create_connection((address, port), _RESPONSE_S_MAX) as connection:
         pod, client = connection.recv(100).decode().split()
         return pod, client
 
 
 @contextmanager
-def datagrams(place: Pod | MachineNetwork, address: str, port: int) -> Iterator[socket.socket]:
+def datagrams(source: Pod | MachineNetwork, address: str, port: int) -> Iterator[socket.socket]:
     """Open a UDP socket that sends from one port to an address."""
-    with place.entered():
+    with source.entered():
         opened = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
     with opened:
         opened.settimeout(_RESPONSE_S_MAX)

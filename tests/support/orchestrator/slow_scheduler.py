@@ -143,11 +143,11 @@ class SlowCluster:
         totals = [
             self.free(pod, node)
             + self.balance(pod, node)
-            + 3 * taints[place]
-            + 2 * affinity[place]
-            + 2 * crowded[place]
-            + 2 * liked[place]
-            for place, node in enumerate(feasible)
+            + 3 * taints[index]
+            + 2 * affinity[index]
+            + 2 * crowded[index]
+            + 2 * liked[index]
+            for index, node in enumerate(feasible)
         ]
         return {
             node["metadata"]["name"]

@@ -85,13 +85,13 @@ class Journal:
         versions = [value for value in kinds.get(b"v", {}).values() if value]
         changes: dict[int, list[tuple[int, Entry]]] = {}
         for value in versions:
-            revision, place = _ORDER.unpack_from(value)
+            revision, position = _ORDER.unpack_from(value)
             kv = KeyValue.FromString(value[_ORDER.size :])
             change = {"type": "delete", "key": kv.key.decode()}
-            if not place & _TOMBSTONE:
+            if not position & _TOMBSTONE:
                 lease = f"{kv.lease & _LEASE_MASK:x}" if kv.lease else ""
                 change |= {"type": "put", "value": kv.value.decode(), "lease": lease}
-            changes.setdefault(revision, []).append((place & ~_TOMBSTONE, change))
+            changes.setdefault(revision, []).append((position & ~_TOMBSTONE, change))
         for _, of_revision in sorted(changes.items()):
             yield [change for _, change in sorted(of_revision, key=lambda entry: entry[0])]
 

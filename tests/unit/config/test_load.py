@@ -357,8 +357,8 @@ def test_a_password_in_an_endpoint_is_rejected_and_not_repeated() -> None:
 def test_the_schema_describes_every_key() -> None:
     document = json.loads(json.dumps(describe.schema()))
     for path in keys():
-        place = document
+        section = document
         for name in path.split("."):
-            place = place["properties"][name]
-        assert place["description"], path
-        assert "default" in place, path
+            section = section["properties"][name]
+        assert section["description"], path
+        assert "default" in section, path

@@ -25,14 +25,14 @@ def install(path: Path, version: str) -> Path:
     return path
 
 
-@pytest.mark.parametrize("place", ["", "etcd-*", "*/etcd"])
-async def test_all_versions_are_found(tmp_path: Path, place: str) -> None:
+@pytest.mark.parametrize("pattern", ["", "etcd-*", "*/etcd"])
+async def test_all_versions_are_found(tmp_path: Path, pattern: str) -> None:
     usual = install(tmp_path / "usual" / "etcd", "3.6.1")
     opt = tmp_path / "opt"
-    install(opt / ("etcd-b" if place == "etcd-*" else "b/etcd"), "3.7.2")
-    install(opt / ("etcd-a" if place == "etcd-*" else "a/etcd"), "3.7.10")
+    install(opt / ("etcd-b" if pattern == "etcd-*" else "b/etcd"), "3.7.2")
+    install(opt / ("etcd-a" if pattern == "etcd-*" else "a/etcd"), "3.7.10")
     (opt / "etcdctl").write_text("no etcd")
-    programs = await EtcdBinaries.find(usual, (str(opt / place),))
+    programs = await EtcdBinaries.find(usual, (str(opt / pattern),))
     assert programs.versions == ("3.7.10", "3.7.2", "3.6.1")
     assert programs.current.path == usual
 

@@ -30,12 +30,12 @@ def files(directory: Path) -> list[Path]:
 
 async def test_logs_are_in_the_location_of_the_settings(tmp_path: Path) -> None:
     """`jobs.log_location`."""
-    for location, place in (("", "data"), (str(tmp_path / "shared"), "shared")):
+    for location, directory in (("", "data"), (str(tmp_path / "shared"), "shared")):
         logs = opened(tmp_path, JobsSettings(log_location=location))
         assert logs.storage.is_shared == bool(location)
         await logs.writer.append(LOG, 0, b"text")
         await logs.writer.flush()
-        assert len(files(tmp_path / place / "job-logs")) == 1
+        assert len(files(tmp_path / directory / "job-logs")) == 1
     with pytest.raises(Invalid, match=r"jobs\.log_location: .*has only a scheme"):
         opened(tmp_path, JobsSettings(log_location="s3://bucket?x=1"))
 

@@ -195,16 +195,16 @@ async def test_a_pod_waits_for_the_volume_of_its_node(cluster: Cluster) -> None:
         },
     }
     await cluster.registry.create(PERSISTENT_VOLUMES, disk, WriteOptions())
-    place = ("default", "data")
+    claim_key = ("default", "data")
     await cluster.registry.update(
         PERSISTENT_VOLUME_CLAIMS,
-        place,
+        claim_key,
         lambda claim: {**claim, "spec": {**claim["spec"], "volumeName": "disk"}},
         WriteOptions(),
     )
     await cluster.registry.update(
         PERSISTENT_VOLUME_CLAIMS,
-        place,
+        claim_key,
         lambda claim: {**claim, "status": {"phase": "Bound"}},
         WriteOptions(subresource="status"),
     )

@@ -132,7 +132,7 @@ async def test_a_run_does_not_wait_for_the_executor_that_took_another_one(
         task = Task(command=("true",), requires=special)
         await queue_each(store, [RunSpec(job="a", task=task), RunSpec(job="a", priority=90)])
         async with asyncio.timeout(10):
-            assert [len((await works[place]).assignments) for place in (0, 2)] == [1, 1]
+            assert [len((await works[index]).assignments) for index in (0, 2)] == [1, 1]
         works[1].cancel()
 
 
