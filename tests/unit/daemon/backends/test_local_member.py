@@ -74,7 +74,7 @@ def test_the_settings_reach_etcd_and_gossip(tmp_path: Path) -> None:
     options = manager_options(settings, own, tmp_path, certificates)
     assert options.member.client_url == "https://198.51.100.2:2379"
     assert certificates is not None
-    assert options.authority == certificates.authority
+    assert options.ca == certificates.authority
     assert options.member.client_tls == certificates.files.server
     assert options.member.tuning.heartbeat_interval_ms == 50
     assert options.member.tuning.election_timeout_ms == 700
