@@ -7,7 +7,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from tests.support.orchestrator.kubernetes_api import NAMESPACE, OurApi, RealApiServer, differences
+from tests.support.orchestrator.kubernetes_api import (
+    NAMESPACE,
+    OurApi,
+    ValidationApiServer,
+    differences,
+)
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
@@ -25,8 +30,8 @@ FILES = sorted((Path(__file__).parent / "core").glob("*.yaml"))
 
 
 @pytest.fixture(scope="module")
-def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
-    with RealApiServer(tmp_path_factory.mktemp("kube-apiserver")) as server:
+def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ValidationApiServer]:
+    with ValidationApiServer(tmp_path_factory.mktemp("kube-apiserver")) as server:
         server.ensure_started()
         server.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})
         accounts = f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts"
@@ -39,7 +44,7 @@ def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
     [pytest.param(list(yaml.safe_load_all(file.read_text())), id=file.stem) for file in FILES],
 )
 async def test_objects_are_stored_and_rejected_like_in_kubernetes(
-    real: RealApiServer, cases: list[Object]
+    real: ValidationApiServer, cases: list[Object]
 ) -> None:
     async with embedded() as store:
         registry = Registry(store, ManualClock(), SequentialIds())

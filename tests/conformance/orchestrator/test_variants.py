@@ -12,7 +12,12 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 import yaml
-from tests.support.orchestrator.kubernetes_api import NAMESPACE, OurApi, RealApiServer, comparable
+from tests.support.orchestrator.kubernetes_api import (
+    NAMESPACE,
+    OurApi,
+    ValidationApiServer,
+    comparable,
+)
 from tests.support.store.backends import embedded
 
 from decube.kit.clock import ManualClock
@@ -47,8 +52,8 @@ UID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 @pytest.fixture(scope="module")
-def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
-    with RealApiServer(tmp_path_factory.mktemp("kube-apiserver")) as server:
+def real(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ValidationApiServer]:
+    with ValidationApiServer(tmp_path_factory.mktemp("kube-apiserver")) as server:
         server.ensure_started()
         server.call("POST", "/api/v1/namespaces", {"metadata": {"name": NAMESPACE}})
         accounts = f"/api/v1/namespaces/{NAMESPACE}/serviceaccounts"
@@ -93,7 +98,7 @@ def essence(response: Outcome, *, with_causes: bool) -> object:
 
 @pytest.mark.parametrize("original", ORIGINALS, ids=lambda original: original["kind"])
 async def test_variants_get_the_responses_of_kubernetes(
-    real: RealApiServer, original: Object
+    real: ValidationApiServer, original: Object
 ) -> None:
     about = {name: original[name] for name in ("apiVersion", "kind")}
     content = {name: value for name, value in original.items() if name not in about}

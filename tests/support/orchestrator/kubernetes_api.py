@@ -53,8 +53,8 @@ class Outcome(NamedTuple):
     content: dict[str, Any]
 
 
-class RealApiServer(ServerProcess):
-    """A kube-apiserver with its own etcd, without controllers."""
+class ValidationApiServer(ServerProcess):
+    """A real kube-apiserver without RBAC and without admission that depends on other objects."""
 
     def __init__(self, directory: Path, port: int | None = None) -> None:
         program = require("kube-apiserver")
@@ -159,7 +159,9 @@ def _path(kind: ResourceKind) -> str:
     return f"{root}{scope}/{kind.resource}"
 
 
-async def differences(real: RealApiServer, ours: OurApi, case: Object) -> list[tuple[Any, Any]]:
+async def differences(
+    real: ValidationApiServer, ours: OurApi, case: Object
+) -> list[tuple[Any, Any]]:
     """Return where the servers differ: pairs of a real value and ours.
 
     A case is an object to be created. Its field `then` has merge patches that follow.
