@@ -87,7 +87,7 @@ class AccessControl:
         self.authorizer: Authorizer | None = None
 
     async def open(self) -> None:
-        """Read the state, so that no request is served without it.
+        """Read whether access control is on, before any request is served.
 
         Raises what the store raises, and `Invalid` for wrong settings, also while it is off.
         """
@@ -133,7 +133,7 @@ class AccessControl:
 
     @asynccontextmanager
     async def authorization(self) -> AsyncIterator[Authorizer]:
-        """Return the authorizer. While access control is off, one runs only in this context.
+        """Yield the authorizer; a temporary one while access control is off.
 
         So roles can be prepared and checked before they have an effect.
         """
@@ -180,7 +180,7 @@ class AccessControl:
         self._changed.set()
 
     def _configuration(self) -> AuthenticationConfiguration | None:
-        """Read the issuers of JWT. Raises `Invalid`."""
+        """Read the `AuthenticationConfiguration` file, if there is one. Raises `Invalid`."""
         # Only a server with access control needs these modules.
         from decube.access.authentication.issuers.configuration import (  # noqa: PLC0415
             read_configuration,
@@ -376,7 +376,7 @@ class AlwaysOnGuard:
 
     @property
     def policy_version(self) -> int | None:
-        """Changes whenever the result of `check` can change."""
+        """A counter for invalidating cached decisions; see `Authorizer.version`."""
         authorizer = self._access.authorizer
         return None if authorizer is None else authorizer.version
 

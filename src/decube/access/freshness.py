@@ -110,11 +110,11 @@ class FreshnessChecker:
         )
 
     async def wait_until_confirmed(self) -> None:
-        """Return when the state was confirmed for the first time."""
+        """Wait until the caches were confirmed to be current for the first time."""
         await self._is_confirmed.wait()
 
     async def run(self) -> None:
-        """Confirm the state periodically, until cancelled or until the store is closed."""
+        """Compare periodically, until cancelled or until the store is closed."""
         for cache in self._caches:
             await cache.wait_until_loaded()
         backoff = Backoff(_RETRIES, clock=self._clock)
@@ -169,7 +169,7 @@ class FreshnessChecker:
                 wakeup.cancel()
 
     async def _becomes_current(self) -> bool:
-        """Compare the caches with the store, and again after the time that changes may take."""
+        """Return whether the caches are current, or catch up within a short time."""
         is_current, revision = await self._compare()
         if is_current:
             return True
@@ -209,6 +209,6 @@ class FreshnessChecker:
         return is_current, result.revision
 
     async def _revision(self) -> Revision:
-        """Return the revision of the store, with a read that any user of the caches may make."""
+        """Return the store's revision, with a cheap read inside the cached key range."""
         key = KeyRange(self._caches[0].keys.key)
         return (await self._store.range(RangeRequest(range=key, count_only=True))).revision

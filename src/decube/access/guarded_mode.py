@@ -134,7 +134,7 @@ class GuardedMode:
             raise
 
     async def admit(self, credentials: RequestCredentials, action: Attributes) -> User:
-        """Return the user of a request that is not open; anonymous if none is needed.
+        """Authenticate a guarded request; return the anonymous user if none is needed.
 
         Raises `Unauthenticated`, and `Unavailable` if that cannot be decided now. Pass the result
         to `check`.

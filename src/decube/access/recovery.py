@@ -27,7 +27,7 @@ PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC)
 
 
 def plan_access(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Add to a plan the removal of all access that later data does not have."""
+    """Plan to remove all restored access that was revoked after the snapshot."""
     restored, later = rollback.restored, rollback.later
     if later is None or (KEY in restored and KEY not in later and not rollback.is_complete):
         return  # no command deletes this key: that store was emptied, which revokes nothing

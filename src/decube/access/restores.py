@@ -102,7 +102,7 @@ class AccessPreserver:
         return rows
 
     async def _put_back(self, saved: _Rows) -> None:
-        """Put the rows back, however long it takes: until then the server rejects requests."""
+        """Write the saved rows back, retrying forever. The server rejects requests until then."""
         backoff = Backoff(_RETRIES)
         while True:
             try:

@@ -50,7 +50,7 @@ _JOB_EVENTS: Final = KeyRange(b"/decube/executors/", b"/decube/jobs0")
 
 
 async def has_key(store: Store, key: bytes) -> bool:
-    """Return whether a server's own copy has a key."""
+    """Return whether a key exists in the server's local copy of the store."""
     request = RangeRequest(range=KeyRange(key), serializable=True)
     return bool((await store.range(request)).kvs)
 
@@ -69,7 +69,7 @@ async def wait_for_secret(own: Store) -> None:
 
 
 class ServerSecrets:
-    """The secrets of this server's own store. On a standby, all methods change nothing."""
+    """Creates and rotates the server secrets of an embedded store. Does nothing on a standby."""
 
     def __init__(
         self,
@@ -93,17 +93,17 @@ class ServerSecrets:
         await self._reconcile(renew=True)
         await self._reconcile_jobs(renew=True)
 
-    async def follow_state(self) -> None:
-        """Create or delete the secret when another server or a client writes the state.
+    async def watch_state(self) -> None:
+        """Create or delete the server secret whenever access control is turned on or off.
 
         Runs until cancelled or until the store is closed.
         """
         await self._watch(KeyRange(KEY), self._reconcile, lambda _: True)
 
-    async def follow_jobs(self) -> None:
-        """Keep a secret while the store has jobs, with which standbys reach them.
+    async def watch_jobs(self) -> None:
+        """Maintain the secret that lets standbys access jobs, while the store has jobs.
 
-        The port guards the first job without it. Runs like `follow_state`.
+        The port guards the first job without it. Runs like `watch_state`.
         """
 
         def may_change(batch: WatchBatch) -> bool:

@@ -57,7 +57,7 @@ DAMAGE: Final = (
 
 
 def decode_state(value: bytes | None) -> AccessState:
-    """Return the state in the row, which can be absent."""
+    """Decode the stored `AccessState`. A missing row means off, and a damaged one on."""
     try:
         return AccessState() if value is None else msgspec.json.decode(value, type=AccessState)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -65,7 +65,7 @@ def decode_state(value: bytes | None) -> AccessState:
 
 
 async def read_state(store: Store) -> tuple[AccessState, Revision]:
-    """Return the state, and the revision at which it was read."""
+    """Read the `AccessState`, with the store's revision."""
     result = await store.range(READ)
     return decode_state(result.kvs[0].value if result.kvs else None), result.revision
 
@@ -73,7 +73,7 @@ async def read_state(store: Store) -> tuple[AccessState, Revision]:
 async def write_state(
     store: Store, state: AccessState, secrets: tuple[Operation, ...] = ()
 ) -> Revision:
-    """Replace the state for all servers. Returns the revision of the change.
+    """Write the `AccessState`, and return the revision of the change.
 
     The primary writes its `secrets` at the same time. For other writers it does so afterwards.
     """

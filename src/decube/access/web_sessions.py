@@ -1,4 +1,4 @@
-"""Sessions of the web page.
+"""Browser sessions of the web page, and the one-time codes that open them.
 
 A user asks for a code on the command line and types it into the page. The page then gets a token
 that stands for the credential of the command, which the browser never sees: the socket of the
@@ -41,7 +41,7 @@ class Credential(NamedTuple):
 
 
 class WebSession(NamedTuple):
-    """A new session."""
+    """The token and lifetime of a new browser session."""
 
     token: str
     expires_in_s: int
@@ -107,7 +107,7 @@ class WebSessions:
     def start(
         self, credential: Credential, renew: Callable[[], Awaitable[Credential]] | None = None
     ) -> WebSession:
-        """Return a new session. `renew` returns its credential each time that it is needed."""
+        """Create a session. `renew`, if given, refreshes its credential on each use."""
         self._drop_expired(self._sessions)
         if len(self._sessions) >= _SESSIONS_MAX:
             self._sessions.pop(next(iter(self._sessions)))

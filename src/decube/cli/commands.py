@@ -82,7 +82,7 @@ LEADING_OPTIONS: Final = (
 
 
 def _format_default(value: object) -> str | None:
-    """Return a default as help shows it; an empty one is not shown."""
+    """Format an option's default for help; None hides an empty one."""
     return None if value in (None, "", b"", ()) else str(value)
 
 
@@ -146,7 +146,7 @@ def _import_for_help(arguments: Sequence[str]) -> None:
 
 
 def command_first(arguments: Sequence[str]) -> list[str]:
-    """Move options from before a command to after it. Raises `Invalid`."""
+    """Move options written before the subcommand to after it. Raises `Invalid`."""
     command: list[str] = []
     options: list[str] = []
     rest = list(arguments)

@@ -50,7 +50,7 @@ class RestResource:
     id_pattern: str = ""
 
     def parse(self, argument: str) -> str:
-        """Return the identity in `web` or `pod/web`. Raises `Invalid`."""
+        """Return the name or id in an argument like `web` or `pod/web`. Raises `Invalid`."""
         identity = argument.removeprefix(f"{self.name}/")
         if not identity or "/" in identity:
             raise Invalid(
@@ -61,7 +61,7 @@ class RestResource:
         return identity
 
     def parse_all(self, arguments: Sequence[str]) -> list[str]:
-        """Return one or more identities. Raises `Invalid`."""
+        """Parse a non-empty list of arguments like `parse`. Raises `Invalid`."""
         if not arguments:
             raise Invalid(f"name at least one {self.name}", field=self.name)
         return [self.parse(argument) for argument in arguments]
@@ -153,7 +153,7 @@ class RestResource:
             print_table(self.columns, [self.row(obj) for obj in objects])
 
     def print_done(self, obj: Object, verb: str, output: OutputFormat) -> None:
-        """Print what was done to an object, or the object itself in another format."""
+        """Print `pod/web created` for table output, or else the object itself."""
         if output == "table":
             print_line(f"{self.name}/{obj[self.identity]} {verb}")
         else:

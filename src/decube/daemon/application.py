@@ -291,8 +291,8 @@ def _store_tasks(
     elif orchestrator is not None:
         tasks.append(orchestrator.work_on_primary(backend.own, backend.is_standby))
     if backend.secrets is not None:
-        tasks.append(Task("server-secrets", backend.secrets.follow_state))
-        tasks.append(Task("jobs-secret", backend.secrets.follow_jobs))
+        tasks.append(Task("server-secrets", backend.secrets.watch_state))
+        tasks.append(Task("jobs-secret", backend.secrets.watch_jobs))
     return tasks
 
 

@@ -66,7 +66,7 @@ class KeyringOptions:
 
 
 class Keyring:
-    """The keys of a store. `own` is the server's own copy of it; `write` reaches the primary.
+    """A server's encryption keys. `own` is its local store; `write` reaches the primary.
 
     `kubernetes` and `jobs` always have the current keys. Methods that read the store raise
     `SecretMissing`, `Invalid` for an unusable file, and store errors.
@@ -107,7 +107,7 @@ class Keyring:
         return self.stored.merged(self._file_keys).merged(self._snapshot_keys)
 
     def identity(self) -> str:
-        """Return the orchestrator's identity secret, which stays for the life of the process.
+        """Return the secret from which the orchestrator derives its CA; fixed per process.
 
         Without one in the store or a file, it is a new one that a promotion stores.
         """
@@ -116,7 +116,7 @@ class Keyring:
 
     @property
     def has_other_identity(self) -> bool:
-        """Whether the store has another identity secret than the one that this server uses."""
+        """Whether the stored identity secret differs from the one in use."""
         return bool(self._identity) and self.stored.kubernetes[:1] not in ((), (self._identity,))
 
     @property
@@ -143,7 +143,7 @@ class Keyring:
             raise Invalid(self._jobs_error)
 
     def expect(self, keys: Keys) -> None:
-        """Decrypt with the keys of a snapshot too, before its values arrive."""
+        """Add a snapshot's keys for decryption, before its values are restored."""
         self._snapshot_keys = keys
         self._publish()
 
@@ -233,7 +233,7 @@ class Keyring:
             return UnlockedKeys(), True
 
     async def _check_values(self, supplied: SuppliedSecrets, known: Keys, *, is_lost: bool) -> bool:
-        """Compare the stored values with the keys, unless the keyring already covers them.
+        """Verify that all stored values can be decrypted, unless the keyring is complete.
 
         Removes the values whose key was declared lost. Returns whether any values remain.
         """
@@ -262,7 +262,7 @@ class Keyring:
         return len(values) > len(lost)
 
     def _require_keys(self, missing: list[EncryptedValue], known: Keys) -> None:
-        """Raise `SecretMissing` for unreadable values, unless another server may import their key.
+        """Raise `SecretMissing` for unreadable values, unless another server may have the key.
 
         Servers that each created their own key files are upgraded one after the other.
         """
@@ -314,7 +314,7 @@ class Keyring:
         return secret
 
     async def _store(self, row: KeyValue | None, keys: Keys, secret: str) -> bool:
-        """Replace the row unless it has changed."""
+        """Write the keyring with compare-and-swap; return False on a conflict."""
         if keys and not secret:
             raise Unavailable(f"cannot write the cluster secret to {self.sources.origin}")
         unchanged = rows.unchanged(rows.KEY, row)

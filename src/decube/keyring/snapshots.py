@@ -1,4 +1,4 @@
-"""Checks snapshots against the keyring of a running server, and keeps its keys in a restore.
+"""Makes snapshots and in-place restores work with the keyring of a running server.
 
 A restore in place keeps the server's keys and adds those of the snapshot. So every snapshot of the
 same store fits, also one from before a rotation or from before the keyring, and certificates stay

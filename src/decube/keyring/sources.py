@@ -78,7 +78,7 @@ class SecretSources:
         self.names_key_file = bool(self._identity_setting or self._jobs_setting)
 
     def stamp(self) -> tuple[object, ...]:
-        """Return a value that changes when one of the files does."""
+        """Return a fingerprint of the files' metadata, to detect changes."""
         files = (self.secret_file, self.jobs_file, *self._identity_files())
         return tuple(map(_stamp, files))
 
@@ -158,7 +158,7 @@ def write_secrets(file: Path, secrets: Sequence[str]) -> None:
 
 
 def read_lines(file: Path) -> tuple[str, ...]:
-    """Return the secrets of a file that has one on each line. Raises `Invalid`."""
+    """Read a file with one secret per line. Raises `Invalid`."""
     return lines_of(read_file(file), file)
 
 
@@ -188,9 +188,9 @@ def read_identity(file: Path) -> tuple[str, str]:
 
 
 def identity_of(content: bytes, file: Path) -> tuple[str, str]:
-    """Return an identity secret, which is the whole text, and its literal reading as UTF-8.
+    """Parse an identity secret; return it without and with a byte-order mark.
 
-    The literal one keeps a byte-order mark, as earlier versions did. Raises `Invalid`.
+    Earlier versions kept the mark as part of the secret. Raises `Invalid`.
     """
     key = literal = _normalized(_text(content, file))
     with suppress(UnicodeDecodeError):

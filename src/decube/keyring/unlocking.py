@@ -84,7 +84,7 @@ def unlock(value: bytes | None, supplied: SuppliedSecrets, hints: ErrorHints) ->
 def keys_of_files(
     supplied: SuppliedSecrets, used_ids: Collection[str], *, was_used: bool = False
 ) -> Keys:
-    """Return the keys of the key files, decoded the way that the existing data needs.
+    """Return the keys from key files, with a byte-order mark if the data needs that.
 
     Earlier versions took a byte-order mark as a part of the identity secret. That reading stays if
     the data uses it, or if the data uses neither and `was_used` says that this server did.

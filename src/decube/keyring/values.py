@@ -130,7 +130,7 @@ async def read_dump(chunks: AsyncIterable[bytes]) -> DumpContents:
 
 
 async def discard(store: Store, write: Write, values: Iterable[EncryptedValue]) -> None:
-    """Remove values from their rows. It can be interrupted and repeated."""
+    """Remove encrypted values from their rows. Idempotent."""
     for key, group in groupby(values, key=lambda value: value.key):
         row_values = list(group)
         while rows := (await store.range(RangeRequest(range=KeyRange(key)))).kvs:

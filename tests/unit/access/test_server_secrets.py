@@ -50,7 +50,7 @@ async def test_a_store_without_protection_stays_as_it_is() -> None:
 
 async def test_the_secret_follows_a_state_that_others_write() -> None:
     async with embedded() as store, serving(store) as address, remote(address) as client:
-        following = asyncio.create_task(ServerSecrets.of(store).follow_state())
+        following = asyncio.create_task(ServerSecrets.of(store).watch_state())
         async with asyncio.timeout(WAIT_S_MAX):
             await write_state(client, AccessState(is_on=True))
             await wait_for_secret(store)

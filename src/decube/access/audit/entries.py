@@ -1,4 +1,4 @@
-"""One entry of the audit log, as the APIs record it and as a line of JSON.
+"""Audit entries, and their encoding as JSON lines.
 
 Lines have the schema of DeCube's logs, so both can go to stdout; `logger` is `decube.audit`.
 """
@@ -150,7 +150,7 @@ def _escape_surrogates(value: Any) -> Any:  # noqa: ANN401 - the value of any fi
 
 
 def encode_notice(timestamp: datetime, event: str, **fields: object) -> bytes:
-    """Return a line about the log itself."""
+    """Encode a warning about the audit log itself, such as lost entries."""
     head = {"timestamp": timestamp, "level": "warning", "logger": "decube.audit", "event": event}
     return _ENCODER.encode({**head, **fields})
 

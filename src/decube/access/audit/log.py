@@ -61,7 +61,7 @@ class AuditOutput(Protocol):
     """The destination of audit lines, such as `kit.log_file.RotatedFile`."""
 
     def write(self, lines: bytes) -> None:
-        """Append whole lines. Raises `OSError`, and can then be repeated."""
+        """Append whole lines. Raises `OSError`, after which the call can be retried."""
         ...
 
     def reopen(self) -> None:
@@ -74,7 +74,7 @@ class AuditOutput(Protocol):
 
 
 class StandardOutput:
-    """The standard output, which the normal log can use too."""
+    """An `AuditOutput` on stdout, which it shares with the server's log."""
 
     def write(self, lines: bytes) -> None:
         """Write whole lines at once."""
@@ -85,7 +85,7 @@ class StandardOutput:
             raise OSError(EBADF, "standard output is closed") from error
 
     def reopen(self) -> None:
-        """Do nothing."""
+        """Do nothing: stdout is not rotated."""
 
     def close(self) -> None:
         """Do nothing: others write there too."""
@@ -156,7 +156,7 @@ class AuditLog:
         self._wake.set()
 
     def close(self) -> None:
-        """Write the waiting entries, for a limited time, and close the file."""
+        """Flush the queued entries, with a timeout, and close the file."""
         self._closing.set()
         self._wake.set()
         self._thread.join(CLOSE_S_MAX)
@@ -164,7 +164,7 @@ class AuditLog:
             _log.error("audit entries were lost at the end", entries=lost)
 
     def _limit_bodies(self, entry: AuditEntry) -> AuditEntry:
-        """Replace bodies by their sizes if they are too large, or if too much is waiting."""
+        """Replace bodies by their sizes if they are too large, or if the queue is too large."""
         bodies = (entry.request_body, entry.response_body)
         has_room = self._bytes_queued - self._bytes_taken < BODY_BYTES_WAITING_MAX
         request, response = (

@@ -92,7 +92,7 @@ class AuditResources(_PolicyStruct, frozen=True, rename="camel", forbid_unknown_
     resource_names: tuple[str, ...] = ()
 
     def matches(self, action: Attributes) -> bool:
-        """Return whether a request is about such a resource."""
+        """Return whether a request's resource is one of the selected resources."""
         permission = action.permission
         if permission.group != self.group:
             return False
@@ -197,7 +197,7 @@ def default_policy(level: str) -> AuditPolicy:
 
 
 def read_policy(path: Path) -> AuditPolicy:
-    """Read a policy file. Raises `Invalid` with the wrong field."""
+    """Read a policy file. Raises `Invalid`, naming the invalid field."""
     from decube.kit.documents.yaml_reader import parse_document  # noqa: PLC0415 - only for a file
 
     field = "access.audit.policy_file"

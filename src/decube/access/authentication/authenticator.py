@@ -74,7 +74,7 @@ class Authenticator:
         self._freshness = FreshnessChecker(store, self.caches, staleness_s_max, clock)
 
     def authenticate(self, credentials: RequestCredentials) -> User | Awaitable[User]:
-        """Return the user, or an awaitable for it.
+        """Return the user of a request, or an awaitable if that needs a read.
 
         Both raise `Unauthenticated` with the reason, `Exhausted` instead if the address had too
         many failures, and `Unavailable` if the credential cannot be verified now.
@@ -109,10 +109,10 @@ class Authenticator:
         if len(token) > TOKEN_LENGTH_MAX:
             raise token_error(f"it has more than {TOKEN_LENGTH_MAX} bytes")
         jwt = parse_jwt(token)
-        if jwt.text_of("iss") != ISSUER:
+        if jwt.string_claim("iss") != ISSUER:
             raise token_error("it was not signed by DeCube")
         verified = self.signed.verify(jwt, audience)
-        return (verified or await self.signed.verify_newer(jwt, audience)).user
+        return (verified or await self.signed.verify_uncached(jwt, audience)).user
 
     async def run(self) -> None:
         """Watch tokens and keys in the store, and refresh issuers' keys, until cancelled."""
@@ -143,7 +143,7 @@ class Authenticator:
                 self._freshness.check()
             return user
         jwt = parse_jwt(token)
-        if jwt.text_of("iss") == ISSUER:
+        if jwt.string_claim("iss") == ISSUER:
             self._freshness.check()
             verified = self.signed.verify(jwt)
         else:
@@ -158,13 +158,13 @@ class Authenticator:
         try:
             if token.startswith(PREFIX):
                 self._throttle_reads(address)
-                return self._accept(await self.tokens.newer_user_of(token))
+                return self._accept(await self.tokens.fetch_user(token))
             jwt = parse_jwt(token)
-            if jwt.text_of("iss") == ISSUER:
+            if jwt.string_claim("iss") == ISSUER:
                 self._throttle_reads(address)
-                verified = await self.signed.verify_newer(jwt)
+                verified = await self.signed.verify_uncached(jwt)
             else:
-                verified = await self._issuers.verify_newer(jwt)
+                verified = await self._issuers.verify_uncached(jwt)
         except Unauthenticated as error:
             self._record_failure(error, address)
             raise

@@ -51,14 +51,14 @@ class Jwt(NamedTuple):
             return False
         return True
 
-    def text_of(self, claim: str) -> str:
+    def string_claim(self, claim: str) -> str:
         """Return a string claim, or "" if it is missing. Raises `Unauthenticated`."""
         value = self.claims.get(claim, "")
         if not isinstance(value, str):
             raise token_error(f"its claim {claim} is not a string")
         return value
 
-    def texts_of(self, claim: str) -> list[str]:
+    def string_list_claim(self, claim: str) -> list[str]:
         """Return a claim that is a string or a list of strings. Raises `Unauthenticated`."""
         value = self.claims.get(claim, [])
         texts = [value] if isinstance(value, str) else value

@@ -33,7 +33,7 @@ class FailureLimiter:
         return len(self._forgiven_s)
 
     def count(self, address: str) -> None:
-        """Count a failure."""
+        """Count a failed authentication from an address."""
         network = _network(address)
         now_s = self._clock.monotonic_s()
         begin_s = max(self._forgiven_s.pop(network, now_s), now_s)

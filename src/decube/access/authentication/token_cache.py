@@ -43,7 +43,7 @@ class VerifiedTokenCache:
         return entry.user if entry is not None and entry.keys.trusts(entry.key) else None
 
     def add(self, token: str, verified: VerifiedToken) -> None:
-        """Remember a token."""
+        """Cache a verified token, evicting the oldest one if the cache is full."""
         self._tokens[_digest(token)] = verified
         if len(self._tokens) > TOKENS_MAX:
             del self._tokens[next(iter(self._tokens))]

@@ -1,1 +1,1 @@
-"""Authorization: Kubernetes' roles and bindings, and one evaluator for all APIs."""
+"""Authorizes requests with Kubernetes' RBAC roles and bindings, for all APIs."""

@@ -65,7 +65,7 @@ class Authorizer:
         clock: Clock = _SYSTEM_CLOCK,
     ) -> None:
         self.policies = PolicyCaches(store, unreadable, clock)
-        self._evaluator = RuleResolver(self.policies)
+        self._resolver = RuleResolver(self.policies)
         self._freshness = FreshnessChecker(store, self.policies.caches, staleness_s_max, clock)
         self._built_in = BuiltInPolicies(store, self.policies, unreadable, clock)
 
@@ -78,7 +78,7 @@ class Authorizer:
 
     @asynccontextmanager
     async def running(self) -> AsyncIterator[Self]:
-        """Run in this context only. Raises `Unavailable` if the policies cannot be read in time."""
+        """Run the authorizer within a context. Raises `Unavailable` if it does not sync in time."""
         task = asyncio.create_task(self.run(), name="authorization")
         try:
             try:
@@ -103,7 +103,7 @@ class Authorizer:
 
     @property
     def version(self) -> int | None:
-        """Changes whenever a decision can change. None while the policies are too old."""
+        """A counter for invalidating cached decisions. None while the policies are stale."""
         try:
             self._freshness.check()
         except Unavailable:
@@ -116,7 +116,7 @@ class Authorizer:
         Raises `Unavailable` while the policies are unknown or too old.
         """
         if not self.allows(user, action):
-            raise denial(self._evaluator, user, action)
+            raise denial(self._resolver, user, action)
 
     def allows(self, user: User, action: Attributes) -> bool:
         """Return whether a user is allowed an action. Raises `Unavailable` like `check`."""
@@ -124,14 +124,14 @@ class Authorizer:
             return True
         self._freshness.check()
         namespace = "" if action.path else action.namespace
-        return self._evaluator.rules_of(user, namespace).allows(action)
+        return self._resolver.rules_of(user, namespace).allows(action)
 
     def rules_of(self, user: User, namespace: str) -> Sequence[Rule]:
         """Return a user's rules in a namespace, or with "" the cluster-wide ones."""
         if ADMINISTRATORS in user.groups:
             return EVERYTHING
         self._freshness.check()
-        return self._evaluator.rules_of(user, namespace).rules
+        return self._resolver.rules_of(user, namespace).rules
 
     def who_can(self, action: Attributes) -> Sequence[Grant]:
         """Return all subjects that are allowed an action, each with its binding."""
@@ -142,7 +142,7 @@ class Authorizer:
         for binding in self.policies.bindings():
             if binding.namespace and (action.path or binding.namespace != action.namespace):
                 continue
-            rules = self._evaluator.rules_of_role(binding.role, binding.namespace)
+            rules = self._resolver.rules_of_role(binding.role, binding.namespace)
             if rules is not None and rules.allows(action):
                 grants += [
                     Grant(subject, binding.name, binding.namespace, binding.role)
@@ -160,4 +160,4 @@ class Authorizer:
         """
         if ADMINISTRATORS not in user.groups:
             self._freshness.check()
-        check_escalation(self._evaluator, user, obj, old)
+        check_escalation(self._resolver, user, obj, old)

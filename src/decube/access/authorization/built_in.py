@@ -59,7 +59,7 @@ class BuiltInPolicies:
         self._clock = clock
 
     async def run(self) -> None:
-        """Reconcile them now and after each of their changes, until cancelled."""
+        """Reconcile the built-in policies now and after each change to them, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._reconcile_on_change(self._roles, self._policies.cluster_roles))
             tasks.create_task(

@@ -42,7 +42,7 @@ _Masks = dict[int, str]
 
 
 def check_escalation(
-    evaluator: RuleResolver,
+    resolver: RuleResolver,
     user: User,
     obj: AnyRole | AnyBinding,
     old: AnyRole | AnyBinding | None,
@@ -53,11 +53,11 @@ def check_escalation(
     """
     held = RuleSet(EVERYTHING)
     if ADMINISTRATORS not in user.groups:
-        held = evaluator.rules_of(user, obj.metadata.namespace)
+        held = resolver.rules_of(user, obj.metadata.namespace)
     if isinstance(obj, Role | ClusterRole):
         _check_role(held, user, obj, old)
     else:
-        _check_binding(evaluator, held, user, obj, old)
+        _check_binding(resolver, held, user, obj, old)
 
 
 def _check_role(held: RuleSet, user: User, role: AnyRole, old: object) -> None:
@@ -71,7 +71,7 @@ def _check_role(held: RuleSet, user: User, role: AnyRole, old: object) -> None:
 
 
 def _check_binding(
-    evaluator: RuleResolver, held: RuleSet, user: User, binding: AnyBinding, old: object
+    resolver: RuleResolver, held: RuleSet, user: User, binding: AnyBinding, old: object
 ) -> None:
     ref, namespace = binding.role_ref, binding.metadata.namespace
     if not isinstance(old, AnyBinding | None) or (old and old.role_ref != ref):
@@ -81,7 +81,7 @@ def _check_binding(
     resource = "roles" if ref.kind == "Role" else "clusterroles"
     if held.allows(_on_role("bind", resource, ref.name)):
         return
-    granted = evaluator.rules_of_role(ref, namespace)
+    granted = resolver.rules_of_role(ref, namespace)
     if granted is None:
         raise NotFound(f"{resource[:-1]} {ref.name} not found")
     where = "everywhere" if isinstance(binding, ClusterRoleBinding) else f"in {namespace}"
@@ -167,7 +167,7 @@ class _Coverage:
         return None
 
     def _disjoint(self, *lists: _Masks) -> tuple[str, ...]:
-        """Return a value of each list such that no rule accepts them all, or nothing."""
+        """Return one value from each list that no rule accepts together, or () if none exist."""
         combinations: dict[int, tuple[str, ...]] = {-1: ()}
         for masks in lists:
             self._count(len(combinations) * len(masks))

@@ -52,7 +52,7 @@ class Grants:
         )
 
     async def grant(self, user: User, role: str, subject: Subject, namespace: str = "") -> None:
-        """Give a ClusterRole to a subject, in a namespace or with "" everywhere.
+        """Bind a subject to a ClusterRole, in a namespace or with "" cluster-wide.
 
         Raises `Denied` if it has rules that `user` lacks, `NotFound` for a missing role, and
         `Invalid`.
@@ -88,7 +88,7 @@ class Grants:
         await self._authorizer.policies.wait_until_seen(written)
 
     async def revoke(self, role: str, subject: Subject, namespace: str = "") -> int:
-        """Remove a subject from all bindings of a ClusterRole there; return their number."""
+        """Remove a subject from a ClusterRole's bindings in a namespace; return their count."""
         key, removed = subject.key(namespace), 0
 
         def remove(stored: AnyBinding) -> AnyBinding:

@@ -110,7 +110,7 @@ class PolicyCaches:
                 tasks.create_task(cache.run())
 
     async def wait_until_loaded(self) -> None:
-        """Return when all roles and bindings were read."""
+        """Wait until all four caches have synced."""
         for cache in self.caches:
             await cache.wait_until_loaded()
 

@@ -106,11 +106,11 @@ def executor_of(action: Attributes) -> str:
     return action.name if action.permission == WORK and not action.path else ""
 
 
-def denial(evaluator: RuleResolver, user: User, action: Attributes) -> Denied:
+def denial(resolver: RuleResolver, user: User, action: Attributes) -> Denied:
     """Return the error for a denied action, with a role that allows it and how to grant it."""
-    role = _weakest_role(evaluator, action)
+    role = _weakest_role(resolver, action)
     if UNAUTHENTICATED in user.groups:
-        every_user = evaluator.rules_of_role(RoleRef("ClusterRole", _BASIC_USER))
+        every_user = resolver.rules_of_role(RoleRef("ClusterRole", _BASIC_USER))
         is_for_all = every_user is not None and every_user.allows(action)
         denied = f"{action}: log in as a user with the role {role}"
         if is_for_all:
@@ -148,10 +148,10 @@ def display_name(user: User) -> str:
     return user.name if user.name.isprintable() else ascii(user.name)
 
 
-def _weakest_role(evaluator: RuleResolver, action: Attributes) -> str:
+def _weakest_role(resolver: RuleResolver, action: Attributes) -> str:
     """Return the built-in role with the fewest rules that allows an action."""
     for name in _ROLES_WEAKEST_FIRST:
-        rules = evaluator.rules_of_role(RoleRef("ClusterRole", name))
+        rules = resolver.rules_of_role(RoleRef("ClusterRole", name))
         if rules is not None and rules.allows(action):
             return name
     return _ROLES_WEAKEST_FIRST[-1]

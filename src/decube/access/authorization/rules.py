@@ -1,4 +1,4 @@
-"""Rules, and whether they allow an action. Pure.
+"""RBAC `PolicyRule`s, and whether they allow an action. Pure.
 
 A rule is Kubernetes' PolicyRule. It allows the verbs on resources of API groups, or on URLs that
 are not resources. `*` stands for everything, `pods/log` for a subresource, `*/scale` for one of all
@@ -106,7 +106,7 @@ class RuleSet:
 
 
 def actions(rules: Iterable[Rule]) -> Iterator[Attributes]:
-    """Return each single action that rules allow. `*` is an action that only `*` allows.
+    """Expand rules into single actions, like `BreakdownRule`. Only `*` allows `*`.
 
     So other rules contain these if they allow each of the actions.
     """

@@ -83,7 +83,7 @@ def script_for(shell: Shell) -> str:
 
 
 def _with_names(script: str) -> str:
-    """Insert the commands that complete names."""
+    """Insert the commands that have dynamic completion into a shell script."""
     patterns = "|".join(rf"*{name}\ *" for name in _WITH_NAMES)
     return script.replace("@PATTERNS@", patterns).replace("@NOUNS@", "|".join(_WITH_NAMES))
 

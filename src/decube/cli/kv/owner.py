@@ -47,7 +47,7 @@ def as_owner(options: RemoteOptions) -> RemoteOptions:
 
 
 def _find_token(address: str, options: RemoteOptions) -> tuple[str, Path | None]:
-    """Return the endpoint to use, and the file with its token if this user can read it."""
+    """Return the endpoint to use, and its token file if this user can read it."""
     endpoint, files = Endpoint.parse(address), options.tls
     if not _is_local(endpoint):
         return address, None
@@ -69,7 +69,7 @@ def _find_token(address: str, options: RemoteOptions) -> tuple[str, Path | None]
 
 
 def _is_local(endpoint: Endpoint) -> bool:
-    """Return whether the host is this machine, which can bind only its own addresses."""
+    """Return whether an endpoint is on this machine, by trying to bind its address."""
     host = endpoint.target.rpartition(":")[0].strip("[]")
     try:
         family, kind, _, _, address = socket.getaddrinfo(host, 0, type=socket.SOCK_DGRAM)[0]

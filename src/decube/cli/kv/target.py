@@ -47,7 +47,7 @@ class EtcdTarget(Credentials):
     timeout: Annotated[Timeout, Parameter(group="Connection")] = TIMEOUT_DEFAULT
 
     def resolved(self) -> tuple[str, ...]:
-        """Return the endpoints. Without any, ask the server."""
+        """Return `--endpoints`, or else the etcd endpoints that the server reports."""
         given = tuple(part.strip() for part in self.endpoints.split(",") if part.strip())
         if given:
             return given

@@ -150,7 +150,7 @@ class LeaseRenewer:
         self._thread.start()
 
     def safe_for_s(self) -> float:
-        """Return how long the lease is safe without a renewal; 0 or less means that it is lost."""
+        """Return the seconds until the lease must be treated as lost; 0 or less if it is."""
         return self._renewed_s + self._ttl_s * _SAFE_SHARE - _CLOCK.monotonic_s()
 
     def release(self) -> None:

@@ -125,7 +125,7 @@ def diff(
 
 
 async def get_or_none(api: "KubernetesClient", path: str) -> "Object | None":
-    """Return an object, None if it does not exist."""
+    """GET an object; return None if it does not exist."""
     try:
         return cast("Object", await api.call("GET", path))
     except NotFound:

@@ -14,7 +14,7 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     parse_targets,
 )
-from decube.cli.orchestrator.wait import Awaited, ObjectRef, is_gone, wait_for_each
+from decube.cli.orchestrator.wait import ObjectRef, WaitCondition, is_gone, wait_for_each
 from decube.cli.terminal.errors import report, report_error
 from decube.cli.terminal.inputs import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object
@@ -84,7 +84,7 @@ def delete(
             errors = [error for error in errors if not isinstance(error, NotFound)]
         codes = [report_error(error) for error in errors]
         if wait:
-            waits = [Awaited(ref, is_gone(uid)) for ref, uid in deleted]
+            waits = [WaitCondition(ref, is_gone(uid)) for ref, uid in deleted]
             async for _ in wait_for_each(session, waits, "gone", cluster.timeout_s(_TIMEOUT_S)):
                 pass
         return codes[0] if codes else 0

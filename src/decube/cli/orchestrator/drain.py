@@ -9,7 +9,7 @@ from cyclopts import App, Parameter
 
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import STRATEGIC_MERGE_PATCH, Session, WaitingCluster
-from decube.cli.orchestrator.wait import Awaited, ObjectRef, is_gone, wait_for_each
+from decube.cli.orchestrator.wait import ObjectRef, WaitCondition, is_gone, wait_for_each
 from decube.cli.terminal.errors import report
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import Exhausted, Invalid, NotFound, Unavailable
@@ -104,7 +104,7 @@ async def _evict_all(
     pods: list["Pod"],
     grace_period: int | None,
     timeout_s: float,
-) -> list[Awaited]:
+) -> list[WaitCondition]:
     """Evict pods, and return the conditions that wait for their deletion."""
     waits = []
     try:
@@ -113,7 +113,7 @@ async def _evict_all(
                 await _evict(session, kind, pod, grace_period)
                 metadata = pod["metadata"]
                 ref = ObjectRef(kind, metadata["namespace"], metadata["name"])
-                waits.append(Awaited(ref, is_gone(metadata["uid"])))
+                waits.append(WaitCondition(ref, is_gone(metadata["uid"])))
     except TimeoutError as error:
         raise Unavailable(
             f"{len(pods) - len(waits)} pods could not be evicted in {timeout_s:g} s",

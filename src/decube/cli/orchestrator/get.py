@@ -43,7 +43,7 @@ def get(
     cluster: Cluster = Cluster(),
     output: WideOutput = "table",
 ) -> int:
-    """Show objects of the orchestrator.
+    """Show objects of the orchestrator, like `kubectl get`.
 
     Types have the names of Kubernetes: pods, po or pod; deployments or deploy.
     `all` stands for the common namespaced types.

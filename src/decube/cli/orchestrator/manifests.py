@@ -53,7 +53,7 @@ class Manifest(NamedTuple):
 
 
 def read_objects(files: Sequence[Path], *, recursive: bool) -> list[tuple[str, "Object"]]:
-    """Return all objects of the files, each after its source for messages. Raises `Invalid`."""
+    """Return the source and object of each manifest in the files. Raises `Invalid`."""
     if not files:
         raise Invalid("--file is required", field="file")
     objects = []

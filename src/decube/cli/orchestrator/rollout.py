@@ -14,7 +14,7 @@ from decube.cli.orchestrator.options import (
     WaitingCluster,
     named_targets,
 )
-from decube.cli.orchestrator.wait import Awaited, Condition, ObjectRef, wait_for_each
+from decube.cli.orchestrator.wait import Condition, ObjectRef, WaitCondition, wait_for_each
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.clock import SystemClock
@@ -52,7 +52,9 @@ def status(
             ObjectRef(kind, session.namespace, name)
             async for kind, name, _ in _workloads(session, resources)
         ]
-        waits = [Awaited(ref, _rollout_condition(ref, is_shown=output == "table")) for ref in refs]
+        waits = [
+            WaitCondition(ref, _rollout_condition(ref, is_shown=output == "table")) for ref in refs
+        ]
         done = []
         async for ref in wait_for_each(session, waits, "rolled out", cluster.timeout_s(_TIMEOUT_S)):
             done.append(ref.reference)
@@ -103,7 +105,7 @@ def undo(
     cluster: Cluster = Cluster(),
     output: Output = "table",
 ) -> None:
-    """Go back to an earlier revision.
+    """Roll back to an earlier revision.
 
     For example:
 
@@ -122,7 +124,7 @@ def undo(
 
 @app.command
 def restart(*resources: Targets, cluster: Cluster = Cluster(), output: Output = "table") -> None:
-    """Replace all pods, a few at a time.
+    """Replace all pods with a rolling update.
 
     For example:
 

@@ -73,7 +73,7 @@ def nodes(
     ] = None,
     server: Server = Server(),
 ) -> int:
-    """Run nodes that only pretend to run pods, until SIGTERM or Ctrl-C.
+    """Run simulated nodes, which run no containers, until SIGTERM or Ctrl-C.
 
     They register, renew their leases, and report pods as running. Pods of jobs
     succeed after a second. Annotations of a pod change that:
@@ -199,7 +199,7 @@ def runtime(
 
 
 def _load_deployment(pods: int, cpu: str, memory: str) -> tuple[str, dict[str, Any]]:
-    """Return a Deployment with this replica count and these requests, after its source name."""
+    """Return a source name, and a Deployment with this replica count and these requests."""
     labels = {"app": "load"}
     requests = {"requests": {"cpu": cpu, "memory": memory}}
     container = {"name": "load", "image": "load", "resources": requests}

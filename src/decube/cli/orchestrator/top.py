@@ -33,10 +33,10 @@ def top(*, server: Server = Server(), output: Output = "table") -> None:
         decube top nodes
         decube top pods -A
     """
-    from decube.cli.server.dashboard import follow_overview, read_overview
+    from decube.cli.server.dashboard import read_overview, watch_overview
 
     if output == "table":
-        follow_overview(server)
+        watch_overview(server)
     elif output == "name":
         print_line(read_overview(server)["state"]["node"]["node_id"])
     else:

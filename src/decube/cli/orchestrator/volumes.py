@@ -1,4 +1,4 @@
-"""`decube volumes`: the volumes on the disks of nodes, also those that the API has lost."""
+"""`decube volumes`: local PersistentVolumes, and orphaned volume directories on nodes."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated
@@ -144,7 +144,7 @@ def remove(
 
 @app.command
 def recreate(name: Name, *, cluster: Cluster = Cluster(), output: Output = "table") -> None:
-    """Let a volume whose directory is missing start empty.
+    """Recreate the missing directory of a volume, empty.
 
     Until then, its pods wait, so that you can put the files back.
 

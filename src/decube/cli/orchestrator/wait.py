@@ -59,7 +59,9 @@ def wait(
         waits = []
         for target in parse_targets(await session.kinds(), resources):
             namespace, names = await session.resolve(target, selector)
-            waits += [Awaited(ObjectRef(target.kind, namespace, name), is_met) for name in names]
+            waits += [
+                WaitCondition(ObjectRef(target.kind, namespace, name), is_met) for name in names
+            ]
         if not waits and until != "delete":
             raise NotFound("there are no such objects", hint="`decube get` shows what exists")
         met = []
@@ -134,7 +136,7 @@ class ObjectRef(NamedTuple):
         return self.kind.reference(self.name)
 
 
-class Awaited(NamedTuple):
+class WaitCondition(NamedTuple):
     """An object, and the condition to wait for."""
 
     ref: ObjectRef
@@ -147,7 +149,7 @@ def is_gone(uid: str) -> Condition:
 
 
 async def wait_for_each(
-    session: Session, waits: Sequence[Awaited], state: str, timeout_s: float
+    session: Session, waits: Sequence[WaitCondition], state: str, timeout_s: float
 ) -> AsyncIterator[ObjectRef]:
     """Yield each object, in order, once it meets its condition. Raises `Unavailable` on timeout."""
     from decube.client.kubernetes.informer import watch_object

@@ -142,7 +142,7 @@ class PodWatcher:
         return kind, pod
 
     def _difference(self, pod: Pod) -> Iterator[Change]:
-        """Yield a listed pod if it differs from the printed one."""
+        """Yield the events between a relisted pod and its last printed version."""
         previous = self._printed.get(_key(pod))
         if previous is None:
             yield self._record("ADDED", pod)
@@ -187,11 +187,11 @@ class ChangeTable:
         self._width = shutil.get_terminal_size().columns if sys.stdout.isatty() else None
 
     def print_header(self) -> None:
-        """Print the names of the columns."""
+        """Print the table's header."""
         self._print({column: column for column in _WIDTHS})
 
     def print_change(self, kind: str, pod: Pod) -> None:
-        """Print one line."""
+        """Print one watch event as a row."""
         self._print({"EVENT": kind, **cells_of(pod)})
 
     def _print(self, cells: dict[str, str]) -> None:

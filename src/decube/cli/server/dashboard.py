@@ -38,7 +38,7 @@ def read_overview(server: Server) -> dict[str, Any]:
     return {"state": state, **_read_objects(client)}
 
 
-def follow_overview(server: Server) -> None:
+def watch_overview(server: Server) -> None:
     """Draw the state until Ctrl-C, or once if standard output is not a terminal."""
     if not sys.stdout.isatty():
         for line in _format_lines(read_overview(server)):

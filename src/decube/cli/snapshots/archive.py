@@ -109,7 +109,7 @@ def _print_done(snapshot_id: str, verb: str, output: OutputFormat, **details: st
 def _download_error(
     error: Unavailable, client: RestClient, snapshot_id: str, old_status: dict[str, Any]
 ) -> DecubeError:
-    """Ask the server why a download ended early: it cannot report that within the download.
+    """Ask the server why a download broke off, which the stream itself cannot report.
 
     An error that was already in `old_status` is not the cause.
     """
@@ -153,7 +153,7 @@ def _archive_id(archive: BinaryIO, file: Path) -> str:
 
 
 def _require_absent(client: RestClient, snapshot_id: str) -> None:
-    """Raise `AlreadyExists` before the upload instead of after it."""
+    """Raise `AlreadyExists` if the server has the snapshot, before uploading it."""
     try:
         client.call("GET", SNAPSHOT.path(snapshot_id))
     except NotFound:

@@ -102,5 +102,5 @@ class OfflineOptions:
 
     @property
     def is_given(self) -> bool:
-        """Whether any option was given that a restore in place does not have."""
+        """Whether any of these options selects a restore without a server."""
         return self != OfflineOptions(dry_run=self.dry_run)

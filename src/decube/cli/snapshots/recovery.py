@@ -108,7 +108,7 @@ class OfflineRecovery:
 
 
 def consequences_of(plan: RecoveryPlan) -> dict[str, Any]:
-    """Return the field of a result that lists the consequences."""
+    """Return the `consequences` field of a restore's result."""
     return {"consequences": msgspec.to_builtins(plan.consequences)}
 
 

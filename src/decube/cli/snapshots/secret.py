@@ -100,7 +100,7 @@ class RestoreSecret:
         return result
 
     def _secrets_to_write(self, secret: str) -> tuple[str, ...]:
-        """Return the secrets for a new directory: after a rotation, the newer ones stay first."""
+        """Return the cluster secrets for a new data directory, the newest first."""
         if not secret:
             return self._groups[0] or (sources.new_secret(),)
         return next((group for group in self._groups if secret in group), (secret,))
@@ -136,14 +136,14 @@ class RestoreSecret:
         return unlocked, lost
 
     def _used_keys(self, used_ids: set[str]) -> Keys:
-        """Return the keys that values use. An identity secret also counts by its file's name."""
+        """Return the supplied keys that stored values use, or that a file name identifies."""
         keys = keys_of_files(self._supplied, used_ids)
         used = [key for key in keys.kubernetes if key_id(key, KUBERNETES) in used_ids]
         jobs = [key for key in keys.jobs if key_id(key, JOBS) in used_ids]
         return Keys(tuple(used or self._identities[:1]), tuple(jobs))
 
     def _read(self, files: list[Path]) -> sources.SuppliedSecrets:
-        """Read each file as every kind of secret: only the data can tell which one it is."""
+        """Parse each file as every kind of secret, because only the data shows which it is."""
         identities: dict[str, str] = {}
         for file in files:
             content = sources.read_file(file.expanduser())  # once: it can be a pipe

@@ -82,7 +82,7 @@ class Tokens:
 
     async def user_of(self, secret: str) -> User:
         """Return the user of a token. Raises `Unauthenticated`."""
-        user = await self._tokens.newer_user_of(secret)
+        user = await self._tokens.fetch_user(secret)
         if user.expires_at_s and user.expires_at_s <= _CLOCK.now().timestamp():
             raise Unauthenticated("the token has expired")
         return user

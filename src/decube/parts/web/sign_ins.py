@@ -105,7 +105,7 @@ class SignIns:
         )
         if not tokens.id_token:
             raise Unauthenticated(f"{provider.name} responded without an ID token")
-        nonce = parse_jwt(tokens.id_token).text_of("nonce")
+        nonce = parse_jwt(tokens.id_token).string_claim("nonce")
         if not nonce or not hmac.compare_digest(nonce.encode(), callback.nonce.encode()):
             raise Unauthenticated(
                 f"the token of {provider.name} is for another sign-in", hint="sign in again"
@@ -145,7 +145,7 @@ class SignIns:
                 ) from error
             raise
         leeway_s = provider.issuer.clock_leeway.seconds
-        return _VerifiedToken(token, jwt.text_of("sub"), user.expires_at_s - leeway_s)
+        return _VerifiedToken(token, jwt.string_claim("sub"), user.expires_at_s - leeway_s)
 
     def _provider(self, url: str) -> OidcClient:
         provider = self._providers.get(url)

@@ -70,7 +70,7 @@ async def test_a_token_works_on_a_server_whose_cache_lacks_it() -> None:
         new = await one.tokens.create(ADA)
         # The first call can come before the event of the watch.
         assert (await other.user(new.text)).name == "ada"
-        assert (await other.tokens.newer_user_of(new.text)).name == "ada"
+        assert (await other.tokens.fetch_user(new.text)).name == "ada"
 
 
 async def test_a_token_can_be_an_administrator(server: Server) -> None:

@@ -57,7 +57,7 @@ async def test_a_signed_token_works_where_its_origin_is_not_known_yet() -> None:
         text = (await exchange(one, new.token.user)).text
         # The first call can come before the event of the watch.
         assert (await other.user(text)).name == "ada"
-        assert (await other.signed.verify_newer(parse_jwt(text))).user.name == "ada"
+        assert (await other.signed.verify_uncached(parse_jwt(text))).user.name == "ada"
 
 
 @pytest.mark.parametrize(("rest_s", "ttl_s"), [(600, 590), (24 * 3600, TTL_S_DEFAULT)])

@@ -37,7 +37,7 @@ async def test_every_server_verifies_a_token() -> None:
             assert (user.name, user.method) == ("system:node:one", "signed-token")
             assert user.groups == ("system:nodes", AUTHENTICATED)
         # A server that does not know the key yet reads it.
-        assert (await other.signed.verify_newer(parse_jwt(token))).user.name == "system:node:one"
+        assert (await other.signed.verify_uncached(parse_jwt(token))).user.name == "system:node:one"
 
 
 async def test_a_token_expires(server: Server) -> None:

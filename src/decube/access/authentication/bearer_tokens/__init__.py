@@ -1,1 +1,1 @@
-"""Tokens of people and programs, which an administrator creates and can revoke."""
+"""Long-lived bearer tokens, which an administrator creates and can revoke."""

@@ -76,7 +76,7 @@ class CachedToken(msgspec.Struct, frozen=True):
 
 
 class BearerTokens:
-    """All bearer tokens of the store."""
+    """Creates, lists, revokes and looks up the bearer tokens of a store."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows, *, clock: Clock, ids: Ids) -> None:
         self._store = store
@@ -118,15 +118,15 @@ class BearerTokens:
         return existed
 
     def user_of(self, text: str) -> User | None:
-        """Return the user of a token, which may have expired; None if the cache does not know it.
+        """Return the user of a cached token, expired or not; None on a cache miss.
 
         Raises `Unauthenticated` for a malformed token and for a wrong secret.
         """
         entry = self.cache.get(_key_of(text))
         return None if entry is None else _verify(entry.view, text)
 
-    async def newer_user_of(self, text: str) -> User:
-        """Return the user of a token that the cache does not know yet. Raises `Unauthenticated`."""
+    async def fetch_user(self, text: str) -> User:
+        """Return the user of an uncached token by reading the store. Raises `Unauthenticated`."""
         token_id = _key_of(text).removeprefix(_ROOT).decode()
         try:
             cached = _to_cached(await self.objects.get("", token_id))
@@ -134,7 +134,7 @@ class BearerTokens:
             raise Unauthenticated(_UNKNOWN) from error
         return _verify(cached, text)
 
-    def knows(self, token_id: str) -> bool:
+    def is_cached(self, token_id: str) -> bool:
         """Return whether the cache has a token with this id, which was not revoked."""
         entry = self.cache.get(_ROOT + token_id.encode())
         return entry is not None and bool(entry.view.digest)
@@ -203,7 +203,7 @@ class LastUseRecorder:
         self._used.add(token_id)
 
     async def run(self) -> None:
-        """Write the last use of tokens, until cancelled."""
+        """Write `lastUsedAt` of recently used tokens every minute, until cancelled."""
         recorded: dict[str, datetime] = {}
         while True:
             await self._clock.sleep(_INTERVAL_S)

@@ -63,7 +63,7 @@ class IssuerKeys:
         return key is self.current()
 
     def current(self) -> KeySet | None:
-        """Return the keys, if they are known and not too old."""
+        """Return the cached keys, or None if there are none or they are too old."""
         is_valid = self._clock.monotonic_s() - self._fetched_at_s < KEYS_VALID_S
         return self._keys if is_valid else None
 
@@ -79,7 +79,7 @@ class IssuerKeys:
                 return keys
 
     async def refresh(self) -> KeySet:
-        """Read the keys again. Raises `Unavailable` if that fails."""
+        """Fetch the keys again. Raises `Unavailable` if that fails."""
         if self._waiting >= WAITING_MAX:
             raise _unavailable("too many requests wait for the keys of its issuer")
         if self._fetch_task is None:
@@ -96,7 +96,7 @@ class IssuerKeys:
         return keys
 
     async def run(self) -> None:
-        """Read the keys regularly."""
+        """Refresh the keys periodically, until cancelled."""
         try:
             while True:
                 with suppress(Unavailable):
@@ -127,14 +127,14 @@ class IssuerKeys:
             self._fetch_task = None
 
     def _next_s(self) -> float:
-        """Return when the next read may begin."""
+        """Return when the next fetch may start, with exponential backoff."""
         is_quiet = self._clock.monotonic_s() - self._started_s >= READ_INTERVAL_S
         doubled_s = min(2 * self._interval_s, READ_INTERVAL_S, self._refresh_s)
         self._interval_s = _READ_INTERVAL_S_MIN if is_quiet else doubled_s
         return self._started_s + self._interval_s
 
     def _report(self, failure: str) -> None:
-        """Log each new reason once."""
+        """Log a failed fetch, unless the last one failed for the same reason."""
         if failure != self._failure:
             _log.warning(
                 "the keys of an issuer cannot be read", issuer=self._issuer.url, reason=failure
@@ -172,7 +172,7 @@ class KeySet:
         return len(self._keys)
 
     def has(self, key_id: str) -> bool:
-        """Return whether there is a key for tokens with this key id. Without one, all are tried."""
+        """Return whether the set has a key with this id. An empty id matches any key."""
         return not key_id or any(key.kid == key_id for key in self._keys)
 
     def has_signed(self, token: Jwt) -> bool:
@@ -185,7 +185,7 @@ class KeySet:
 
 
 def _public_key(members: Mapping[str, Any]) -> RSAKey | ECKey | None:
-    """Return a key, without its private part if the document has it; None if it is not usable."""
+    """Import the public part of a JWK; None if it cannot verify signatures."""
     if members.get("use", "sig") != "sig":
         return None
     names = {"RSA": ("n", "e"), "EC": ("crv", "x", "y")}.get(str(members.get("kty")))

@@ -49,7 +49,7 @@ class Issuers:
             return None
         return self._verified(token, trusted, keys)
 
-    async def verify_newer(self, token: Jwt) -> VerifiedToken:
+    async def verify_uncached(self, token: Jwt) -> VerifiedToken:
         """Return the user of a token after reading the keys of its issuer again.
 
         Raises `Unauthenticated`, and `Unavailable` if the keys cannot be read.
@@ -64,7 +64,7 @@ class Issuers:
                 tasks.create_task(trusted.keys.run(), name=f"keys of {url}")
 
     def _issuer_of(self, token: Jwt) -> _TrustedIssuer:
-        trusted = self._issuers.get(token.text_of("iss"))
+        trusted = self._issuers.get(token.string_claim("iss"))
         if trusted is None:
             raise token_error("its issuer (iss) is not configured")
         return trusted
@@ -80,28 +80,28 @@ def _user_from_claims(token: Jwt, config: JwtAuthenticator, now_s: float) -> Use
     """Map the claims of a verified JWT to a user. Raises `Unauthenticated` if they are invalid."""
     issuer, mappings = config.issuer, config.claim_mappings
     expires_at_s = token.end_s(now_s, issuer.clock_leeway.seconds)
-    if token.text_of("iss") != issuer.url:
+    if token.string_claim("iss") != issuer.url:
         raise token_error("it is of another issuer")
-    if not set(issuer.audiences) & set(token.texts_of("aud")):
+    if not set(issuer.audiences) & set(token.string_list_claim("aud")):
         raise token_error("it is for another audience (aud)")
     for rule in config.claim_validation_rules:
-        if rule.claim not in token.claims or token.text_of(rule.claim) != rule.required_value:
+        if rule.claim not in token.claims or token.string_claim(rule.claim) != rule.required_value:
             raise token_error(f"its claim {rule.claim} has not the required value")
     claim = mappings.username.claim
     if claim == _EMAIL and token.claims.get("email_verified", True) is not True:
         raise token_error("its email address is not verified")
-    name = token.text_of(claim)
+    name = token.string_claim(claim)
     if not name:
         raise token_error(f"its claim {claim} is missing, which names the user")
-    groups = token.texts_of(mappings.groups.claim) if mappings.groups.claim else []
+    groups = token.string_list_claim(mappings.groups.claim) if mappings.groups.claim else []
     return User(
         name=_validated_name(f"{mappings.username.prefix or ''}{name}", "name"),
         groups=groups_of_user(
             _validated_name(f"{mappings.groups.prefix or ''}{group}", "group") for group in groups
         ),
-        uid=token.text_of(mappings.uid.claim) if mappings.uid.claim else "",
+        uid=token.string_claim(mappings.uid.claim) if mappings.uid.claim else "",
         method="jwt",
-        credential=f"{issuer.url} {token.text_of('jti')}".rstrip(),
+        credential=f"{issuer.url} {token.string_claim('jti')}".rstrip(),
         expires_at_s=expires_at_s,
     )
 

@@ -122,7 +122,7 @@ def _get(tls: ssl.SSLContext, url: str) -> KeyDocument:
 
 
 def _fresh_s(response: HTTPResponse) -> float:
-    """Return the `max-age` of a response within limits. Without one, it is read every second."""
+    """Return how long to cache a response: its `max-age` within limits, else a second."""
     max_age = _MAX_AGE.search(response.headers.get("Cache-Control", ""))
     return min(max(float(max_age[1]), FRESH_S_MIN), FRESH_S_MAX) if max_age else FRESH_S_MIN
 

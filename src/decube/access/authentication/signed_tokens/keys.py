@@ -82,7 +82,7 @@ class LoadedKey(NamedTuple):
 
 
 class SigningKeys:
-    """The keys of the store. `run` creates and deletes them until it is cancelled."""
+    """Rotates this server's signing key, and caches the public keys of all servers."""
 
     def __init__(self, store: Store, unreadable: UnreadableRows, *, clock: Clock, ids: Ids) -> None:
         self._store = store
@@ -98,8 +98,8 @@ class SigningKeys:
         entry = self.cache.get(SIGNING_KEYS_PREFIX + key_id.encode(errors="replace"))
         return None if entry is None else entry.view
 
-    async def find_newer(self, key_id: str) -> LoadedKey | None:
-        """Return a key that the cache does not have yet, from the store."""
+    async def fetch(self, key_id: str) -> LoadedKey | None:
+        """Read an uncached public key from the store."""
         if not _NAME.fullmatch(key_id):
             return None
         try:
@@ -138,7 +138,7 @@ class SigningKeys:
             if (
                 current
                 and is_current
-                and (self.find(current.name) or await self.find_newer(current.name))
+                and (self.find(current.name) or await self.fetch(current.name))
             ):
                 return current
             name = f"{self._today()}-{self._ids.request_id()[-8:]}"

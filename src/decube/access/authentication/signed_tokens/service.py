@@ -4,9 +4,9 @@ They are JWT (ES256) of the issuer `decube`, which any server of the store can v
 its audience, so that a service that receives one cannot use it elsewhere.
 
 A token is tied to the credential that was exchanged for it: it never lives longer, and one that
-came from a bearer token names it in `parent` and is rejected when that one is revoked. Signed tokens
+came from a bearer token names it in `parent` and is rejected once that is revoked. Signed tokens
 cannot be exchanged again, so no chain of them survives a revocation. One that came from a client
-certificate, or from the owner's socket, lasts until it expires; `end_all_tokens` ends all of them.
+certificate, or from the owner's socket, lasts until it expires or `revoke_all_tokens` runs.
 """
 
 from __future__ import annotations
@@ -72,7 +72,7 @@ class SignedTokens:
         self._ids = ids
 
     async def issue(self, request: SignedTokenRequest) -> NewSignedToken:
-        """Return a new token. The caller has checked that the origin may act as its user.
+        """Sign a new token. The caller has checked that `origin` may impersonate its user.
 
         Raises `Invalid`, and `Denied` or `Unauthenticated` for an origin that cannot be exchanged.
         """
@@ -109,13 +109,13 @@ class SignedTokens:
         verified = self._verified(token, key, audience)
         return verified if self.trusts(verified.key) else None
 
-    async def verify_newer(self, token: Jwt, audience: str = AUDIENCE) -> VerifiedToken:
-        """Return the user of a token for which `verify` returned None. Raises `Unauthenticated`."""
-        key = await self.keys.find_newer(token.key_id)
+    async def verify_uncached(self, token: Jwt, audience: str = AUDIENCE) -> VerifiedToken:
+        """Verify a token by reading the store, after a cache miss. Raises `Unauthenticated`."""
+        key = await self.keys.fetch(token.key_id)
         if key is None:
             raise token_error("its signature is wrong, or its key was deleted")
         verified = self._verified(token, key, audience)
-        parent = token.text_of("parent")
+        parent = token.string_claim("parent")
         if parent and not await self._bearer_tokens.exists(parent):
             raise token_error("the token from which it came was revoked")
         return verified
@@ -125,22 +125,22 @@ class SignedTokens:
         return (
             isinstance(key, _Provenance)
             and self.keys.trusts(key.key)
-            and (not key.parent or self._bearer_tokens.knows(key.parent))
+            and (not key.parent or self._bearer_tokens.is_cached(key.parent))
         )
 
     def _verified(self, token: Jwt, key: LoadedKey, audience: str) -> VerifiedToken:
         if not token.is_signed_by(key.key):
             raise token_error("its signature is wrong, or its key was deleted")
-        if token.texts_of("aud") != [audience]:
+        if token.string_list_claim("aud") != [audience]:
             raise token_error(f"it is for another audience than {audience}")
         user = User(
-            name=token.text_of("sub"),
-            groups=groups_of_user(token.texts_of("groups")),
+            name=token.string_claim("sub"),
+            groups=groups_of_user(token.string_list_claim("groups")),
             method="signed-token",
-            credential=token.text_of("jti"),
+            credential=token.string_claim("jti"),
             expires_at_s=token.end_s(self._clock.now().timestamp(), LEEWAY_S),
         )
-        return VerifiedToken(user, self, _Provenance(key, token.text_of("parent")))
+        return VerifiedToken(user, self, _Provenance(key, token.string_claim("parent")))
 
 
 def _max_ttl_s(origin: User, now_s: int) -> int:

@@ -81,7 +81,7 @@ class ServiceAccountAuthenticator:
         if token is None:
             return None
         claims = token.claims
-        token_audiences = token.texts_of("aud") or [ISSUER]
+        token_audiences = token.string_list_claim("aud") or [ISSUER]
         matched = tuple(audience for audience in token_audiences if audience in audiences)
         if not matched:
             raise token_error(
@@ -99,7 +99,7 @@ class ServiceAccountAuthenticator:
         if encoded.count(".") != 2 or len(encoded) > TOKEN_LENGTH_MAX:  # noqa: PLR2004 - as in every JWT
             return None
         token = parse_jwt(encoded)
-        if token.text_of("iss") not in (ISSUER, _LEGACY_ISSUER):
+        if token.string_claim("iss") not in (ISSUER, _LEGACY_ISSUER):
             return None
         if not self.key.has_signed(token):
             raise token_error("its signature is wrong")
