@@ -52,7 +52,7 @@ _COMMANDS: Final = {
     "cluster-secret": "server.cluster_secret",
     "certs": "server.certs",
     "config": "server.config",
-    "completion": "completion.commands",
+    "completion": "completion",
     "version": "server.version",
 }
 """The module of each command, and the name of its `App` there unless that is `app`."""

@@ -118,7 +118,7 @@ def _dispatch(arguments: Sequence[str]) -> int:
         if executor_options is not None:
             return executor.start(executor_options)
     if arguments and arguments[0] == "__complete":
-        from decube.cli.completion.candidates import print_candidates
+        from decube.cli.completion_candidates import print_candidates
 
         return print_candidates(arguments[1:])
     from decube.cli.commands import run_command

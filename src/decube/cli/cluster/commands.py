@@ -65,7 +65,7 @@ def completion(file: Path | None = None, /) -> None:
 
         decube cluster completion /etc/bash_completion.d/decube
     """
-    from decube.cli.completion.commands import script_for
+    from decube.cli.completion import script_for
 
     script = script_for("bash")
     if file is None:

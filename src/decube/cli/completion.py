@@ -5,7 +5,7 @@ from typing import Annotated, Final, Literal
 
 from cyclopts import App, Parameter
 
-from decube.cli.completion.candidates import OBJECT_COMMANDS
+from decube.cli.orchestrator import OBJECT_COMMANDS
 from decube.kit.errors import Invalid
 
 Shell = Literal["bash", "zsh", "fish"]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.cli.commands import app
-from decube.cli.completion.candidates import (
+from decube.cli.completion_candidates import (
     COMMANDS,
     FLAGS,
     CommandLine,

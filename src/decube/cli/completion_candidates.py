@@ -13,6 +13,7 @@ from os import environ
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.cli.orchestrator import OBJECT_COMMANDS
 from decube.client.local_token import with_local_token
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import ACCESS, JOBS, LEASES, PODS, SNAPSHOTS
@@ -65,10 +66,6 @@ COMMANDS: Final[dict[tuple[str, ...], int]] = {
     ("cluster", "restore"): 0,
 }
 """The number of names or ids that each command accepts."""
-OBJECT_COMMANDS: Final = frozenset(
-    {"get", "describe", "delete", "scale", "rollout", "wait", "drain", "events", "run", "top"}
-)
-"""The commands for objects of the orchestrator."""
 
 
 @dataclass
