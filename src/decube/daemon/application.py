@@ -34,6 +34,7 @@ from decube.kit.clock import SystemClock
 from decube.kit.errors import Exhausted
 from decube.kit.ids import RandomIds
 from decube.kit.log_file import Rotation
+from decube.kit.tasks import cancel_and_wait
 from decube.model.replication import NOT_REPLICATED
 from decube.model.reserved_keys import OwnerToken
 from decube.objects.codec import UnreadableRows
@@ -89,9 +90,7 @@ class Application(NamedTuple):
         ready = asyncio.gather(*(part.wait_until_ready() for part in self.parts))
         stopped = asyncio.ensure_future(stop.wait())
         await asyncio.wait((ready, stopped), return_when=asyncio.FIRST_COMPLETED)
-        ready.cancel()
-        stopped.cancel()
-        await asyncio.gather(ready, stopped, return_exceptions=True)
+        await cancel_and_wait(ready, stopped)
 
     async def close(self) -> None:
         """End requests that wait for the background work of a part."""

@@ -9,7 +9,6 @@ a background task stops the server in the same way; after other errors the task 
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import gc
 import importlib
 import os
@@ -24,6 +23,7 @@ from decube.daemon.process import notify
 from decube.kit.clock import SystemClock
 from decube.kit.imports import import_structlog
 from decube.kit.process.memory import freeze_startup_objects
+from decube.kit.tasks import wait_at_most
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -102,9 +102,7 @@ async def _import_after(opened: asyncio.Event) -> None:
     A small store opens in milliseconds, and imports would only compete with it; a large store
     recovers for a while without the interpreter.
     """
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_IMPORT_DELAY_S_MAX):
-            await opened.wait()
+    await wait_at_most(opened.wait(), _IMPORT_DELAY_S_MAX)
     await asyncio.to_thread(_import_application)
 
 

@@ -20,6 +20,7 @@ from decube.keyring.sources import SecretSources
 from decube.kit.clock import SystemClock
 from decube.kit.errors import Closed, DecubeError, Exhausted, Invalid, system_reason
 from decube.kit.exit_codes import ExitCode, StartFailure
+from decube.kit.tasks import cancel_and_wait
 from decube.model.reserved_keys import SIGNING_KEYS_PREFIX
 from decube.store.types import Delete, KeyRange, Revision, Txn, TxnResult, WatchRequest
 
@@ -128,8 +129,7 @@ class ServerKeyring:
                     return
             event.result()
         finally:
-            event.cancel()
-            await asyncio.gather(event, return_exceptions=True)
+            await cancel_and_wait(event)
 
     async def _refresh(self) -> None:
         try:

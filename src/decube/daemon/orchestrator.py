@@ -23,6 +23,7 @@ from decube.kit.exit_codes import ExitCode, StartFailure
 from decube.kit.ids import RandomIds
 from decube.kit.process.subprocesses import parent_death_signal
 from decube.kit.supervision import run_supervised
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import IdentityFiles
 from decube.parts.orchestrator.identity.renewal import CertificateRenewal
@@ -186,8 +187,7 @@ async def run_on_primary(work: Work, local_store: Store, is_standby: Callable[[]
             while not is_standby() and not running.done():
                 await asyncio.wait((running,), timeout=_ROLE_POLL_S)
         finally:
-            running.cancel()
-            await asyncio.gather(running, return_exceptions=True)
+            await cancel_and_wait(running)
 
 
 async def run_agent(kubeconfig: Path, directory: Path) -> None:

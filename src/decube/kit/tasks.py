@@ -6,10 +6,10 @@ import asyncio
 import contextlib
 import functools
 import threading
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable, Iterable
+    from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 
     Outcome = Callable[[], None]
 
@@ -54,3 +54,27 @@ async def cooperative_batches(items: Iterable[T], size: int) -> AsyncIterator[li
     for start in range(0, len(snapshot), size):
         yield snapshot[start : start + size]
         await asyncio.sleep(0)
+
+
+async def cancel_and_wait(*tasks: asyncio.Future[Any]) -> None:
+    """Cancel tasks and wait until they have ended. Their results and errors are dropped."""
+    for task in tasks:
+        task.cancel()
+    await asyncio.gather(*tasks, return_exceptions=True)
+
+
+async def wait_at_most(awaitable: Awaitable[object], timeout_s: float | None) -> None:
+    """Await something, but cancel it and return normally after a timeout. None is no limit."""
+    with contextlib.suppress(TimeoutError):
+        async with asyncio.timeout(timeout_s):
+            await awaitable
+
+
+async def wait_for_any(*awaitables: Awaitable[object]) -> None:
+    """Wait until the first of the awaitables is done, and cancel the others."""
+    tasks = [asyncio.ensure_future(awaitable) for awaitable in awaitables]
+    try:
+        await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+    finally:
+        for task in tasks:
+            task.cancel()

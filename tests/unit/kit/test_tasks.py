@@ -2,7 +2,7 @@ from __future__ import annotations
 
 import asyncio
 
-from decube.kit.tasks import cooperative_batches
+from decube.kit.tasks import cancel_and_wait, cooperative_batches, wait_at_most, wait_for_any
 
 
 async def test_other_tasks_run_between_the_portions() -> None:
@@ -19,3 +19,21 @@ async def test_other_tasks_run_between_the_portions() -> None:
         order += [portion]
     await running
     assert order == [[0, 1], "other", [2, 3], "other", [4]]
+
+
+async def test_cancelled_tasks_have_ended_when_the_wait_returns() -> None:
+    tasks = [asyncio.create_task(asyncio.Event().wait()) for _ in range(2)]
+    await cancel_and_wait(*tasks)
+    assert all(task.cancelled() for task in tasks)
+
+
+async def test_bounded_wait_returns_normally_at_its_timeout() -> None:
+    never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    await wait_at_most(never, 0)
+    assert never.cancelled()
+
+
+async def test_wait_for_any_cancels_the_others() -> None:
+    never: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+    await wait_for_any(never, asyncio.sleep(0))
+    assert never.cancelled()

@@ -16,6 +16,7 @@ from decube.containers.simulated.namespaces import CLONE_FLAGS, create_namespace
 from decube.containers.simulated.processes import Process, Spawner, SpawnError, StandardStreams
 from decube.containers.simulated.statuses import ContainerEvents
 from decube.kit.errors import AlreadyExists, Internal, Invalid, NotFound, Unavailable
+from decube.kit.tasks import cancel_and_wait
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
@@ -234,8 +235,7 @@ class SimulatedRuntime:
             ) from None
         finally:
             process.send(signal.SIGKILL)
-            copying.cancel()
-            await asyncio.gather(copying, return_exceptions=True)
+            await cancel_and_wait(copying)
         return process.code, output
 
     async def connect(

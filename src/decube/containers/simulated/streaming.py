@@ -20,6 +20,7 @@ from decube.kit.http.messages import (
     encode_response_head,
     read_request_head,
 )
+from decube.kit.tasks import cancel_and_wait
 from decube.pb.cri import runtime_pb2 as pb
 
 if TYPE_CHECKING:
@@ -133,9 +134,7 @@ async def _serve_process(
             await stream.finish()
         # The client closes the connection when it has read everything.
         await asyncio.wait((draining,), timeout=_OPEN_S_MAX)
-    session_task.cancel()
-    draining.cancel()
-    await asyncio.gather(session_task, draining, return_exceptions=True)
+    await cancel_and_wait(session_task, draining)
 
 
 async def _accept_streams(
@@ -187,8 +186,7 @@ async def _execute(
         await process.exited.wait()
     finally:
         process.send(signal.SIGKILL)
-        feeding.cancel()
-        await asyncio.gather(feeding, return_exceptions=True)
+        await cancel_and_wait(feeding)
         stdio.close_stdin()
     if not process.code:
         return _SUCCESS
@@ -214,8 +212,7 @@ async def _attach(
         await container.exited.wait()
     finally:
         container.sinks.discard(send_output)
-        feeding.cancel()
-        await asyncio.gather(feeding, return_exceptions=True)
+        await cancel_and_wait(feeding)
     return _SUCCESS
 
 
@@ -259,9 +256,7 @@ async def _serve_port_forward(
                 tasks.add(task)
                 task.add_done_callback(tasks.discard)
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
 
 
 async def _forward_port(
@@ -300,6 +295,5 @@ async def _pipe(
     except ConnectionError:
         pass
     finally:
-        sending.cancel()
-        await asyncio.gather(sending, return_exceptions=True)
+        await cancel_and_wait(sending)
         writer.close()

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.errors import Unavailable
+from decube.kit.tasks import wait_at_most
 from decube.store.types import RangeRequest, RangeResult, Txn, TxnResult, has_put
 from decube.store.wrappers import DelegatingStore, Pending, Result
 
@@ -15,7 +15,6 @@ if TYPE_CHECKING:
 
     from decube.daemon.recovery.etcd_timeline import EtcdTimeline
     from decube.store.protocol import Store
-    from decube.store.wrappers import Pending, Result
 
 _WAIT_S_MAX: Final = 30.0
 
@@ -40,9 +39,7 @@ class GatedStore(DelegatingStore):
         self._open.clear()
         self._idle.clear()
         if self._writes:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_WAIT_S_MAX):
-                    await self._idle.wait()
+            await wait_at_most(self._idle.wait(), _WAIT_S_MAX)
 
     def resume(self) -> None:
         """Unblock the calls that `pause` blocked."""

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
@@ -12,6 +11,7 @@ from prometheus_client.metrics_core import GaugeMetricFamily
 from prometheus_client.registry import Collector
 
 from decube.kit.errors import DecubeError
+from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.model.kinds import NAMESPACES, SERVICE_ACCOUNTS, SERVICES
 from decube.parts.orchestrator.registry.storage.unreadable import object_name
 from decube.store.types import KeyRange, RangeRequest
@@ -96,9 +96,7 @@ class Readiness:
 
     async def wait_until_ready(self) -> None:
         """Wait until the API is ready, or log a warning after a timeout."""
-        with suppress(TimeoutError):
-            async with asyncio.timeout(_START_S_MAX):
-                await self._ready.wait()
+        await wait_at_most(self._ready.wait(), _START_S_MAX)
         if not self.is_ready:
             _log.warning("the Kubernetes API is not ready yet: its first objects are missing")
 

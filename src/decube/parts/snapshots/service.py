@@ -14,6 +14,7 @@ import msgspec
 import structlog
 
 from decube.kit.errors import Closed, Conflict, Damaged, Invalid, NotFound
+from decube.kit.tasks import cancel_and_wait
 from decube.model.names import quoted
 from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.activity import Activities, Activity, progress_of, view_of
@@ -250,9 +251,7 @@ class Snapshots:
         """End the running creation. Can be called again."""
         self._closed = True
         tasks = tuple(self._tasks)
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await cancel_and_wait(*tasks)
 
     async def _create(self, activity: Activity) -> SnapshotView:
         try:

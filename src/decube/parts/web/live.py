@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, Literal
 import msgspec
 
 from decube.kit.errors import DecubeError
+from decube.kit.tasks import cancel_and_wait
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
 from decube.serving.node_info import NodeInfo, NodeInfoSource
@@ -151,9 +152,7 @@ class LiveUpdates:
                     sent, sent_s = state, now_s
                 await self._wait(wake)
         finally:
-            for task in watching:
-                task.cancel()
-            await asyncio.gather(*watching, return_exceptions=True)
+            await cancel_and_wait(*watching)
 
     async def _wait(self, wake: asyncio.Event) -> None:
         """Wait for a change and debounce it, or for the next poll of the state."""

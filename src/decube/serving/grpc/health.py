@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
 from decube.kit.clock import Clock, SystemClock
+from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -52,8 +53,7 @@ class ServingHealth:
     async def stop(self) -> None:
         """Stop the checks, and report NOT_SERVING."""
         if self._polling is not None:
-            self._polling.cancel()
-            await asyncio.gather(self._polling, return_exceptions=True)
+            await cancel_and_wait(self._polling)
         await self._servicer.enter_graceful_shutdown()
 
     async def _poll(self) -> None:

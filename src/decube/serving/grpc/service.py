@@ -17,6 +17,7 @@ from google.protobuf.message import DecodeError
 from google.protobuf.message_factory import GetMessageClass
 
 from decube.kit.errors import Invalid, Unavailable, Unimplemented, require
+from decube.kit.tasks import cancel_and_wait
 from decube.model.names import quoted
 from decube.pb.decube.decube_pb2 import DESCRIPTOR
 from decube.serving.grpc.errors import fail
@@ -184,9 +185,7 @@ async def send_stream(
             next_message = asyncio.ensure_future(anext(messages, None))
     finally:
         revocation.cancel()
-        stop.cancel()
-        next_message.cancel()
-        await asyncio.gather(stop, next_message, return_exceptions=True)
+        await cancel_and_wait(stop, next_message)
 
 
 class UnknownCalls(grpc.GenericRpcHandler):

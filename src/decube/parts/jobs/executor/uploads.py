@@ -9,7 +9,6 @@ because the logs are spooled on disk.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import math
 import os
 from typing import TYPE_CHECKING, Final
@@ -27,6 +26,7 @@ from decube.kit.errors import (
     Unavailable,
     system_reason,
 )
+from decube.kit.tasks import wait_at_most
 from decube.parts.jobs.protocol import LogAppend, LogOutcome
 
 if TYPE_CHECKING:
@@ -102,9 +102,9 @@ class LogUploader:
 
     async def _wait_until(self, deadline_s: float) -> None:
         """Wait until a log changes, or until a deadline in seconds since boot."""
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(None if math.isinf(deadline_s) else deadline_s - boot_s()):
-                await self._changed.wait()
+        await wait_at_most(
+            self._changed.wait(), None if math.isinf(deadline_s) else deadline_s - boot_s()
+        )
 
     def _due_logs(self) -> tuple[tuple[list[LocalAttempt], list[LocalAttempt]], float]:
         """Return the growing and the ended logs that are due, and when the next log is due."""

@@ -10,14 +10,15 @@ executor was lost, it stops a few seconds after the run has finished or begun an
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from decube.kit.errors import NotFound
+from decube.kit.tasks import wait_for_any
 from decube.parts.jobs.logs.blocks import ENDED, LogId
 from decube.parts.jobs.logs.storage import LISTING_S_MAX, LogStorage
 
 if TYPE_CHECKING:
+    import asyncio
     from collections.abc import AsyncIterator
 
     from decube.kit.clock import Clock
@@ -134,17 +135,10 @@ class RunLogReader:
 
     async def _wait(self, change: asyncio.Event) -> None:
         """Wait for a local append, or until it is time to poll storage and the run."""
-        waits = [
-            asyncio.ensure_future(change.wait()),
-            asyncio.ensure_future(
-                self._clock.sleep(LISTING_S_MAX if self._storage.is_shared else RUN_POLL_INTERVAL_S)
-            ),
-        ]
-        try:
-            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for wait in waits:
-                wait.cancel()
+        await wait_for_any(
+            change.wait(),
+            self._clock.sleep(LISTING_S_MAX if self._storage.is_shared else RUN_POLL_INTERVAL_S),
+        )
 
     async def offset_of_tail(self, log_id: LogId, lines: int) -> int:
         """Return the offset at which the last lines of a log begin."""

@@ -18,6 +18,7 @@ import structlog
 
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Conflict, DecubeError, Denied, Unauthenticated, Unavailable
+from decube.kit.tasks import wait_for_any
 from decube.parts.jobs.logs.blocks import ENDED, TRUNCATED, LogChunk, LogId
 from decube.parts.jobs.logs.storage import LogBlock, LogExtent, LogStorage
 
@@ -182,15 +183,7 @@ class RunLogWriter:
 
     async def _wait_for_flush_time(self) -> None:
         """Wait for the flush interval, or until the buffer is large."""
-        waits = [
-            asyncio.ensure_future(self._clock.sleep(FLUSH_INTERVAL_S)),
-            asyncio.ensure_future(self._is_urgent.wait()),
-        ]
-        try:
-            await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
-        finally:
-            for wait in waits:
-                wait.cancel()
+        await wait_for_any(self._clock.sleep(FLUSH_INTERVAL_S), self._is_urgent.wait())
 
     async def flush(self) -> None:
         """Write all buffered bytes to storage. On an error, keep them and raise it."""

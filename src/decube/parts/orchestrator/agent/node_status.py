@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import os
 import platform
 import socket
@@ -15,6 +14,7 @@ import structlog
 from decube.containers.image_import import ARCHITECTURES
 from decube.kit.errors import AlreadyExists, DecubeError
 from decube.kit.net.local_addresses import default_route_host
+from decube.kit.tasks import wait_at_most
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.agent.eviction import (
     DISK_PRESSURE,
@@ -143,9 +143,9 @@ class NodeStatusUpdater:
         """Wait for the next Lease renewal, or until the node's problems change."""
         await self._clock.sleep(_NOT_READY_INTERVAL_S)
         if self._is_ready:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(RENEW_INTERVAL_S - _NOT_READY_INTERVAL_S):
-                    await self._problems.changed.wait()
+            await wait_at_most(
+                self._problems.changed.wait(), RENEW_INTERVAL_S - _NOT_READY_INTERVAL_S
+            )
         self._problems.changed.clear()
         for problem, message in self._problems.messages.items():
             if self._logged.get(problem) != message:

@@ -20,6 +20,7 @@ import dns.name
 import dns.rcode
 import dns.rdatatype
 
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.dns.messages import (
     FORMERR,
     NOERROR,
@@ -140,9 +141,7 @@ class Forwarder:
                 if server is not None and not responses:
                     self._unhealthy_until_s[server] = self._clock.monotonic_s() + _UNHEALTHY_S
         finally:
-            for task in pending:
-                task.cancel()
-            await asyncio.gather(*pending, return_exceptions=True)
+            await cancel_and_wait(*pending)
         return SERVFAIL_RESPONSE
 
 

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Final, TypeAlias
 
 from decube.kit.errors import Invalid
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.dns.messages import (
     SERVFAIL_RESPONSE,
     TCP_SIZE_MAX,
@@ -76,9 +77,7 @@ class UdpListener:
             await loop.create_future()
         finally:
             loop.remove_reader(self._listener)
-            for task in self._pending:
-                task.cancel()
-            await asyncio.gather(*self._pending, return_exceptions=True)
+            await cancel_and_wait(*self._pending)
 
     def _read(self) -> None:
         for _ in range(_READ_BATCH_SIZE):
@@ -128,9 +127,7 @@ class TcpListener:
             await asyncio.get_running_loop().create_future()
         finally:
             server.close()
-            for task in self._connections:
-                task.cancel()
-            await asyncio.gather(*self._connections, return_exceptions=True)
+            await cancel_and_wait(*self._connections)
 
     def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if len(self._connections) >= _CONNECTIONS_MAX:

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.kit.errors import Compacted
-from decube.kit.tasks import cooperative_batches
+from decube.kit.tasks import cooperative_batches, wait_at_most
 from decube.parts.orchestrator.events import EventRecorder
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind
 from decube.parts.orchestrator.model.pods import DEFAULT_SCHEDULER
@@ -102,9 +101,7 @@ class Scheduler:
                 await self._schedule_batch(pods)
                 continue
             self._changed.clear()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(self._queue.next_pop_in_s()):
-                    await self._changed.wait()
+            await wait_at_most(self._changed.wait(), self._queue.next_pop_in_s())
 
     def _requeue_unschedulable(self) -> None:
         """Requeue the unschedulable pods that the changes since the last call may have helped."""

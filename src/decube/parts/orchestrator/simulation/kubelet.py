@@ -8,13 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import heapq
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 import structlog
 
 from decube.client.kubernetes.informer import Informer
 from decube.kit.errors import Conflict, DecubeError, NotFound, Unavailable
+from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.pods import is_terminal
 from decube.parts.orchestrator.node_state.pod_status import delete_terminated_pod, patch_pod_status
@@ -111,9 +111,7 @@ class SimulatedKubelet:
             wait_s = self._timers[0][0] - self._clock.monotonic_s() if self._timers else _IDLE_S
             if wait_s > 0:
                 self._timers_changed.clear()
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(wait_s):
-                        await self._timers_changed.wait()
+                await wait_at_most(self._timers_changed.wait(), wait_s)
                 continue
             due_s, key = heapq.heappop(self._timers)
             if self._due_s.get(key) == due_s:

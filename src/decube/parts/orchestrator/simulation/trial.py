@@ -12,6 +12,7 @@ import msgspec
 from decube.client.kubernetes.informer import Informer
 from decube.kit.clock import SystemClock
 from decube.kit.errors import DecubeError
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.kinds import NODES, PODS, SERVICE_ACCOUNTS
 from decube.parts.orchestrator.model.metadata import name_of
@@ -93,8 +94,7 @@ async def run_trial(
         nodes, _ = await api.list(NODES, {})
         return TrialResult(cluster_usage(nodes, pods.objects.values()), changed_s - started_s)
     finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
+        await cancel_and_wait(task)
 
 
 def cluster_usage(nodes: Iterable[Node], pods: Iterable[Pod]) -> ClusterUsage:
@@ -145,8 +145,7 @@ async def _wait_until_settled(pods: Informer[Pod]) -> float:
         while not is_settled():  # noqa: ASYNC110
             await asyncio.sleep(_POLL_S)
     finally:
-        task.cancel()
-        await asyncio.gather(task, return_exceptions=True)
+        await cancel_and_wait(task)
     return changed_s
 
 

@@ -18,6 +18,7 @@ import msgspec
 import structlog
 
 from decube.kit.errors import DecubeError, Internal
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.pods.api.bodies import BookmarkLine, PodChangeLine
 from decube.parts.pods.types import Pod, view_of
 from decube.serving.rest.errors import ErrorDetail, error_detail
@@ -83,7 +84,7 @@ class WatchStream:
                 _log.exception("watch failed")
                 await self._write(send, [ErrorLine("ERROR", error_detail(_INTERNAL_ERROR))])
             finally:
-                await _cancel(interrupts)
+                await cancel_and_wait(*interrupts)
             await send({"type": "http.response.body", "body": b"", "more_body": False})
 
     async def _stream(
@@ -120,7 +121,7 @@ class WatchStream:
                 if lines:
                     await self._write(send, lines)
         finally:
-            await _cancel({next_batch})
+            await cancel_and_wait(next_batch)
 
     def _lines(self, batch: ObjectEventBatch[Pod]) -> list[msgspec.Struct]:
         lines: list[msgspec.Struct] = [_line(change) for change in batch.changes]
@@ -146,12 +147,6 @@ class WatchStream:
 def _line(change: ObjectEvent[Pod]) -> PodChangeLine:
     view = view_of(change.item)
     return PodChangeLine(change.type.value, view.resource_version, view)
-
-
-async def _cancel(tasks: set[asyncio.Future[Any]]) -> None:
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
 
 
 def _now_s() -> float:

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.snapshots.api.bodies import (
     SnapshotCreated,
     SnapshotCreation,
@@ -224,8 +225,7 @@ class _ArchiveResponse:
             abort_connection(scope)
             await disconnect
         finally:
-            disconnect.cancel()
-            await asyncio.gather(disconnect, return_exceptions=True)
+            await cancel_and_wait(disconnect)
 
     async def _stream(self, send: Send, disconnect: asyncio.Task[None]) -> None:
         download = self._download

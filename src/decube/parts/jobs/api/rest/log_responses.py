@@ -24,6 +24,7 @@ import msgspec
 import structlog
 
 from decube.kit.errors import DecubeError, Denied, Internal, Unauthenticated
+from decube.kit.tasks import cancel_and_wait
 from decube.serving.rest import websocket
 from decube.serving.rest.errors import error_detail
 from decube.serving.rest.responses import STREAMED, Header
@@ -260,8 +261,7 @@ async def _copy(
             await sink.write(chunk)
             next_chunk = asyncio.ensure_future(anext(chunks, None))
     finally:
-        next_chunk.cancel()
-        await asyncio.gather(next_chunk, return_exceptions=True)
+        await cancel_and_wait(next_chunk)
 
 
 class ByteRange(NamedTuple):
@@ -324,5 +324,4 @@ class LogRangeResponse:
             abort_connection(scope)
             await disconnected
         finally:
-            disconnected.cancel()
-            await asyncio.gather(disconnected, return_exceptions=True)
+            await cancel_and_wait(disconnected)

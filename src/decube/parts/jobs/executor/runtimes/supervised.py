@@ -8,7 +8,6 @@ older release, so the socket keeps its released name, `guard.sock`.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import dataclasses
 import json
 import os
@@ -26,6 +25,7 @@ from decube.kit.backoff import Backoff
 from decube.kit.boot_clock import timestamp
 from decube.kit.errors import DecubeError, Internal, Unavailable
 from decube.kit.net.unix_sockets import private_socket, short_address
+from decube.kit.tasks import wait_at_most
 from decube.parts.jobs.executor.runtimes.interface import RuntimeEvents, attempt_key
 from decube.parts.jobs.executor.secret_forms import secret_encodings
 from decube.parts.jobs.executor.supervisor.protocol import MessageDecoder, encode_messages
@@ -287,9 +287,7 @@ class _SupervisorConnection(asyncio.Protocol):
     async def close(self) -> None:
         if self._transport is not None:
             self._transport.close()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_CLOSE_S_MAX):
-                    await self._closed
+            await wait_at_most(self._closed, _CLOSE_S_MAX)
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         self._transport = cast("asyncio.Transport", transport)

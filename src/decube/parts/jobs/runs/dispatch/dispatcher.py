@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 import structlog
 
 from decube.kit.errors import DecubeError, Unavailable
+from decube.kit.tasks import wait_at_most
 from decube.model.names import Name
 from decube.objects.cache import Cache
 from decube.parts.jobs.protocol import Session, Verdicts, Work
@@ -231,9 +232,7 @@ class Dispatcher:
                 remaining_s = deadline_s - self._clock.monotonic_s()
                 if assignments or stops or remaining_s <= 0:
                     return Work(tuple(assignments), stops, verdicts)
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(remaining_s):
-                        await poll.woken.wait()
+                await wait_at_most(poll.woken.wait(), remaining_s)
                 await recheck()
             return Work(verdicts=verdicts)
         finally:

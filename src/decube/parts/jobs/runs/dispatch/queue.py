@@ -14,13 +14,13 @@ from __future__ import annotations
 import asyncio
 import heapq
 from collections import Counter, OrderedDict
-from contextlib import suppress
 from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 import msgspec
 
 from decube.kit.errors import Compacted, Corrupt
+from decube.kit.tasks import wait_at_most
 from decube.kit.text import escaped
 from decube.model.timestamps import rfc3339_micro
 from decube.parts.jobs.runs.dispatch.long_poll import LongPoll, LongPolls
@@ -238,9 +238,7 @@ class RunQueue:
             pause_s = None
             if self._delayed:
                 pause_s = (datetime.fromisoformat(self._delayed[0][0]) - now).total_seconds()
-            with suppress(TimeoutError):
-                async with asyncio.timeout(pause_s):
-                    await self._delay_changed.wait()
+            await wait_at_most(self._delay_changed.wait(), pause_s)
 
 
 def _limit_of(slot: str) -> str:

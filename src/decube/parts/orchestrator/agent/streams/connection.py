@@ -14,6 +14,7 @@ import msgspec
 
 from decube.kit.errors import DecubeError, NotFound, Unavailable, mapping_of
 from decube.kit.http.messages import encode_request_head, read_response_head
+from decube.kit.tasks import cancel_and_wait
 
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Sequence
@@ -123,9 +124,7 @@ async def pipe(
     try:
         await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
     finally:
-        for direction in directions:
-            direction.cancel()
-        await asyncio.gather(*directions, return_exceptions=True)
+        await cancel_and_wait(*directions)
 
 
 async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:

@@ -15,6 +15,7 @@ import structlog
 from decube.client.http_client import HttpClient
 from decube.kit.errors import DecubeError
 from decube.kit.http.messages import MalformedMessage
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.agent.streams.connection import StreamConnection, StreamRequest
 from decube.parts.orchestrator.agent.streams.logs import send_log
 from decube.parts.orchestrator.agent.streams.proxy import proxy_http, proxy_to_runtime, tunnel_tcp
@@ -56,9 +57,7 @@ class StreamServer:
                     )
         finally:
             tasks = (*watches.values(), *self._running)
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
 
     async def _serve_server(self, address: ServerAddress) -> None:
         """Watch one API server, and reconnect after errors, until cancelled."""

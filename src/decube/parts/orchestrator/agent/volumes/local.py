@@ -20,6 +20,7 @@ from msgspec.structs import replace
 from decube.client.kubernetes.informer import Informer, SharedInformer
 from decube.kit.errors import Conflict, DecubeError, NotFound, system_reason
 from decube.kit.files import replace_file, sync_directory
+from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.agent.mounts import mounts_in
 from decube.parts.orchestrator.agent.references import PodConfigError
 from decube.parts.orchestrator.model.kinds import NODES, PERSISTENT_VOLUMES
@@ -120,9 +121,7 @@ class LocalVolumes:
                 await self._reconcile_dirty()
                 with suppress(DecubeError):  # The next pass retries.
                     await self._publish_orphans(nodes.objects.get(("", self._node)))
-                with suppress(TimeoutError):
-                    async with asyncio.timeout(_SCAN_INTERVAL_S):
-                        await self._changed.wait()
+                await wait_at_most(self._changed.wait(), _SCAN_INTERVAL_S)
 
     async def _watch(self) -> None:
         async for changes in self._informer.changes():

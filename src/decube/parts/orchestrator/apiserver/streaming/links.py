@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 import msgspec
 
+from decube.kit.tasks import cancel_and_wait
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.metadata import name_of, namespace_of, uid_of
 from decube.serving.rest.transport.connection import (
@@ -177,9 +178,7 @@ async def relay_response(link: AgentLink, scope: Scope, send: Send) -> None:
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
-            for task in tasks:
-                task.cancel()
-            await asyncio.gather(*tasks, return_exceptions=True)
+            await cancel_and_wait(*tasks)
         abort_connection(litestar)
     finally:
         link.close()

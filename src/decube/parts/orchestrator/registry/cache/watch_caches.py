@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from decube.kit.supervision import run_supervised
+from decube.kit.tasks import wait_at_most
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
 from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
 from decube.parts.orchestrator.registry.cache.owner_graph import OwnerGraph
@@ -62,9 +62,7 @@ class WatchCaches:
         """
         watch_cache = self.of(kind)
         if not watch_cache.has_synced:
-            with suppress(TimeoutError):
-                async with asyncio.timeout(_SYNC_WAIT_S_MAX):
-                    await watch_cache.wait_until_synced()
+            await wait_at_most(watch_cache.wait_until_synced(), _SYNC_WAIT_S_MAX)
 
     async def run(self) -> None:
         """Run all watch caches until cancelled."""
