@@ -15,7 +15,7 @@ from tests.support.no_metadata import NO_METADATA
 from tests.support.node import EtcdProcess, NodeProcess, ServerProcess
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Generator, Iterator
     from pathlib import Path
 
 pytest_plugins = ("tests.support.parts", "tests.support.skips", "tests.support.warm_start")
@@ -38,6 +38,22 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 def pytest_collection_finish() -> None:
     """Exclude modules and collected tests from garbage collections, which they slow down."""
     gc.freeze()
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Format a failure without garbage collections.
+
+    In Python 3.11.7, a finalizer that logs a traceback during `ast.parse` ends the whole run with a
+    `SystemError`.
+    """
+    was_enabled = gc.isenabled()
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        if was_enabled:
+            gc.enable()
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:

@@ -11,20 +11,25 @@ from pathlib import Path
 from tests.tidy.test_size import ROOT, said, tracked
 
 TYPE_NAMES = (
-    "Answer Bell Besides Causes Changes Facts Feed Follower Known Materials Place Places Refusal "
-    "Refused Situation Wanted World"
-).split()
+    "Answer|Bell|Besides|Causes|Changes|Facts|Known|Materials|Places?|Refusal|Refused|Situation"
+    "|Wanted|World"
+)
 PATTERNS = {
     "name the type after its role": re.compile(
-        rf"\b(?:class|struct|enum|trait|type) _?(?:{'|'.join(TYPE_NAMES)})\b[ (:<;]"
-        rf"|^_?(?:{'|'.join(TYPE_NAMES)})(?:: TypeAlias)? = ",
+        rf"\b(?:class|struct|enum|trait|type) _?(?:{TYPE_NAMES})\b[ (:<;]"
+        rf"|^_?(?:{TYPE_NAMES})(?:: TypeAlias)? = ",
         re.MULTILINE,
     ),
+    # In the Rust core, these two are about following a log.
+    "write informer or watch cache": re.compile(r"\bclass _?(?:Follower|Feed)\b"),
     "name the loop variable after its value": re.compile(
         r"\bfor one in (?!\w+ [a-z]+ [a-z]|three\b|ten\b)"
     ),
     "write requeue_after_s or key_of": re.compile(r"\b(?:again_s|place_of)\b"),
-    "write CPU time, bootstrap or maintenance": re.compile(r"(?i)processor time|\bfounding|upkeep"),
+    # A released alert and a released metric label contain "upkeep".
+    "write CPU time, bootstrap or maintenance": re.compile(
+        r"(?i)processor time|\bfounding|(?<![a-z-])upkeep"
+    ),
 }
 # These list the terms.
 EXEMPT = {Path(__file__), ROOT / "CONTRIBUTING.md"}

@@ -15,7 +15,7 @@ print(*(free_port() for _ in range({PORTS})))
 input()
 """
 AFTER_ANOTHER_NETWORK = f"""\
-from tests.support.loopback_only import LoopbackOnly
+from tests.support.network.loopback_only import LoopbackOnly
 from tools.ports import free_port
 with LoopbackOnly().entered():
     free_port()

@@ -78,7 +78,7 @@ fn timed(
     work()?;
     let took = clock.monotonic();
     let cpu = self::cpu()?.saturating_sub(cpu);
-    println!("{what}: {:.2} s, {:.2} s of processor time", took.as_secs_f64(), cpu.as_secs_f64());
+    println!("{what}: {:.2} s, {:.2} s of CPU time", took.as_secs_f64(), cpu.as_secs_f64());
     Ok(())
 }
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 DATABASE = database()
 CREATE_FOREVER = """
 import asyncio, pathlib, sys
-from tests.support.etcd_backups import backups_in, database
+from tests.support.etcd.backups import backups_in, database
 
 async def endless():
     yield database()

@@ -202,7 +202,7 @@ fn a_store_in_use_is_rejected_with_the_pid_of_its_user() {
     assert!(matches!(rejected, Err(OpenError::Locked { pid: found, .. }) if found == pid));
     let maintenance = log.maintenance();
     log.close().unwrap();
-    assert!(open(Arc::new(Disk), dir.path()).is_err(), "the upkeep handle keeps the lock");
+    assert!(open(Arc::new(Disk), dir.path()).is_err(), "the maintenance handle keeps the lock");
     drop(maintenance);
     open(Arc::new(Disk), dir.path()).unwrap();
 }

@@ -79,8 +79,7 @@ async def _run(
     client_config: ClientConfig, options: AgentOptions, ready: Callable[[], None]
 ) -> None:
     servers, clock = ApiServers(client_config, options.data / "servers"), SystemClock()
-    client_config = servers.client_config
-    containerd = ManagedContainerd(options.containerd)
+    client_config, containerd = servers.client_config, ManagedContainerd(options.containerd)
     await containerd.ensure()
     api, runtime = KubernetesClient(client_config), ContainerRuntime(options.containerd)
     version = (await runtime.version()).replace(" ", "://", 1)
@@ -88,11 +87,8 @@ async def _run(
     config = NodeConfig(options.logs, host.memory_bytes, cluster_dns=(DNS_ADDRESS,))
     services = ServiceInformers(api)
     manifests = ManifestDirectory(options.static_pods, options.name, clock)
-    problems, policies = NodeProblems(owns_network=owns_cni_config(options.cni)), None
-    if problems.owns_network:
-        policies = NetworkPolicyController(
-            api, client_config, runtime, options.name, clock, problems=problems
-        )
+    problems = NodeProblems(owns_network=owns_cni_config(options.cni))
+    policies = _policy_controller(api, client_config, runtime, options, problems)
     references = ReferencedObjects(api, services.services, host.allocatable(), clock)
     csi = CsiPlugin(api, references, options, clock)
     local = LocalVolumes(api, options.name, options.data, problems)
@@ -115,9 +111,8 @@ async def _run(
         api, runtime, host, nodes, clock, problems=problems, events=node.events
     )
     pods = PodManager(api, node, NodeAdmission(options.unsafe_sysctls, node_status.allocatable))
-    certificates = ClientCertificateManager(
-        client_config, options.kubeconfig, clock, node=options.name if options.has_joined else ""
-    )
+    identity = options.name if options.has_joined else ""
+    certificates = ClientCertificateManager(client_config, options.kubeconfig, clock, node=identity)
     await _register(node_status, manifests, certificates)
     collector = NodeGarbageCollector(runtime, config, clock)
     network = NetworkManager(api, options, problems, clock)
@@ -149,6 +144,21 @@ async def _run(
         node.prober.close()
         await runtime.close()
         api.close()
+
+
+def _policy_controller(
+    api: KubernetesClient,
+    client_config: ClientConfig,
+    runtime: ContainerRuntime,
+    options: AgentOptions,
+    problems: NodeProblems,
+) -> NetworkPolicyController | None:
+    """Return None on a node with another CNI plugin, which enforces policies itself."""
+    if not problems.owns_network:
+        return None
+    return NetworkPolicyController(
+        api, client_config, runtime, options.name, SystemClock(), problems=problems
+    )
 
 
 def _node_informer(api: KubernetesClient, name: str) -> SharedInformer[Node]:
