@@ -181,7 +181,7 @@ def _open(url: str, environment: Mapping[str, str], *, metadata_allowed: bool) -
         missing = f"no credentials for {url}: set {' and '.join(_SPACES_KEYS)}"
         url = f"s3://{bucket}"
     location = open_location(url, environment, metadata_allowed=metadata_allowed, must_exist=True)
-    credentials_error = getattr(location, "refusal", None)
+    credentials_error = getattr(location, "auth_error", None)
     if isinstance(credentials_error, Unauthenticated):
         message = missing or credentials_error.message.replace(
             METADATA_SETTING, "snapshot.metadataCredentials"
