@@ -39,8 +39,8 @@ ENGINES = (*backends.ENGINES, "memory")
 STEPS = 2_500
 SEEDS = range(3)
 SLOW_SEEDS = range(3, 803)
-USER_SEEDS = range(4)
-USER_SLOW_SEEDS = range(4, 104)
+USER_SEEDS = range(2)
+USER_SLOW_SEEDS = range(2, 104)
 # A seed takes seconds; shortening a difference takes minutes.
 SHRINKING_SECONDS_MAX = 900
 

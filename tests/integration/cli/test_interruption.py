@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 PROGRAM = """
 import os, pathlib, signal, threading
-from decube.cli.terminal.inputs import confirm
+from decube.cli.terminal.confirmation import confirm
 
 def interrupt():
     status = pathlib.Path(f"/proc/self/task/{os.getpid()}/stat")

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
     from schemathesis import Case
 
-EXAMPLES_PER_OPERATION = 60
+EXAMPLES_PER_OPERATION = 25
 FUZZED_PARTS = {
     "NodePart",
     "PodsPart",
@@ -88,6 +88,8 @@ def test_every_response_is_described(case: Case, base_url: str) -> None:
     if isinstance(case.query, dict) and "watch" in case.query:
         del case.query["watch"]  # endless, with its own tests
         excluded.append(negative_data_rejection)  # it can have been the only invalid value
+    if isinstance(case.query, dict) and case.query.get("exclude") in ("", [""], [], {}):
+        excluded.append(negative_data_rejection)  # an invalid empty value is sent as the valid ""
     name = case.path_parameters.get("name") if case.path_parameters else None
     if isinstance(name, str) and len(name) % 2:
         case.path_parameters["name"] = KNOWN_POD

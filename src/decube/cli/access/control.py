@@ -11,8 +11,8 @@ from decube.cli.access.policies import Kind, all_policies
 from decube.cli.options import TIMEOUT_DEFAULT, Output, Server
 from decube.cli.resources import read_list
 from decube.cli.server.config import ConfigFile
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.inputs import Yes, confirm
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.client import tokens

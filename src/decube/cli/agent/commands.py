@@ -11,7 +11,7 @@ from cyclopts import App, Parameter
 
 from decube.cli.options import Output, Server
 from decube.cli.orchestrator.connection import admin_kubeconfig
-from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import log_to_stderr, print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.containers.types import CONTAINERD_SOCKET

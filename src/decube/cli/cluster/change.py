@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Any, Literal
 
 from decube.cli.cluster.options import DryRun, Form, ManagerOptions
-from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object
 
 

@@ -7,7 +7,7 @@ from cyclopts import App, Parameter
 
 from decube.cli.cluster.change import change
 from decube.cli.cluster.options import DryRun, Form, ManagerOptions
-from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object, size_text
 from decube.cli.terminal.progress import progress_bar
 from decube.cli.terminal.table import Columns, print_table

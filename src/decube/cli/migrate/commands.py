@@ -20,8 +20,8 @@ from decube.cli.migrate.options import (
 )
 from decube.cli.migrate.output import MigrationPrinter
 from decube.cli.options import OUTPUT
+from decube.cli.terminal.confirmation import Yes
 from decube.cli.terminal.errors import INTERRUPTED, report
-from decube.cli.terminal.inputs import Yes
 from decube.kit.errors import Invalid, Unavailable
 
 if TYPE_CHECKING:

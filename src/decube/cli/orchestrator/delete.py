@@ -15,8 +15,8 @@ from decube.cli.orchestrator.options import (
     parse_targets,
 )
 from decube.cli.orchestrator.wait import ObjectRef, WaitCondition, is_gone, wait_for_each
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report, report_error
-from decube.cli.terminal.inputs import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object
 from decube.kit.errors import DecubeError, Invalid, NotFound
 

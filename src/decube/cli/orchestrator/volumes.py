@@ -7,7 +7,7 @@ from cyclopts import App, Parameter
 
 from decube.cli.options import Output
 from decube.cli.orchestrator.options import Cluster, Session
-from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.errors import Conflict, Invalid, NotFound

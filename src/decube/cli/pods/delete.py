@@ -8,7 +8,7 @@ from decube.cli.options import Output, Server
 from decube.cli.pods.options import Selection
 from decube.cli.pods.output import POD, Pod
 from decube.cli.resources import read_list
-from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.client.rest import RestClient
 from decube.client.routes import PODS

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 from cyclopts import App, Parameter
 
 from decube.cli.options import Output, Server
-from decube.cli.terminal.inputs import Yes, confirm
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.table import Columns, print_table
 

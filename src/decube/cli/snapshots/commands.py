@@ -9,8 +9,8 @@ from decube.cli.resources import read_list
 from decube.cli.snapshots.archive import download, upload
 from decube.cli.snapshots.output import SNAPSHOT, wait_until_completed, with_progress
 from decube.cli.snapshots.restore import restore
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.inputs import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object, size_text
 from decube.cli.terminal.table import print_table
 from decube.client.routes import SNAPSHOTS

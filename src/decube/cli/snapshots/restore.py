@@ -9,8 +9,8 @@ from cyclopts import Parameter
 from decube.cli.options import Output, Server
 from decube.cli.snapshots.options import OfflineOptions
 from decube.cli.snapshots.output import SNAPSHOT, print_consequences, with_progress
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.inputs import Yes, confirm
 from decube.cli.terminal.output import OutputFormat, print_line, print_object
 from decube.cli.terminal.progress import ProgressCallback, progress_bar
 from decube.kit.errors import Damaged, Invalid, Unavailable

@@ -9,8 +9,8 @@ from cyclopts import App, Parameter
 
 from decube.cli.options import OUTPUT, Credentials, ObjectOutput
 from decube.cli.server.config import ConfigFile
+from decube.cli.terminal.confirmation import Yes, confirm
 from decube.cli.terminal.errors import report
-from decube.cli.terminal.inputs import Yes, confirm
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
 from decube.kit.errors import Corrupt, Invalid, Unavailable, system_reason

@@ -115,7 +115,7 @@ async def open_remote(settings: Settings) -> RemoteStore:
             request_timeout_s=config.request_timeout.seconds,
         )
     )
-    reason = "no answer"
+    reason = "no response"
     try:
         async with asyncio.timeout(config.connect_timeout.seconds):
             while True:

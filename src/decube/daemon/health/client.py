@@ -29,12 +29,12 @@ def query_health(directory: Path, excluded: str) -> str:
             with client.makefile(encoding="utf-8") as response:
                 line = response.readline(_RESPONSE_BYTES_MAX)
     except TimeoutError as error:
-        raise Unavailable(f"the server on {directory} does not answer") from error
+        raise Unavailable(f"the server on {directory} does not respond") from error
     except OSError as error:
         raise Unavailable(
             f"no server is ready on {directory}: {system_reason(error)}",
             hint="--data-dir selects another data directory",
         ) from error
     if not line:
-        raise Unavailable(f"the server on {directory} does not answer")
+        raise Unavailable(f"the server on {directory} does not respond")
     return line.strip()

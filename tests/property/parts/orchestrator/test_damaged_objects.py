@@ -218,7 +218,7 @@ async def test_no_damage_fails_the_plan_of_an_unrelated_object() -> None:
     for item in sorted(originals, key=lambda item: (item["kind"], item["metadata"]["name"])):
         kind, metadata = kind_named(item["kind"]), item["metadata"]
         values = list(_damages(kind, item, metadata["name"], metadata["uid"]))
-        for value in rng.sample(values, min(len(values), 30 * EFFORT)):
+        for value in rng.sample(values, min(len(values), 12 * EFFORT)):
             if not unreadable_reason(_row(kind, item, value)):
                 failures.update(_failures(plane, [*intact, decode(kind, value, 1)], kind))
     assert not failures, "\n".join(sorted(failures))

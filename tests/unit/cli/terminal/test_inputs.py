@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from decube.cli.terminal.inputs import confirm
+from decube.cli.terminal.confirmation import confirm
 from decube.kit.errors import Invalid
 
 
