@@ -78,9 +78,9 @@ rust-test: $(VENV)/.synced peers
 	  $$(test -x tools/peers/bin/tikv && echo --include-ignored)
 
 # Tests often wait for their servers, so three processes per core are faster than one. `make check`
-# runs tests/tidy.
+# runs tests/tidy. Without cached bytecode, each process would rewrite the assertions of all tests.
 python-test: build peers promtool kubernetes newer-python store-under-test web-tools
-	$(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
+	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
 
 test-slow: build peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/csi-provisioner kubernetes programs store-under-test ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored

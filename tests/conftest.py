@@ -22,6 +22,8 @@ pytest_plugins = ("tests.support.parts", "tests.support.skips", "tests.support.w
 
 # Processes that tests start inherit these variables.
 os.environ.update(NO_METADATA)
+# kubectl, etcd and kube-apiserver live briefly here: fewer garbage collections save CPU time.
+os.environ.setdefault("GOGC", "400")
 # Commands would change the cluster of the person who runs the tests.
 os.environ.pop("KUBECONFIG", None)
 
