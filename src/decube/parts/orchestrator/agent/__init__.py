@@ -1,1 +1,1 @@
-"""The node agent, DeCube's kubelet. It runs the pods bound to its node; `process.py` wires it."""
+"""The node agent, DeCube's kubelet: runs the pods bound to its node. It starts in `process.py`."""

@@ -1,4 +1,4 @@
-"""Tracks the addresses of the API servers: any one serves requests, and all may send streams."""
+"""Tracks the addresses of all API servers, for failover and for `kubectl logs` and `exec`."""
 
 from __future__ import annotations
 
@@ -35,19 +35,19 @@ class ApiServers:
         self._configured = ServerAddress(destination.host, destination.port or _DEFAULT_PORT)
         self._file = file
         self._changed = asyncio.Event()
-        self.addresses = FailoverList((self._configured, *_read_addresses(file)))
+        self.addresses = FailoverList((self._configured, *_read_saved_server_addresses(file)))
         self.client_config = config._replace(
             destination=destination._replace(failover=self.addresses)
         )
 
     async def run(self, informers: ServiceInformers) -> None:
-        """Update the failover list and the file from the EndpointSlice until cancelled."""
+        """Copy API server addresses from their EndpointSlice to memory and disk until cancelled."""
         async for changes in informers.slices.changes():
             for key, endpoint_slice in changes:
                 if (
                     key != _SLICE_KEY
                     or endpoint_slice is None
-                    or not (addresses := _addresses_in(endpoint_slice))
+                    or not (addresses := _api_server_addresses_in(endpoint_slice))
                 ):
                     continue
                 # Keep the configured address: it may be a load balancer.
@@ -61,21 +61,21 @@ class ApiServers:
                     _log.warning("cannot save the addresses of the API servers", reason=reason)
 
     async def wait_for_change(self, previous: frozenset[ServerAddress]) -> frozenset[ServerAddress]:
-        """Return the addresses as soon as they differ from `previous`."""
+        """Wait until the API server addresses differ from `previous`, and return them."""
         while (current := frozenset(self.addresses.all())) == previous:
             self._changed.clear()
             await self._changed.wait()
         return current
 
 
-def _addresses_in(endpoint_slice: EndpointSlice) -> list[ServerAddress]:
-    """Return the addresses in an EndpointSlice. Servers that listen on loopback are not listed."""
+def _api_server_addresses_in(endpoint_slice: EndpointSlice) -> list[ServerAddress]:
+    """Return the API server addresses in an EndpointSlice, which never lists loopback servers."""
     port = next((entry["port"] for entry in endpoint_slice.get("ports") or ()), _DEFAULT_PORT)
     endpoints = endpoint_slice.get("endpoints") or ()
     return [ServerAddress(host, port) for endpoint in endpoints for host in endpoint["addresses"]]
 
 
-def _read_addresses(file: Path) -> list[ServerAddress]:
+def _read_saved_server_addresses(file: Path) -> list[ServerAddress]:
     addresses = []
     with suppress(OSError, ValueError):
         for line in file.read_text().splitlines():

@@ -59,8 +59,8 @@ class _NodeKubeconfig(NamedTuple):
     client: PemKeyPair
 
 
-def _key_with_request(private: bytes = b"") -> _KeyAndRequest:
-    """Return a signing request for the given private key, or else for a new key."""
+def _create_signing_request(private: bytes = b"") -> _KeyAndRequest:
+    """Return a private key (the given one, or a new one) and a certificate signing request."""
     key = read_private_key(private) if private else None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         key = ec.generate_private_key(ec.SECP256R1())
@@ -88,26 +88,26 @@ async def join_cluster(server: str, token: str, name: str, file: Path, now: date
     server = server or (existing.server if existing else "")
     if not server:
         raise Invalid("--token needs the server: add --server HOST:6443", field="server")
-    destination = _destination_of(server)
-    if existing and not previous and existing.server != f"https://{_address_of(destination)}":
+    destination = _parse_server_url(server)
+    if existing and not previous and existing.server != f"https://{_host_port(destination)}":
         raise Conflict(
             f"this machine is a node of another cluster, at {existing.server}",
             hint="leave out --token, or leave that cluster with `decube agent reset`",
         )
-    ca = await _fetch_ca(destination, ca_fingerprint)
+    ca = await _fetch_cluster_ca(destination, ca_fingerprint)
     trusted = ssl.create_default_context(cadata=ca.decode())
     config = ClientConfig(destination._replace(context=trusted), token, "")
     await _request_certificate(config, ca, name, file, previous)
 
 
 def set_server_address(server: str, name: str, file: Path) -> None:
-    """Point the kubeconfig at another address, as after a restore. Raises `Invalid`.
+    """Write another API server address to the node's kubeconfig. Raises `Invalid`.
 
     The CA stays, so the node still trusts only its own cluster.
     """
-    address, current = _address_of(_destination_of(server)), _read_kubeconfig(file)
+    address, current = _host_port(_parse_server_url(server)), _read_kubeconfig(file)
     if current.server != f"https://{address}":
-        _write(file, kubeconfig(address, current.ca, current.client, user=name))
+        _write_kubeconfig_file(file, kubeconfig(address, current.ca, current.client, user=name))
 
 
 async def renew_certificate(config: ClientConfig, name: str, file: Path) -> None:
@@ -115,7 +115,7 @@ async def renew_certificate(config: ClientConfig, name: str, file: Path) -> None
     await _request_certificate(config, _read_kubeconfig(file).ca, name, file, None)
 
 
-async def _fetch_ca(destination: Destination, ca_fingerprint: str) -> bytes:
+async def _fetch_cluster_ca(destination: Destination, ca_fingerprint: str) -> bytes:
     # TLS is not verified here: the token pins the CA's fingerprint, which is checked below.
     http = HttpClient(destination._replace(context=insecure_tls_context()))
     response = await http.send(Request("GET", _CA_PATH), token="", timeout_s=_TIMEOUT_S)
@@ -132,8 +132,8 @@ async def _fetch_ca(destination: Destination, ca_fingerprint: str) -> bytes:
 async def _request_certificate(
     config: ClientConfig, ca: bytes, name: str, file: Path, previous: PemKeyPair | None
 ) -> None:
-    """Write a kubeconfig with a new certificate. The `previous` key proves the node's identity."""
-    key = _key_with_request(previous.private_key if previous else b"")
+    """Request a client certificate and write the kubeconfig. A renewal reuses the old key."""
+    key = _create_signing_request(previous.private_key if previous else b"")
     body = {"node": name, "request": key.request}
     if previous:
         body["previous"] = previous.certificate.decode()
@@ -143,10 +143,10 @@ async def _request_certificate(
     finally:
         api.close()
     client = PemKeyPair(response["certificate"].encode(), key.private)
-    _write(file, kubeconfig(_address_of(config.destination), ca, client, user=name))
+    _write_kubeconfig_file(file, kubeconfig(_host_port(config.destination), ca, client, user=name))
 
 
-def _write(file: Path, content: bytes) -> None:
+def _write_kubeconfig_file(file: Path, content: bytes) -> None:
     try:
         file.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
         replace_file(file, content)
@@ -154,14 +154,14 @@ def _write(file: Path, content: bytes) -> None:
         raise Invalid(f"cannot write {file}: {system_reason(error)}") from error
 
 
-def _destination_of(server: str) -> Destination:
+def _parse_server_url(server: str) -> Destination:
     destination = RestClient(
         server if "://" in server else f"https://{server}", _TIMEOUT_S
     ).destination
     return destination._replace(port=destination.port or _DEFAULT_PORT)
 
 
-def _address_of(destination: Destination) -> str:
+def _host_port(destination: Destination) -> str:
     return str(Address(destination.host, destination.port or _DEFAULT_PORT))
 
 

@@ -32,7 +32,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class ClientCertificateManager:
-    """The client certificate in a kubeconfig. With `node`, it is renewed for that node."""
+    """Reloads the client certificate of a kubeconfig, and renews it if a `node` name is given."""
 
     def __init__(self, config: ClientConfig, file: Path, clock: Clock, *, node: str = "") -> None:
         """Read the file. Raises `Invalid`."""
@@ -41,7 +41,7 @@ class ClientCertificateManager:
         self._clock = clock
         self._node = node
         self._file_version = file_signature(self._file)
-        self._certificate = self._load()
+        self._certificate = self._load_client_certificate()
 
     async def run(self) -> None:
         """Reload and renew the certificate until cancelled."""
@@ -69,10 +69,10 @@ class ClientCertificateManager:
     def reload(self) -> None:
         """Reload the kubeconfig if it has changed. Raises `Invalid`."""
         if (version := file_signature(self._file)) != self._file_version:
-            self._certificate, self._file_version = self._load(), version
+            self._certificate, self._file_version = self._load_client_certificate(), version
 
     def explain(self, error: DecubeError) -> DecubeError:
-        """Return an error that names an expired certificate as the cause, if there is one."""
+        """Return a "certificate expired" error if that explains a failure, else the given error."""
         certificate, now = self._certificate, self._clock.now()
         if certificate is None or certificate.is_valid(now):
             return error
@@ -84,13 +84,13 @@ class ClientCertificateManager:
         )
 
     def metrics(self) -> str:
-        """Return the expiry in Prometheus' text format."""
+        """Return the client certificate's expiry time as a Prometheus metric in text format."""
         if self._certificate is None:
             return ""
         expiry_s = self._certificate.not_after.timestamp()
         return f"# TYPE {_EXPIRY_METRIC} gauge\n{_EXPIRY_METRIC} {expiry_s:.0f}\n"
 
-    def _load(self) -> CertificateInfo | None:
+    def _load_client_certificate(self) -> CertificateInfo | None:
         """Load the kubeconfig's certificate into the TLS context, for new connections."""
         certificate, key = read_client_certificate(self._file)
         context = self._config.destination.context

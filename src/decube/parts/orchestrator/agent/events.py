@@ -28,7 +28,7 @@ _WARNING_REASONS: Final = ("Failed", "BackOff")
 
 
 class ApiEventSink:
-    """The `EventSink` of an agent. It writes through the Kubernetes API."""
+    """Creates and updates the node agent's Events through the Kubernetes API."""
 
     batch_size_max = 1
     aggregation_s = math.inf
@@ -40,7 +40,7 @@ class ApiEventSink:
     async def create(self, events: Sequence[Event]) -> list[str]:
         """Create Events and return their generated names."""
         return [
-            name_of(await self._api.create(EVENTS, namespace_of(event), self._completed(event)))
+            name_of(await self._api.create(EVENTS, namespace_of(event), self._with_source(event)))
             for event in events
         ]
 
@@ -52,7 +52,7 @@ class ApiEventSink:
             return False
         return True
 
-    def _completed(self, event: Event) -> Event:
+    def _with_source(self, event: Event) -> Event:
         prefix = f"{event['involvedObject']['name']}."
         return {
             **event,
@@ -81,17 +81,17 @@ class NodeEventRecorder:
         """Record an event about a pod, or about one of its containers."""
         field_path = f"spec.containers{{{container}}}" if container else ""
         involved = InvolvedObject("v1", "Pod", *key_of(pod), uid_of(pod), field_path)
-        self._record(involved, reason, message, is_warning=is_warning)
+        self._record_event(involved, reason, message, is_warning=is_warning)
 
     def record_for_node(self, reason: str, message: str, *, is_warning: bool = False) -> None:
         """Record an event about the node."""
-        self._record(self._node, reason, message, is_warning=is_warning)
+        self._record_event(self._node, reason, message, is_warning=is_warning)
 
     async def run(self) -> None:
         """Write the recorded events until cancelled."""
         await self._recorder.run()
 
-    def _record(
+    def _record_event(
         self, involved: InvolvedObject, reason: str, message: str, *, is_warning: bool
     ) -> None:
         event_type: EventType = "Warning" if is_warning or reason in _WARNING_REASONS else "Normal"

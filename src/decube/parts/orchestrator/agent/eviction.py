@@ -93,7 +93,7 @@ async def _relieve_pressure(node: NodeContext, condition: str, pods: Iterable[Po
     used: dict[ObjectKey, int] = {}
     for stats in await node.runtime.list_stats():
         key = (stats.labels.get(POD_NAMESPACE_LABEL, ""), stats.labels.get(POD_NAME_LABEL, ""))
-        used[key] = used.get(key, 0) + _usage_of(stats, condition)
+        used[key] = used.get(key, 0) + _container_resource_usage(stats, condition)
     pods = list(pods)
     for candidate in pods if condition == DISK_PRESSURE else ():
         key = key_of(candidate)
@@ -104,10 +104,10 @@ async def _relieve_pressure(node: NodeContext, condition: str, pods: Iterable[Po
         used[key] = used.get(key, 0) + await asyncio.to_thread(used_bytes, *directories)
     pod = first_to_evict(pods, used, condition)
     if pod is not None:
-        await _evict(node, pod, f"The node was low on resource: {_RESOURCE_NAMES[condition]}.")
+        await _evict_pod(node, pod, f"The node was low on resource: {_RESOURCE_NAMES[condition]}.")
 
 
-async def _evict(node: NodeContext, pod: Pod, message: str) -> None:
+async def _evict_pod(node: NodeContext, pod: Pod, message: str) -> None:
     """Mark a pod as `Failed` with the reason `Evicted`. Raises `DecubeError`."""
     node.events.record(pod, "Evicted", message, is_warning=True)
     await node.fail_pod(pod, "Evicted", message)
@@ -118,7 +118,7 @@ def first_to_evict(
 ) -> Pod | None:
     """Return the pod to evict first, None if all active pods are critical."""
 
-    def rank(pod: Pod) -> tuple[bool, int, int]:
+    def eviction_sort_key(pod: Pod) -> tuple[bool, int, int]:
         requests = resource_values(pod_requests(pod["spec"]))
         above_request = used.get(key_of(pod), 0) - requests.get(_RESOURCE_NAMES[condition], 0)
         return (above_request <= 0, pod["spec"].get("priority", 0), -above_request)
@@ -128,7 +128,7 @@ def first_to_evict(
         for pod in pods
         if is_active(pod) and pod["spec"].get("priority", 0) < SYSTEM_CRITICAL_PRIORITY
     ]
-    return min(candidates, key=rank, default=None)
+    return min(candidates, key=eviction_sort_key, default=None)
 
 
 def _empty_dir_paths(node: NodeContext, pod: Pod) -> dict[str, Path]:
@@ -140,8 +140,8 @@ def _empty_dir_paths(node: NodeContext, pod: Pod) -> dict[str, Path]:
     }
 
 
-def _usage_of(stats: ContainerStats, condition: str) -> int:
-    """Return a container's usage of the starved resource; 0 for PIDs, where priority decides."""
+def _container_resource_usage(stats: ContainerStats, condition: str) -> int:
+    """Return a container's usage of the resource under pressure; always 0 for `PIDPressure`."""
     return {MEMORY_PRESSURE: stats.memory_bytes, DISK_PRESSURE: stats.disk_bytes}.get(condition, 0)
 
 
@@ -153,8 +153,8 @@ async def enforce_storage_limits(node: NodeContext, pods: Callable[[], Iterable[
             limited = [pod for pod in pods() if _has_storage_limits(pod)]
             stats = await node.runtime.list_stats() if limited else []
             for pod in limited:
-                if message := await asyncio.to_thread(_check_storage, node, pod, stats):
-                    await _evict(node, pod, message)
+                if message := await asyncio.to_thread(_check_storage_limits, node, pod, stats):
+                    await _evict_pod(node, pod, message)
         except DecubeError as error:
             _log.warning("cannot check ephemeral storage limits", error=error.message)
 
@@ -165,7 +165,7 @@ def _has_storage_limits(pod: Pod) -> bool:
     return bool(_empty_dir_limits(pod)) or any(_container_limits(pod).values())
 
 
-def _check_storage(node: NodeContext, pod: Pod, all_stats: Iterable[ContainerStats]) -> str:
+def _check_storage_limits(node: NodeContext, pod: Pod, all_stats: Iterable[ContainerStats]) -> str:
     """Measure a pod's ephemeral storage. Return the eviction message, "" if within limits."""
     logs = log_directory(pod, node.config.log_root)
     containers = {name: used_bytes(logs / name) for name in _container_limits(pod)}
@@ -182,13 +182,13 @@ def exceeded_storage_limit(
 ) -> str:
     """Return the eviction message for a limit that the given byte counts exceed, or ""."""
     for name, limit in _empty_dir_limits(pod).items():
-        if 0 < _limit_bytes(limit) < volumes.get(name, 0):
+        if 0 < _parse_limit_bytes(limit) < volumes.get(name, 0):
             return f'Usage of EmptyDir volume "{name}" exceeds the limit "{limit}".'
     limits = _container_limits(pod)
     for name, limit in limits.items():
-        if 0 < _limit_bytes(limit) < containers.get(name, 0):
+        if 0 < _parse_limit_bytes(limit) < containers.get(name, 0):
             return f'Container {name} exceeded its local ephemeral storage limit "{limit}".'
-    total = sum(map(_limit_bytes, limits.values()))
+    total = sum(map(_parse_limit_bytes, limits.values()))
     if 0 < total < sum(containers.values()) + sum(volumes.values()):
         return f"Pod ephemeral local storage usage exceeds the total limit of containers {total}."
     return ""
@@ -213,5 +213,5 @@ def _container_limits(pod: Pod) -> dict[str, str]:
     return {name: quantities.get("ephemeral-storage", "") for name, quantities in limits.items()}
 
 
-def _limit_bytes(limit: str) -> int:
+def _parse_limit_bytes(limit: str) -> int:
     return parse_quantity(str(limit or 0)).value

@@ -15,7 +15,7 @@ _DIRECTORY_MODE: Final = _FILE_MODE | 0o110 | stat.S_ISGID
 
 
 def apply_fs_group(volume: Path, group: int, *, on_root_mismatch: bool) -> None:
-    """Make all files writable for a group, and change the root last. Raises `OSError`.
+    """Give a group ownership of and write access to all files of a volume. Raises `OSError`.
 
     With `on_root_mismatch`, nothing is changed if the root already has that group and mode.
     """
@@ -26,11 +26,11 @@ def apply_fs_group(volume: Path, group: int, *, on_root_mismatch: bool) -> None:
     for directory, directories, files in os.walk(volume, topdown=False):
         for name in (*files, *directories):
             with suppress(FileNotFoundError):
-                _change_group(os.path.join(directory, name), group)  # noqa: PTH118 - faster than pathlib
-    _change_group(str(volume), group)
+                _grant_file_to_group(os.path.join(directory, name), group)  # noqa: PTH118 - faster than pathlib
+    _grant_file_to_group(str(volume), group)
 
 
-def _change_group(path: str, group: int) -> None:
+def _grant_file_to_group(path: str, group: int) -> None:
     status = os.lstat(path)
     os.chown(path, -1, group, follow_symlinks=False)
     if not stat.S_ISLNK(status.st_mode):

@@ -47,7 +47,7 @@ class NodeGarbageCollector:
 
     async def _rotate_logs(self) -> None:
         """Rotate the logs of running containers that exceed 10 MiB."""
-        large = await asyncio.to_thread(_large_logs, self._log_root)
+        large = await asyncio.to_thread(_find_oversized_logs, self._log_root)
         if not large:
             return
         for instance in await self._runtime.list_containers():
@@ -59,7 +59,7 @@ class NodeGarbageCollector:
                     file.stem == str(instance.attempt) and file.parent.name == instance.name
                 )
                 if is_its_log and file.parent.parent.name.endswith(f"_{uid}"):
-                    _rotate(file)
+                    _rotate_log_file(file)
                     await self._runtime.reopen_log(instance.id)
 
     async def reclaim_disk(self) -> None:
@@ -103,7 +103,7 @@ def images_to_remove(
     return selected
 
 
-def _large_logs(logs: Path) -> list[Path]:
+def _find_oversized_logs(logs: Path) -> list[Path]:
     large: list[Path] = []
     with suppress(FileNotFoundError):  # A pod was just removed; the next pass gets the rest.
         files = logs.glob("*/*/*.log")
@@ -111,7 +111,7 @@ def _large_logs(logs: Path) -> list[Path]:
     return large
 
 
-def _rotate(file: Path) -> None:
+def _rotate_log_file(file: Path) -> None:
     """Rename a log to the next numbered suffix, and delete the oldest rotated files."""
     old = sorted(file.parent.glob(f"{file.name}.*"), key=lambda rotated: int(rotated.suffix[1:]))
     last = int(old[-1].suffix[1:]) if old else 0

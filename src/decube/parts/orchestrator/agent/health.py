@@ -1,4 +1,4 @@
-"""The agent's health port, and heartbeats. Both are compatible with the agent of Mube.
+"""The agent's HTTP health endpoint and heartbeats, compatible with DeCube's predecessor Mube.
 
 GET /healthz    {"status": "ok"}
 GET /status     the node, its runtime, and the server
@@ -33,7 +33,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 def heartbeat_interval_s(environment: Mapping[str, str]) -> float:
-    """Return `MUBELET_HEARTBEAT_INTERVAL`. As in Mube, an invalid value means the default."""
+    """Return the seconds in `MUBELET_HEARTBEAT_INTERVAL`, or the default if it is invalid."""
     try:
         seconds = parse_duration(environment.get("MUBELET_HEARTBEAT_INTERVAL", "")).seconds
     except ValueError:
@@ -59,10 +59,10 @@ async def serve_health(
 ) -> None:
     """Serve the health port until cancelled. If it cannot be opened, log that and return."""
 
-    async def handle(request: http_server.Request) -> http_server.Response:
-        return _respond(request, status, metrics)
+    async def handle_health_request(request: http_server.Request) -> http_server.Response:
+        return _build_health_response(request, status, metrics)
 
-    http = http_server.HttpServer(handle, http_server.HEALTH_CHECK_LIMITS)
+    http = http_server.HttpServer(handle_health_request, http_server.HEALTH_CHECK_LIMITS)
     try:
         listener = await asyncio.start_server(http.serve, *address)
     except OSError as error:
@@ -72,7 +72,7 @@ async def serve_health(
         await listener.serve_forever()
 
 
-def _respond(
+def _build_health_response(
     request: http_server.Request, status: dict[str, Any], metrics: Callable[[], str]
 ) -> http_server.Response:
     """Return the response to a request on the health port."""
@@ -91,7 +91,7 @@ def _respond(
 async def send_heartbeats(
     server: str, status: dict[str, Any], interval_s: float, clock: Clock
 ) -> None:
-    """Send the node's heartbeats to a server with Mube's API until cancelled."""
+    """Send periodic node heartbeats in the format of the predecessor Mube, until cancelled."""
     http = HttpClient(RestClient(server, _TIMEOUT_S).destination)
     identity = {"name": status["node"]}
     body = msgspec.json.encode(

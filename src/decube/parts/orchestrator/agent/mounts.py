@@ -19,7 +19,7 @@ _ESCAPE: Final = re.compile(rb"\\([0-7]{3})")
 def mount_tmpfs(target: Path, bytes_max: int) -> None:
     """Mount a tmpfs on a directory; a size of 0 means half of the memory. Raises `OSError`."""
     options = "mode=0777" + (f",size={bytes_max}" if bytes_max else "")
-    _mount(b"tmpfs", target, b"tmpfs", options=options.encode())
+    _call_mount_syscall(b"tmpfs", target, b"tmpfs", options=options.encode())
 
 
 def unmount(target: Path) -> None:
@@ -29,26 +29,26 @@ def unmount(target: Path) -> None:
 
 def make_shared(target: Path) -> None:
     """Make a directory a shared mount, for `Bidirectional` propagation. Raises `OSError`."""
-    if not _is_shared(target.resolve()):
+    if not _has_shared_propagation(target.resolve()):
         name = os.fsencode(target)
-        _mount(name, target, flags=_MS_BIND | _MS_REC)
-        _mount(name, target, flags=_MS_SHARED | _MS_REC)
+        _call_mount_syscall(name, target, flags=_MS_BIND | _MS_REC)
+        _call_mount_syscall(name, target, flags=_MS_SHARED | _MS_REC)
 
 
 def mounts_in(directory: Path) -> list[Path]:
     """Return the mount points at and below a directory, the innermost first."""
     root = directory.resolve()
-    return sorted((path for path in _mounts() if path.is_relative_to(root)), reverse=True)
+    return sorted((path for path in _read_mount_table() if path.is_relative_to(root)), reverse=True)
 
 
-def _is_shared(target: Path) -> bool:
-    """Return whether the mount that contains a directory is shared."""
-    mounts = _mounts()
+def _has_shared_propagation(target: Path) -> bool:
+    """Return whether the mount that contains a directory has shared mount propagation."""
+    mounts = _read_mount_table()
     return next(mounts[path] for path in (target, *target.parents) if path in mounts)
 
 
-def _mounts() -> dict[Path, bool]:
-    """Return all mount points, and whether each is shared."""
+def _read_mount_table() -> dict[Path, bool]:
+    """Return all mount points of the host, and whether each has shared propagation."""
     mounts: dict[Path, bool] = {}
     for line in Path("/proc/self/mountinfo").read_bytes().splitlines():
         fields = line.split(b" ")
@@ -58,7 +58,7 @@ def _mounts() -> dict[Path, bool]:
     return mounts
 
 
-def _mount(
+def _call_mount_syscall(
     source: bytes,
     target: Path,
     filesystem: bytes | None = None,

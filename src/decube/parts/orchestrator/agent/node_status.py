@@ -99,7 +99,7 @@ class NodeStatusUpdater:
     async def register(self) -> None:
         """Create the Node, or update the status of an existing one. Raises `DecubeError`."""
         host = self._host
-        status = self._status(await self._runtime_problems())
+        status = self._build_node_status(await self._runtime_problems())
         node: Node = {
             "metadata": {
                 "name": host.name,
@@ -112,7 +112,7 @@ class NodeStatusUpdater:
         try:
             await self._api.create(NODES, "", node)
         except AlreadyExists:
-            await self._write_status(status)
+            await self._patch_node_status(status)
         self._is_registered = True
 
     def allocatable(self) -> dict[str, str]:
@@ -158,35 +158,35 @@ class NodeStatusUpdater:
         self._lease = await renew_lease(self._api, lease, now)
 
     async def _report_status(self) -> None:
-        """Write the status if a condition has changed, or after five minutes.
+        """Write the Node's status if a condition has changed, or five minutes have passed.
 
         It is also compared with the API's version, which the node lifecycle controller or a restore
         may have changed.
         """
         problems = await self._runtime_problems()
         self._is_ready = not problems
-        status = self._status(problems)
+        status = self._build_node_status(problems)
         conditions = [_without_timestamps(condition) for condition in status["conditions"]]
-        now_s, observed = self._clock.monotonic_s(), self._observed_conditions()
+        now_s, observed = self._clock.monotonic_s(), self._cached_node_conditions()
         is_current = conditions == self._reported_conditions and all(
             not observed
             or _without_timestamps(find_condition(observed, condition["type"])) == condition
             for condition in conditions
         )
         if not is_current or now_s - self._reported_at_s >= _REPORT_INTERVAL_S:
-            await self._write_status(status)
+            await self._patch_node_status(status)
             self._reported_conditions, self._reported_at_s = conditions, now_s
         self._record_problem_events()
 
-    def _observed_conditions(self) -> list[NodeCondition]:
+    def _cached_node_conditions(self) -> list[NodeCondition]:
         node = self._nodes.objects.get(("", self._host.name), {})
         return node.get("status", {}).get("conditions") or []
 
-    def _status(self, runtime_problems: dict[str, str]) -> NodeStatus:
+    def _build_node_status(self, runtime_problems: dict[str, str]) -> NodeStatus:
         """Return the node's status. Unchanged conditions keep their `lastTransitionTime`."""
-        now, observed = self._clock.now(), self._observed_conditions()
+        now, observed = self._clock.now(), self._cached_node_conditions()
         status = self._host.status(runtime_problems, now)
-        times = _timestamps(now)
+        times = _condition_timestamps(now)
         # `Ready` stays the last condition, as with the kubelet: scripts rely on that.
         status["conditions"][:0] = [{**problem, **times} for problem in self._problems.conditions()]
         for condition in status["conditions"]:
@@ -196,7 +196,7 @@ class NodeStatusUpdater:
         return status
 
     def _record_problem_events(self) -> None:
-        """Record an event for each problem that is new, has changed or is gone."""
+        """Record an Event for each node problem that is new, has changed or is resolved."""
         current = dict(self._problems.messages)
         for problem, message in current.items():
             if self._recorded.get(problem) != message:
@@ -212,13 +212,13 @@ class NodeStatusUpdater:
         except DecubeError as error:
             return {"RuntimeReady": f"the container runtime does not respond: {error.message}"}
 
-    async def _write_status(self, status: NodeStatus) -> None:
+    async def _patch_node_status(self, status: NodeStatus) -> None:
         path = NODES.path(name=self._host.name, subresource="status")
         media_type = "application/strategic-merge-patch+json"
         await self._api.call("PATCH", path, {"status": status}, media_type=media_type)
 
 
-def _timestamps(now: datetime) -> NodeCondition:
+def _condition_timestamps(now: datetime) -> NodeCondition:
     return {"lastHeartbeatTime": rfc3339(now), "lastTransitionTime": rfc3339(now)}
 
 
@@ -228,7 +228,7 @@ def _without_timestamps(condition: NodeCondition) -> NodeCondition:
 
 
 class NodeHost(NamedTuple):
-    """The host of a node. The filesystem of `directory` provides its ephemeral storage."""
+    """The machine of a node: provides the Node's labels, capacity and status."""
 
     name: str
     address: str
@@ -242,7 +242,7 @@ class NodeHost(NamedTuple):
 
     def labels(self) -> dict[str, str]:
         """Return the well-known labels that the kubelet sets."""
-        architecture = _architecture()
+        architecture = _cpu_architecture()
         return {
             LABEL_ARCH: architecture,
             LABEL_HOSTNAME: self.name,
@@ -271,19 +271,19 @@ class NodeHost(NamedTuple):
         return {
             "capacity": self.capacity(),
             "allocatable": self.allocatable(),
-            "conditions": self._conditions(problems, now),
+            "conditions": self._node_conditions(problems, now),
             "addresses": [
                 {"type": "InternalIP", "address": self.address},
                 {"type": "Hostname", "address": self.name},
             ],
-            "nodeInfo": self._system_info(),
+            "nodeInfo": self._read_system_info(),
         }
 
-    def _conditions(self, problems: dict[str, str], now: datetime) -> list[NodeCondition]:
+    def _node_conditions(self, problems: dict[str, str], now: datetime) -> list[NodeCondition]:
         reason, message = "KubeletReady", "the agent and the container runtime are ready"
         if problems:
             reason, message = "KubeletNotReady", "; ".join(problems.values())
-        times = _timestamps(now)
+        times = _condition_timestamps(now)
         pressures = pressure_conditions(self.directory)
         conditions: list[NodeCondition] = []
         for condition_type, resource in _PRESSURE_RESOURCES.items():
@@ -303,20 +303,20 @@ class NodeHost(NamedTuple):
             {"type": "Ready", "status": status, **times, "reason": reason, "message": message},
         ]
 
-    def _system_info(self) -> NodeSystemInfo:
+    def _read_system_info(self) -> NodeSystemInfo:
         system = platform.freedesktop_os_release() if Path("/etc/os-release").exists() else {}
-        machine_id = _read_or_empty("/etc/machine-id")
+        machine_id = _read_file_or_empty("/etc/machine-id")
         return {
             "machineID": machine_id,
-            "systemUUID": _read_or_empty("/sys/class/dmi/id/product_uuid") or machine_id,
-            "bootID": _read_or_empty("/proc/sys/kernel/random/boot_id"),
+            "systemUUID": _read_file_or_empty("/sys/class/dmi/id/product_uuid") or machine_id,
+            "bootID": _read_file_or_empty("/proc/sys/kernel/random/boot_id"),
             "kernelVersion": platform.release(),
             "osImage": system.get("PRETTY_NAME", "Linux"),
             "containerRuntimeVersion": self.runtime,
             "kubeletVersion": GIT_VERSION,
             "kubeProxyVersion": GIT_VERSION,
             "operatingSystem": "linux",
-            "architecture": _architecture(),
+            "architecture": _cpu_architecture(),
         }
 
 
@@ -335,11 +335,11 @@ def detect_node_ip(server: Destination) -> str:
     return default_route_host()
 
 
-def _architecture() -> str:
+def _cpu_architecture() -> str:
     return ARCHITECTURES.get(platform.machine(), platform.machine())
 
 
-def _read_or_empty(file: str) -> str:
+def _read_file_or_empty(file: str) -> str:
     try:
         return Path(file).read_text().strip()
     except OSError:

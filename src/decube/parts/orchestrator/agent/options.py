@@ -8,7 +8,7 @@ import msgspec
 
 
 class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The configuration of an agent. With `has_joined`, it renews the certificate in `kubeconfig`.
+    """The configuration of a node agent. If `has_joined` is set, it renews its own certificate.
 
     `heartbeats` is the address of a server with Mube's API, to which the node sends heartbeats.
     `reported` overrides fields of the node's status in that API.

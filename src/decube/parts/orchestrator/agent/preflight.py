@@ -54,7 +54,7 @@ async def run_preflight_checks(socket: Path) -> list[PreflightResult]:
     results = [
         PreflightResult("root", is_root, "yes" if is_root else "no", "run the agent as root")
     ]
-    with _exclusive():
+    with _lock_out_concurrent_checks():
         runtime_config, runtime_results = await _check_runtime(socket)
         results += runtime_results
         if is_root and _check_cni_plugins(runtime_config).is_met:
@@ -66,8 +66,8 @@ async def run_preflight_checks(socket: Path) -> list[PreflightResult]:
 
 
 @contextmanager
-def _exclusive() -> Iterator[None]:
-    """Lock out concurrent checks, which share the trial pods. An abstract socket leaves no file."""
+def _lock_out_concurrent_checks() -> Iterator[None]:
+    """Hold a host-wide lock, so that only one `decube agent check` runs at a time."""
     with sockets.socket(sockets.AF_UNIX) as lock:
         try:
             lock.bind("\0decube-agent-check")
@@ -88,10 +88,10 @@ async def _check_runtime(socket: Path) -> tuple[_RuntimeConfig, list[PreflightRe
         runtime_config = _RuntimeConfig(version, await runtime.config())
     except DecubeError as error:
         unknown = _RuntimeConfig("", {})
-        return unknown, [_runtime_failure(socket, error), *_check_host(unknown)]
+        return unknown, [_failed_runtime_check_result(socket, error), *_check_host(unknown)]
     else:
         finding = f"{version}, which the agent starts" if is_started else version
-        problem = await _try_sandbox(runtime)
+        problem = await _try_starting_sandbox(runtime)
         return runtime_config, [
             PreflightResult("container runtime", is_met=True, finding=finding),
             *_check_host(runtime_config),
@@ -124,13 +124,13 @@ class _RuntimeConfig(NamedTuple):
         return Path((self.values.get("cni") or {}).get("confDir") or "/etc/cni/net.d")
 
     def config_location(self, subtable: str = "") -> str:
-        """Name the table of `config.toml` that configures the CRI plugin, for a remedy."""
+        """Return the section of containerd's `config.toml` that configures CRI, for messages."""
         is_1x = parse_version(self.version).major == 1
         name = "io.containerd.grpc.v1.cri" if is_1x else "io.containerd.cri.v1.runtime"
         return f'[plugins."{name}"{subtable}] of {_CONFIG_FILE_HINT}'
 
 
-def _runtime_failure(socket: Path, error: DecubeError) -> PreflightResult:
+def _failed_runtime_check_result(socket: Path, error: DecubeError) -> PreflightResult:
     name = "container runtime"
     if isinstance(error, Unimplemented):
         remedy = f'remove "cri" from disabled_plugins in {_CONFIG_FILE_HINT}'
@@ -167,17 +167,17 @@ def _check_host(runtime_config: _RuntimeConfig) -> Iterator[PreflightResult]:
 def _check_cni_plugins(runtime_config: _RuntimeConfig) -> PreflightResult:
     """Check that the CNI plugins are in the directories that the runtime searches."""
     directories = runtime_config.plugin_directories
-    if not (missing := _missing_plugins(map(Path, directories))):
+    if not (missing := _find_missing_cni_plugins(map(Path, directories))):
         return PreflightResult("CNI plugins", is_met=True, finding="complete")
     finding = f"missing in {', '.join(directories)}: {', '.join(missing)}"
     remedy = "apt-get install containernetworking-plugins"
     for directory in CNI_PLUGIN_DIRECTORIES:
-        if not _missing_plugins([directory]):
+        if not _find_missing_cni_plugins([directory]):
             remedy = f'set bin_dir = "{directory}" in {runtime_config.config_location(".cni")}'
     return PreflightResult("CNI plugins", is_met=False, finding=finding, remedy=remedy)
 
 
-def _missing_plugins(directories: Iterable[Path]) -> list[str]:
+def _find_missing_cni_plugins(directories: Iterable[Path]) -> list[str]:
     searched = list(directories)
     return [
         name
@@ -222,7 +222,7 @@ _KNOWN_ERRORS: Final = (
 """Patterns of runtime errors, each with its diagnosis."""
 
 
-async def _try_sandbox(runtime: ContainerRuntime) -> PreflightFailure | None:
+async def _try_starting_sandbox(runtime: ContainerRuntime) -> PreflightFailure | None:
     """Start and remove a host-network sandbox. Return why that failed, None on success."""
     config = SandboxConfig(
         namespace="decube-trial",
@@ -245,11 +245,11 @@ async def _try_sandbox(runtime: ContainerRuntime) -> PreflightFailure | None:
             await runtime.remove_sandbox(sandbox.id)
     except DecubeError as error:
         problem = problem or error.message
-    return _diagnose(problem) if problem else None
+    return _diagnose_runtime_error(problem) if problem else None
 
 
-def _diagnose(message: str) -> PreflightFailure:
-    """Diagnose a runtime error. Of an unknown one, return the end, which has the root cause."""
+def _diagnose_runtime_error(message: str) -> PreflightFailure:
+    """Return the cause and remedy of a container runtime error, as far as they are known."""
     for pattern, (finding, remedy) in _KNOWN_ERRORS:
         if match := re.search(pattern, message):
             return PreflightFailure(match.expand(finding), remedy)

@@ -1,4 +1,4 @@
-"""The agent's entry point: wires its components, and runs them until a signal."""
+"""The node agent's entry point: creates its components, and runs them until a stop signal."""
 
 from __future__ import annotations
 
@@ -71,11 +71,11 @@ def run(client_config: ClientConfig, options: AgentOptions, ready: Callable[[], 
     share_one_heap()
     import_dnspython()
     with lock_directory(options.data, "an agent"):
-        run_until_signal(_run(client_config, options, ready))
+        run_until_signal(_run_agent_components(client_config, options, ready))
     return 0
 
 
-async def _run(
+async def _run_agent_components(
     client_config: ClientConfig, options: AgentOptions, ready: Callable[[], None]
 ) -> None:
     servers, clock = ApiServers(client_config, options.data / "servers"), SystemClock()
@@ -88,7 +88,7 @@ async def _run(
     services = ServiceInformers(api)
     manifests = ManifestDirectory(options.static_pods, options.name, clock)
     problems = NodeProblems(owns_network=owns_cni_config(options.cni))
-    policies = _policy_controller(api, client_config, runtime, options, problems)
+    policies = _create_policy_controller(api, client_config, runtime, options, problems)
     references = ReferencedObjects(api, services.services, host.allocatable(), clock)
     csi = CsiPlugin(api, references, options, clock)
     local = LocalVolumes(api, options.name, options.data, problems)
@@ -106,14 +106,14 @@ async def _run(
         csi=csi.volumes,
         local=local,
     )
-    nodes = _node_informer(api, options.name)
+    nodes = _create_own_node_informer(api, options.name)
     node_status = NodeStatusUpdater(
         api, runtime, host, nodes, clock, problems=problems, events=node.events
     )
     pods = PodManager(api, node, NodeAdmission(options.unsafe_sysctls, node_status.allocatable))
     identity = options.name if options.has_joined else ""
     certificates = ClientCertificateManager(client_config, options.kubeconfig, clock, node=identity)
-    await _register(node_status, manifests, certificates)
+    await _register_node(node_status, manifests, certificates)
     collector = NodeGarbageCollector(runtime, config, clock)
     network = NetworkManager(api, options, problems, clock)
     health_status = _health_status(options, version, client_config)
@@ -139,21 +139,21 @@ async def _run(
         "network": partial(network.run, servers.addresses, nodes, services, policies),
     }
     try:
-        await _run_supervised(loops | _optional_loops(options, health_status, containerd, clock))
+        await _run_supervised(loops | _optional_tasks(options, health_status, containerd, clock))
     finally:
         node.prober.close()
         await runtime.close()
         api.close()
 
 
-def _policy_controller(
+def _create_policy_controller(
     api: KubernetesClient,
     client_config: ClientConfig,
     runtime: ContainerRuntime,
     options: AgentOptions,
     problems: NodeProblems,
 ) -> NetworkPolicyController | None:
-    """Return None on a node with another CNI plugin, which enforces policies itself."""
+    """Create the NetworkPolicy controller; None if another CNI plugin enforces policies."""
     if not problems.owns_network:
         return None
     return NetworkPolicyController(
@@ -161,12 +161,12 @@ def _policy_controller(
     )
 
 
-def _node_informer(api: KubernetesClient, name: str) -> SharedInformer[Node]:
+def _create_own_node_informer(api: KubernetesClient, name: str) -> SharedInformer[Node]:
     selector = {"fieldSelector": f"metadata.name={name}"}
     return SharedInformer(Informer(api, NODES, selector))
 
 
-def _optional_loops(
+def _optional_tasks(
     options: AgentOptions,
     health_status: dict[str, Any],
     containerd: ManagedContainerd,
@@ -184,7 +184,7 @@ def _optional_loops(
     return loops
 
 
-async def _register(
+async def _register_node(
     node_status: NodeStatusUpdater,
     manifests: ManifestDirectory,
     certificates: ClientCertificateManager,
@@ -211,7 +211,7 @@ async def _run_supervised(loops: Mapping[str, Loop]) -> None:
 def _health_status(
     options: AgentOptions, version: str, client_config: ClientConfig
 ) -> dict[str, Any]:
-    """Return the body of the health port's `/status`, in Mube's format."""
+    """Return the body of the health endpoint `/status`, in the predecessor Mube's format."""
     return {
         "node": options.name,
         "runtime": version.partition("://")[0],

@@ -113,7 +113,7 @@ class ReferencedObjects:
             raise PodConfigError(error.message) from error
 
     async def secret_values(self, key: ObjectKey | None) -> dict[str, str]:
-        """Return the decoded `data` of a Secret, {} without a key. Raises `PodConfigError`."""
+        """Return a Secret's decoded `data`, {} if no Secret is named. Raises `PodConfigError`."""
         if key is None:
             return {}
         namespace, name = key

@@ -33,12 +33,12 @@ _log = structlog.get_logger("decube.agent")
 async def report_usage(
     api: KubernetesClient, runtime: ContainerRuntime, name: str, clock: Clock
 ) -> None:
-    """Post a `NodeReport` every 10 seconds. Return if the API server does not serve that kind."""
+    """Post CPU and memory usage to the API server every 10 seconds, if it accepts such reports."""
     previous: dict[str, ContainerStats] = {}
-    busy_ns, since_s = _busy_ns(), clock.monotonic_s()
+    busy_ns, since_s = _read_busy_cpu_time_ns(), clock.monotonic_s()
     while True:
         await clock.sleep(_INTERVAL_S)
-        now_ns, now_s, memory = _busy_ns(), clock.monotonic_s(), read_memory()
+        now_ns, now_s, memory = _read_busy_cpu_time_ns(), clock.monotonic_s(), read_memory()
         node = {
             "name": name,
             "windowSeconds": max(1, round(now_s - since_s)),
@@ -48,7 +48,7 @@ async def report_usage(
         busy_ns, since_s = now_ns, now_s
         try:
             all_stats = await runtime.list_stats()
-            pods = _pod_usage(all_stats, previous)
+            pods = _measure_pod_usage(all_stats, previous)
             await api.call("POST", NODE_REPORTS.path(), {"nodes": [{**node, "pods": pods}]})
         except NotFound:
             return
@@ -58,10 +58,10 @@ async def report_usage(
             previous = {stats.id: stats for stats in all_stats}
 
 
-def _pod_usage(
+def _measure_pod_usage(
     all_stats: Iterable[ContainerStats], previous: dict[str, ContainerStats]
 ) -> list[dict[str, Any]]:
-    """Return the usage of pods since the previous report. New containers appear in the next one."""
+    """Return the CPU and memory usage of pods, for containers measured at least twice."""
     by_pod: dict[tuple[str, str], list[dict[str, Any]]] = {}
     for stats in all_stats:
         last = previous.get(stats.id)
@@ -81,7 +81,7 @@ def _pod_usage(
     ]
 
 
-def _busy_ns() -> int:
+def _read_busy_cpu_time_ns() -> int:
     """Return the host's total CPU time since boot, without idle and I/O wait."""
     user, nice, system, _, _, *rest = map(
         int, Path("/proc/stat").read_text().partition("\n")[0].split()[1:9]

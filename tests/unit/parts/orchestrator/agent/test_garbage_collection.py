@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from decube.containers.types import Image
-from decube.parts.orchestrator.agent.garbage_collection import _rotate, images_to_remove
+from decube.parts.orchestrator.agent.garbage_collection import _rotate_log_file, images_to_remove
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -15,7 +15,7 @@ def test_old_logs_are_removed(tmp_path: Path) -> None:
     log = tmp_path / "0.log"
     for number in range(12):
         log.write_text(str(number))
-        _rotate(log)
+        _rotate_log_file(log)
     assert {file.read_text() for file in tmp_path.iterdir()} == {"8", "9", "10", "11"}
 
 

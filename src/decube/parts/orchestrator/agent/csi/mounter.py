@@ -77,13 +77,13 @@ class CsiMounter:
         self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     async def run(self) -> None:
-        """Resync `status.volumesInUse` until cancelled.
+        """Keep the Node's `status.volumesInUse` up to date until cancelled.
 
         An agent may have exited between unmounting a volume and reporting that.
         """
         while True:
             try:
-                await self._write_in_use()
+                await self._report_volumes_in_use()
             except DecubeError as error:
                 _log.debug("cannot update volumesInUse", error=error.message)
             await self._clock.sleep(_RESYNC_INTERVAL_S)
@@ -96,7 +96,7 @@ class CsiMounter:
         driver = await self._references.csi_driver(volume["csi"]["driver"])
         if not is_remount or requires_republish(driver):
             spec = inline_volume_spec(pod, volume, driver)
-            await self._mount(pod, spec, driver, is_remount=is_remount)
+            await self._stage_and_publish_volume(pod, spec, driver, is_remount=is_remount)
 
     async def mount_persistent(
         self, pod: Pod, bound: BoundClaim, *, is_read_only: bool, is_remount: bool = False
@@ -107,9 +107,9 @@ class CsiMounter:
         node = pod["spec"]["nodeName"]
         spec = persistent_volume_spec(volume, driver, node, is_read_only=is_read_only)
         if not is_remount or requires_republish(driver):
-            await self._mount(pod, spec, driver, is_remount=is_remount)
+            await self._stage_and_publish_volume(pod, spec, driver, is_remount=is_remount)
         if not is_read_only and (size := pending_resize(bound)):
-            await self._expand(uid_of(pod), spec, size)
+            await self._expand_filesystem(uid_of(pod), spec, size)
             await self._references.mark_resize_finished(bound.claim, size)
 
     def target_path(self, uid: str, name: str) -> Path:
@@ -119,7 +119,7 @@ class CsiMounter:
                 return self._paths.target_path(uid, record)
         raise Unavailable(f"the volume {name} is not mounted")
 
-    async def _mount(
+    async def _stage_and_publish_volume(
         self,
         pod: Pod,
         spec: CsiVolumeSpec,
@@ -128,22 +128,22 @@ class CsiMounter:
         is_remount: bool,
     ) -> None:
         uid, record = uid_of(pod), spec.record
-        async with self._lock(record):
+        async with self._volume_lock(record):
             if is_remount and not self._paths.has(uid, record):
                 return  # The pod has terminated.
             driver = self._drivers.get(record.driver_name)
             self._paths.write(uid, record)
-            context = await self._publish_context(record)
+            context = await self._read_publish_context(record)
             capabilities = await driver.capabilities()
             security = pod["spec"].get("securityContext", {})
             fs_group = security.get("fsGroup")
             capability = volume_capability(spec, capabilities, fs_group)
             staging_path = ""
             if STAGE_UNSTAGE_VOLUME in capabilities and not spec.is_ephemeral:
-                staging_path = str(await self._stage(driver, spec, capability, context))
+                staging_path = str(await self._stage_volume(driver, spec, capability, context))
             target_path = self._paths.target_path(uid, record)
             target_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
-            attributes, secrets = await self._tokens(pod, csi_driver)
+            attributes, secrets = await self._service_account_tokens(pod, csi_driver)
             attributes |= spec.source.get("volumeAttributes", {})
             attributes |= pod_info_attributes(pod, spec, csi_driver)
             request = pb.NodePublishVolumeRequest(
@@ -165,10 +165,10 @@ class CsiMounter:
                 on_root_mismatch = security.get("fsGroupChangePolicy") == "OnRootMismatch"
                 await _apply_fs_group(target_path, fs_group, on_root_mismatch=on_root_mismatch)
 
-    async def _tokens(
+    async def _service_account_tokens(
         self, pod: Pod, driver: CSIDriver | None
     ) -> tuple[dict[str, str], dict[str, str]]:
-        """Return the pod's tokens for `tokenRequests`, as volume attributes or else as secrets."""
+        """Return the tokens that a CSIDriver requests, as (volume attributes, CSI secrets)."""
         tokens = {}
         for audience, expiration_s in token_requests(driver):
             token = await self._references.token(pod, audience, expiration_s)
@@ -181,12 +181,12 @@ class CsiMounter:
         entry = {_TOKENS_KEY: msgspec.json.encode(tokens).decode()}
         return ({}, entry) if has_tokens_in_secrets(driver) else (entry, {})
 
-    async def _publish_context(self, record: CsiVolumeRecord) -> dict[str, str]:
-        """Return a volume's `attachmentMetadata`. Raises `Unavailable` until it is attached."""
+    async def _read_publish_context(self, record: CsiVolumeRecord) -> dict[str, str]:
+        """Return a VolumeAttachment's `attachmentMetadata`. Raises `Unavailable` if unattached."""
         if not record.attachment_id:
             return {}
         # Report `volumesInUse` first, so that the volume is not detached during the mount.
-        await self._write_in_use()
+        await self._report_volumes_in_use()
         attachment = await self._references.attachment(record.attachment_id)
         status = attachment.get("status", {})
         if not status.get("attached") or is_terminating(attachment):
@@ -195,14 +195,14 @@ class CsiMounter:
             raise Unavailable(f"{message}: {reason}" if reason else message)
         return status.get("attachmentMetadata", {})
 
-    async def _stage(
+    async def _stage_volume(
         self,
         driver: CsiDriverClient,
         spec: CsiVolumeSpec,
         capability: pb.VolumeCapability,
         context: dict[str, str],
     ) -> Path:
-        """Stage a volume, and return its staging path."""
+        """Mount a volume once for the node with `NodeStageVolume`, and return the staging path."""
         staging_path = self._paths.staging_path(spec.record)
         staging_path.parent.mkdir(mode=0o750, parents=True, exist_ok=True)
         with suppress(FileExistsError):  # No `stat`: it hangs on a dead network filesystem.
@@ -218,10 +218,10 @@ class CsiMounter:
         await driver.stage(request)
         return staging_path
 
-    async def _expand(self, uid: str, spec: CsiVolumeSpec, size: str) -> None:
+    async def _expand_filesystem(self, uid: str, spec: CsiVolumeSpec, size: str) -> None:
         """Expand the filesystem of a mounted volume."""
         record = spec.record
-        async with self._lock(record):
+        async with self._volume_lock(record):
             driver = self._drivers.get(record.driver_name)
             capabilities = await driver.capabilities()
             if EXPAND_VOLUME not in capabilities:
@@ -242,33 +242,33 @@ class CsiMounter:
     async def unmount(self, uid: str) -> None:
         """Unpublish a pod's volumes, and unstage the unused ones. Raises `DecubeError`."""
         for _, record in list(self._paths.records(uid)):
-            async with self._lock(record):
+            async with self._volume_lock(record):
                 driver = self._drivers.get(record.driver_name)
                 target_path = self._paths.target_path(uid, record)
                 await driver.unpublish(record.volume_handle, target_path)
-                _remove_empty(target_path)
+                _remove_empty_mount_point(target_path)
                 is_last = not any(
                     user_uid != uid and _is_same_volume(used, record)
                     for user_uid, used in self._paths.records()
                 )
                 if is_last and STAGE_UNSTAGE_VOLUME in await driver.capabilities():
-                    await self._unstage(driver, record)
+                    await self._unstage_volume(driver, record)
                 self._paths.remove(uid, record)
             if record.attachment_id:
-                await self._write_in_use()
+                await self._report_volumes_in_use()
 
-    async def _unstage(self, driver: CsiDriverClient, record: CsiVolumeRecord) -> None:
+    async def _unstage_volume(self, driver: CsiDriverClient, record: CsiVolumeRecord) -> None:
         staging_path = self._paths.staging_path(record)
         if staging_path.parent.exists():
             await driver.unstage(record.volume_handle, staging_path)
-            _remove_empty(staging_path)
-            _remove_empty(staging_path.parent)
+            _remove_empty_mount_point(staging_path)
+            _remove_empty_mount_point(staging_path.parent)
 
     def pod_uids(self) -> set[str]:
         """Return the uids of the pods that have CSI volumes."""
         return {uid for uid, _ in self._paths.own_records()}
 
-    async def _write_in_use(self) -> None:
+    async def _report_volumes_in_use(self) -> None:
         names = {
             unique_volume_name(record.volume_handle, record.driver_name)
             for _, record in self._paths.own_records()
@@ -276,7 +276,7 @@ class CsiMounter:
         }
         await self._node_writer.write_in_use(sorted(names))
 
-    def _lock(self, record: CsiVolumeRecord) -> asyncio.Lock:
+    def _volume_lock(self, record: CsiVolumeRecord) -> asyncio.Lock:
         """Return the lock of a volume: drivers reject concurrent calls for the same volume."""
         name = f"{record.driver_name}/{record.volume_handle}"
         return self._locks.setdefault(name, asyncio.Lock())
@@ -286,7 +286,7 @@ def _is_same_volume(left: CsiVolumeRecord, right: CsiVolumeRecord) -> bool:
     return (left.driver_name, left.volume_handle) == (right.driver_name, right.volume_handle)
 
 
-def _remove_empty(path: Path) -> None:
+def _remove_empty_mount_point(path: Path) -> None:
     """Remove a leftover mount point, unless it is still mounted or has content."""
     with suppress(OSError):
         if path.is_dir():
@@ -304,7 +304,7 @@ async def _apply_fs_group(path: Path, group: int, *, on_root_mismatch: bool) -> 
 
 
 class CsiPlugin:
-    """Wires the CSI driver registry to the mounter."""
+    """The agent's CSI support: it holds the registry of drivers and the volume mounter."""
 
     def __init__(
         self,

@@ -33,7 +33,7 @@ _log = structlog.get_logger("decube.agent")
 class CsiVolumeRecord(
     msgspec.Struct, frozen=True, rename="camel", kw_only=True, omit_defaults=True
 ):
-    """The content of `vol_data.json`. `spec_vol_id` is the name of the volume.
+    """The content of `vol_data.json`, the file that describes a CSI volume mounted for a pod.
 
     `attachment_id` is empty if the volume needs no VolumeAttachment.
     """
@@ -53,7 +53,7 @@ _DECODER: Final = msgspec.json.Decoder(CsiVolumeRecord)
 
 
 class CsiPaths:
-    """The paths and volume records below the kubelet's root directory."""
+    """Locates CSI mount points and `vol_data.json` files below the kubelet's root directory."""
 
     def __init__(self, root: Path) -> None:
         self.root = root
@@ -63,7 +63,7 @@ class CsiPaths:
         self._pods = root / "pods"
 
     def create(self) -> None:
-        """Create the directories that drivers expect."""
+        """Create the kubelet directories that CSI drivers expect on the host."""
         for path in (self.registry, self._plugins, self._pods):
             path.mkdir(mode=0o750, parents=True, exist_ok=True)
 
@@ -79,32 +79,32 @@ class CsiPaths:
         """Return a volume's target path for one pod."""
         if record.is_block:
             return self._devices / "publish" / record.spec_vol_id / uid
-        return self._directory(uid, record) / "mount"
+        return self._pod_volume_directory(uid, record) / "mount"
 
-    def _directory(self, uid: str, record: CsiVolumeRecord) -> Path:
+    def _pod_volume_directory(self, uid: str, record: CsiVolumeRecord) -> Path:
         return self._pods / uid / "volumes" / _PLUGIN_DIRECTORY / record.spec_vol_id
 
     def write(self, uid: str, record: CsiVolumeRecord) -> None:
-        """Record that a pod uses a volume."""
-        directory = self._directory(uid, record)
+        """Write the `vol_data.json` file that records that a pod uses a CSI volume."""
+        directory = self._pod_volume_directory(uid, record)
         directory.mkdir(mode=0o750, parents=True, exist_ok=True)
         marked = msgspec.structs.replace(record, agent=_AGENT_NAME)
         replace_file(directory / _RECORD_FILE, msgspec.json.encode(marked))
 
     def has(self, uid: str, record: CsiVolumeRecord) -> bool:
-        """Return whether a pod uses a volume."""
-        return (self._directory(uid, record) / _RECORD_FILE).exists()
+        """Return whether a `vol_data.json` file records that a pod uses a CSI volume."""
+        return (self._pod_volume_directory(uid, record) / _RECORD_FILE).exists()
 
     def remove(self, uid: str, record: CsiVolumeRecord) -> None:
-        """Remove a pod's record of a volume, and the directories that become empty."""
-        directory = self._directory(uid, record)
+        """Delete the `vol_data.json` of a pod's volume, and the directories that become empty."""
+        directory = self._pod_volume_directory(uid, record)
         (directory / _RECORD_FILE).unlink(missing_ok=True)
         with suppress(OSError):  # Stop at the first directory that is not empty.
             for path in (directory, *directory.parents[:3]):
                 path.rmdir()
 
     def records(self, uid: str = "*") -> Iterator[tuple[str, CsiVolumeRecord]]:
-        """Yield the pod uid and record of each volume in use, for one pod or for all."""
+        """Yield the pod uid and `vol_data.json` of each CSI volume, for one pod or for all."""
         for file in self._pods.glob(f"{uid}/volumes/{_PLUGIN_DIRECTORY}/*/{_RECORD_FILE}"):
             uid = file.parents[3].name
             try:
@@ -117,5 +117,5 @@ class CsiPaths:
             yield uid, record
 
     def own_records(self) -> Iterator[tuple[str, CsiVolumeRecord]]:
-        """Yield the pod uids and records of the volumes that a DeCube agent has mounted."""
+        """Yield the pod uid and `vol_data.json` of each volume mounted by DeCube, not a kubelet."""
         return ((uid, record) for uid, record in self.records() if record.agent == _AGENT_NAME)

@@ -39,7 +39,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class _RegistrationSocket(NamedTuple):
-    """A registration socket. A restarted driver creates a new one at the same path."""
+    """A CSI driver's plugin registration socket. A restarted driver creates it anew."""
 
     path: Path
     inode: int
@@ -74,7 +74,7 @@ class CsiDriverRegistry:
         was_written = True
         try:
             while True:
-                await self._scan()
+                await self._sync_registered_drivers()
                 node_infos = {
                     plugin.name: plugin.node_info
                     for plugin in self._plugins.values()
@@ -93,9 +93,9 @@ class CsiDriverRegistry:
                 if plugin is not None:
                     await plugin.driver.close()
 
-    async def _scan(self) -> None:
+    async def _sync_registered_drivers(self) -> None:
         """Register the drivers of new sockets, and unregister those whose socket is gone."""
-        present = set(_sockets(self._directory))
+        present = set(_list_registration_sockets(self._directory))
         for socket in self._plugins.keys() - present:
             gone = self._plugins.pop(socket)
             if gone is not None:
@@ -103,7 +103,7 @@ class CsiDriverRegistry:
                 await gone.driver.close()
         for socket in sorted(present - self._plugins.keys()):
             try:
-                self._plugins[socket] = await _register(socket.path)
+                self._plugins[socket] = await _register_driver(socket.path)
             except DecubeError as error:
                 if self._errors.get(socket) != error.message:
                     path = str(socket.path)
@@ -114,7 +114,7 @@ class CsiDriverRegistry:
         }
 
 
-def _sockets(directory: Path) -> list[_RegistrationSocket]:
+def _list_registration_sockets(directory: Path) -> list[_RegistrationSocket]:
     sockets = []
     for path in directory.rglob("*"):
         with suppress(FileNotFoundError):
@@ -124,12 +124,12 @@ def _sockets(directory: Path) -> list[_RegistrationSocket]:
     return sockets
 
 
-async def _register(socket: Path) -> _RegisteredDriver | None:
+async def _register_driver(socket: Path) -> _RegisteredDriver | None:
     """Register the driver behind a socket; None if it is not a CSI plugin. Raises `DecubeError`."""
     channel = connect(socket)
     registration = RegistrationStub(channel)
 
-    async def confirm(error: str = "") -> None:
+    async def notify_registration_status(error: str = "") -> None:
         status = pb.RegistrationStatus(plugin_registered=not error, error=error)
         await response_of(registration.NotifyRegistrationStatus(status, timeout=_CALL_TIMEOUT_S))
 
@@ -139,15 +139,15 @@ async def _register(socket: Path) -> _RegisteredDriver | None:
             return None
         if not any(version.lstrip("v").startswith("1.") for version in plugin.supported_versions):
             message = f"{plugin.name} does not support version 1 of CSI"
-            await confirm(message)
+            await notify_registration_status(message)
             raise Invalid(message, field="version")
         driver = CsiDriverClient(socket.parent / (plugin.endpoint or socket))
         try:
             node_info = await driver.node_info(_CALL_TIMEOUT_S)
-            await confirm()
+            await notify_registration_status()
         except DecubeError as error:
             await driver.close()
-            await confirm(error.message)
+            await notify_registration_status(error.message)
             raise
         _log.info("a driver is registered", driver=plugin.name, node=node_info.node_id)
         return _RegisteredDriver(plugin.name, driver, node_info)

@@ -66,7 +66,7 @@ class CsiVolumeSpec(NamedTuple):
 def inline_volume_spec(pod: Pod, volume: Volume, driver: CSIDriver | None) -> CsiVolumeSpec:
     """Return the spec of an inline `csi` volume. Raises `PodConfigError`."""
     source, uid = volume["csi"], uid_of(pod)
-    if "Ephemeral" not in _spec(driver).get("volumeLifecycleModes", ()):
+    if "Ephemeral" not in _csi_driver_spec(driver).get("volumeLifecycleModes", ()):
         raise PodConfigError(f"the driver {source['driver']} has no volumes for single pods")
     handle = sha256(f"{uid}{volume['name']}".encode()).hexdigest()
     record = CsiVolumeRecord(
@@ -103,9 +103,9 @@ def persistent_volume_spec(
         is_read_only,
         access_modes=tuple(spec.get("accessModes") or ("ReadWriteOnce",)),
         mount_options=tuple(spec.get("mountOptions") or ()),
-        stage_secret=_secret_key(source.get("nodeStageSecretRef")),
-        publish_secret=_secret_key(source.get("nodePublishSecretRef")),
-        expand_secret=_secret_key(source.get("nodeExpandSecretRef")),
+        stage_secret=_secret_namespace_and_name(source.get("nodeStageSecretRef")),
+        publish_secret=_secret_namespace_and_name(source.get("nodePublishSecretRef")),
+        expand_secret=_secret_namespace_and_name(source.get("nodeExpandSecretRef")),
     )
 
 
@@ -131,7 +131,7 @@ def pod_info_attributes(
     pod: Pod, volume_spec: CsiVolumeSpec, driver: CSIDriver | None
 ) -> dict[str, str]:
     """Return the pod's volume attributes for a driver with `podInfoOnMount`."""
-    if not _spec(driver).get("podInfoOnMount"):
+    if not _csi_driver_spec(driver).get("podInfoOnMount"):
         return {}
     metadata, prefix = pod["metadata"], "csi.storage.k8s.io"
     return {
@@ -147,34 +147,34 @@ def token_requests(driver: CSIDriver | None) -> list[tuple[str, int]]:
     """Return the audience and `expirationSeconds` of each of a driver's `tokenRequests`."""
     return [
         (request["audience"], request.get("expirationSeconds", _DEFAULT_TOKEN_EXPIRATION_S))
-        for request in _spec(driver).get("tokenRequests", ())
+        for request in _csi_driver_spec(driver).get("tokenRequests", ())
     ]
 
 
 def has_tokens_in_secrets(driver: CSIDriver | None) -> bool:
-    """Return `serviceAccountTokenInSecrets`: tokens go in `secrets`, which drivers do not log."""
-    return bool(_spec(driver).get("serviceAccountTokenInSecrets"))
+    """Return whether a CSIDriver wants service account tokens in the `secrets` of CSI calls."""
+    return bool(_csi_driver_spec(driver).get("serviceAccountTokenInSecrets"))
 
 
 def requires_republish(driver: CSIDriver | None) -> bool:
     """Return `requiresRepublish`: whether volumes are published again periodically."""
-    return bool(_spec(driver).get("requiresRepublish"))
+    return bool(_csi_driver_spec(driver).get("requiresRepublish"))
 
 
 def supports_fs_group(volume_spec: CsiVolumeSpec, driver: CSIDriver | None) -> bool:
     """Return whether the driver's `fsGroupPolicy` lets the agent apply `fsGroup` to a volume."""
-    policy = _spec(driver).get("fsGroupPolicy", "ReadWriteOnceWithFSType")
+    policy = _csi_driver_spec(driver).get("fsGroupPolicy", "ReadWriteOnceWithFSType")
     if volume_spec.is_read_only or volume_spec.record.is_block or policy == "None":
         return False
     is_single_node = bool({"ReadWriteOnce", "ReadWriteOncePod"} & set(volume_spec.access_modes))
     return policy == "File" or (bool(volume_spec.source.get("fsType")) and is_single_node)
 
 
-def _spec(driver: CSIDriver | None) -> CSIDriverSpec:
+def _csi_driver_spec(driver: CSIDriver | None) -> CSIDriverSpec:
     return {} if driver is None else driver["spec"]
 
 
-def _secret_key(reference: SecretReference | None) -> ObjectKey | None:
+def _secret_namespace_and_name(reference: SecretReference | None) -> ObjectKey | None:
     return None if reference is None else (reference.get("namespace", ""), reference["name"])
 
 

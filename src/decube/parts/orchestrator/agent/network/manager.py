@@ -67,7 +67,7 @@ _IMPACT: Final = {
 }
 
 
-class _Component(NamedTuple):
+class _NetworkComponent(NamedTuple):
     name: str
     run: Runnable
 
@@ -101,10 +101,10 @@ class NetworkManager:
 
         name, problems, clock = self._options.name, self._problems, self._clock
         pod_cidr = "" if policies is None else await self._wait_for_pod_cidr()
-        await self._configure_host(pod_cidr)
+        await self._configure_host_network(pod_cidr)
         components: dict[Problem, Runnable] = {
             Problem(NETWORK_DEGRADED, "NetworkSetupCrashed"): partial(self._resync_loop, pod_cidr),
-            Problem(NETWORK_DEGRADED, "APIRelayCrashed"): partial(self._relay_api, servers),
+            Problem(NETWORK_DEGRADED, "APIRelayCrashed"): partial(self._relay_api_traffic, servers),
             Problem(DNS_DEGRADED, "DNSCrashed"): partial(self._serve_dns, informers),
             Problem(PROXY_DEGRADED, "ServiceProxyCrashed"): (
                 lambda: ServiceProxy(nodes, informers, name, problems, clock).run()
@@ -118,7 +118,7 @@ class NetworkManager:
         async with asyncio.TaskGroup() as tasks:
             for crash, run in components.items():
                 task_name = "agent-" + crash.reason.removesuffix("Crashed").lower()
-                component = _Component(task_name, partial(self._report_crash, crash, run))
+                component = _NetworkComponent(task_name, partial(self._run_component, crash, run))
                 tasks.create_task(run_supervised(component, clock), name=task_name)
 
     async def _serve_dns(self, informers: ServiceInformers) -> None:
@@ -130,20 +130,20 @@ class NetworkManager:
             informers, DNS_ADDRESS, DNS_PORT, upstreams, self._clock, problems=self._problems
         ).run()
 
-    async def _relay_api(self, servers: FailoverList) -> None:
+    async def _relay_api_traffic(self, servers: FailoverList) -> None:
         """Relay TCP connections from the cluster IP of `kubernetes.default` to an API server.
 
         This also reaches a server that listens only on loopback. TLS passes through unchanged.
         """
         relay = TcpRelay()
 
-        def select_server(_: str) -> str:
+        def first_api_server_address(_: str) -> str:
             host, port = servers.all()[0]
             return f"{host} . {port}"
 
         while True:
             try:
-                listener = await relay.listen(select_server, API_ADDRESS, API_PORT)
+                listener = await relay.listen(first_api_server_address, API_ADDRESS, API_PORT)
             except OSError as error:
                 address = f"{API_ADDRESS}:{API_PORT}"
                 message = f"pods cannot reach the API at {address}: {system_reason(error)}"
@@ -158,8 +158,8 @@ class NetworkManager:
         finally:
             relay.close()
 
-    async def _report_crash(self, crash: Problem, run: Runnable) -> None:
-        """Run a component. If it crashes, report a node problem until a restart is stable."""
+    async def _run_component(self, crash: Problem, run: Runnable) -> None:
+        """Run a network component. After a crash, report a node problem until it runs stably."""
         recovery = asyncio.get_running_loop().call_later(_RECOVERY_S, self._problems.clear, crash)
         try:
             await run()
@@ -192,27 +192,27 @@ class NetworkManager:
         """Periodically repeat the host setup, to retry failures and undo external changes."""
         while True:
             await self._clock.sleep(_RESYNC_PERIOD_S)
-            await self._configure_host(pod_cidr)
+            await self._configure_host_network(pod_cidr)
 
-    async def _configure_host(self, pod_cidr: str) -> None:
-        """Run all setup steps, even if some fail. `pod_cidr` is "" with a third-party CNI."""
-        with self._report_failure(_LOCAL_ADDRESSES_FAILED):
+    async def _configure_host_network(self, pod_cidr: str) -> None:
+        """Run all network setup steps, even if some fail. `pod_cidr` is "" with another CNI."""
+        with self._report_errors_as_node_problem(_LOCAL_ADDRESSES_FAILED):
             await setup.ensure_local_addresses((API_ADDRESS, DNS_ADDRESS))
         if not pod_cidr:
             return
-        with self._report_failure(_BRIDGE_FILTER_FAILED):
+        with self._report_errors_as_node_problem(_BRIDGE_FILTER_FAILED):
             await setup.ensure_bridge_filter()
-        with self._report_failure(_MASQUERADE_FAILED):
+        with self._report_errors_as_node_problem(_MASQUERADE_FAILED):
             await setup.ensure_masquerade(pod_cidr, is_synced=self._has_masquerade)
             self._has_masquerade = True
-        with self._report_failure(_POD_NETWORK_FAILED):
+        with self._report_errors_as_node_problem(_POD_NETWORK_FAILED):
             await setup.ensure_bridge(pod_cidr)
             setup.ensure_cni_config(pod_cidr, self._options.cni, self._options.data / "addresses")
             self._bridge_ports = await setup.ensure_ports(self._bridge_ports)
 
     @contextmanager
-    def _report_failure(self, problem: Problem) -> Iterator[None]:
-        """Report an error in the block as a node problem, and clear the problem on success."""
+    def _report_errors_as_node_problem(self, problem: Problem) -> Iterator[None]:
+        """Report an error in the `with` block as a node problem, or clear it on success."""
         try:
             yield
         except DecubeError as error:

@@ -87,12 +87,12 @@ class NetworkPolicyController:
             # The IP may be reused from a pod that has just terminated.
             self._pods = {uid: tracked for uid, tracked in self._pods.items() if tracked.ip != ip}
             self._pods[uid_of(pod)] = new
-            self._invalidate_chains()
+            self._invalidate_nftables_chains()
 
     def untrack_pod(self, uid: str) -> None:
         """Remove the rules of a deleted pod."""
         if self._pods.pop(uid, None) is not None:
-            self._invalidate_chains()
+            self._invalidate_nftables_chains()
 
     async def enforce(self, uid: str, *, can_wait: bool) -> None:
         """Load the policy rules of a pod, before its containers start. Raises `Unavailable`.
@@ -106,7 +106,7 @@ class NetworkPolicyController:
         if not self._has_synced.is_set():
             return
         try:
-            await self._sync()
+            await self._sync_nftables_rules()
         except Unavailable:
             # A failed sync blocks only the pods that a policy selects.
             pods = [self._pods[uid]] if uid in self._pods else []
@@ -118,9 +118,9 @@ class NetworkPolicyController:
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(self._load_running_pods(), name="policies-pods")
             tasks.create_task(self._watch_policies(), name="policies")
-            tasks.create_task(self._watch_addresses(), name="policies-addresses")
-            tasks.create_task(self._sync_loop(), name="policies-sync")
-            tasks.create_task(self._verify_loop(), name="policies-verify")
+            tasks.create_task(self._watch_peer_pod_addresses(), name="policies-addresses")
+            tasks.create_task(self._sync_rules_on_change(), name="policies-sync")
+            tasks.create_task(self._repair_rules_periodically(), name="policies-verify")
 
     async def _wait_until_synced(self) -> None:
         try:
@@ -131,7 +131,7 @@ class NetworkPolicyController:
             raise Unavailable(f"the {sources} for network policies have not come yet") from error
 
     async def _load_running_pods(self) -> None:
-        """Track the sandboxes that already run, so that the first sync omits no pod."""
+        """Track the pods that already run, so that the first nftables sync covers them too."""
         backoff = Backoff(_BACKOFF, clock=self._clock)
         while True:
             try:
@@ -144,8 +144,8 @@ class NetworkPolicyController:
                 _log.warning("the pods of this node are unknown", error=error.message)
                 await backoff.pause()
             else:
-                self._mark_synced("pods")
-                self._invalidate_chains()
+                self._mark_watch_synced("pods")
+                self._invalidate_nftables_chains()
                 return
 
     async def _watch_policies(self) -> None:
@@ -154,16 +154,16 @@ class NetworkPolicyController:
                 self._policies.pop(key, None)
                 if policy is not None and (parsed := parse_policy(policy)) is not None:
                     self._policies[key] = parsed
-            self._mark_synced("policies")
-            self._invalidate_chains()
+            self._mark_watch_synced("policies")
+            self._invalidate_nftables_chains()
 
-    async def _watch_addresses(self) -> None:
+    async def _watch_peer_pod_addresses(self) -> None:
         backoff, failures = Backoff(_BACKOFF, clock=self._clock), 0
         while True:
             try:
-                async for update in self._stream_updates():
+                async for update in self._stream_peer_ip_updates():
                     self._table.update_groups(update)
-                    self._mark_synced("addresses")
+                    self._mark_watch_synced("addresses")
                     self._needs_sync.set()
                     self._problems.clear(_ADDRESSES_UNAVAILABLE)
                     backoff.reset()
@@ -175,8 +175,8 @@ class NetworkPolicyController:
                     self._problems.report(_ADDRESSES_UNAVAILABLE, message)
             await backoff.pause()
 
-    async def _stream_updates(self) -> AsyncIterator[PodGroupUpdate]:
-        """Yield the server's updates of pod groups until the stream ends. Raises `DecubeError`."""
+    async def _stream_peer_ip_updates(self) -> AsyncIterator[PodGroupUpdate]:
+        """Yield changes to the IPs of pods that NetworkPolicies select. Raises `DecubeError`."""
         http = HttpClient(self._config.destination)
         try:
             async with http.stream(
@@ -190,24 +190,24 @@ class NetworkPolicyController:
         finally:
             http.close()
 
-    def _mark_synced(self, source: str) -> None:
+    def _mark_watch_synced(self, source: str) -> None:
         self._unsynced.discard(source)
         if not self._unsynced:
             self._has_synced.set()
 
-    def _invalidate_chains(self) -> None:
+    def _invalidate_nftables_chains(self) -> None:
         self._desired = None
         self._needs_sync.set()
 
-    async def _sync_loop(self) -> None:
-        """Sync the table after each change. Changes that arrive during a sync are batched."""
+    async def _sync_rules_on_change(self) -> None:
+        """Sync the nftables rules after each change. Changes during a sync are batched."""
         backoff = Backoff(_BACKOFF, clock=self._clock)
         await self._has_synced.wait()
         while True:
             await self._needs_sync.wait()
             self._needs_sync.clear()
             try:
-                await self._sync()
+                await self._sync_nftables_rules()
             except Unavailable as error:
                 message = f"network policies cannot be updated: {error.message}"
                 self._problems.report(_RULES_FAILED, message)
@@ -218,14 +218,14 @@ class NetworkPolicyController:
                 self._problems.clear(_RULES_FAILED)
                 self._problems.report_each(_RULE_SKIPPED, self._policy_errors())
 
-    async def _sync(self) -> None:
+    async def _sync_nftables_rules(self) -> None:
         async with self._table_lock:
             if self._desired is None:
                 self._desired = plan_chains(self._pods.values(), self._policies.values())
             await self._table.sync(self._desired)
 
-    async def _verify_loop(self) -> None:
-        """Periodically restore rules that another program flushed, and retry skipped ones."""
+    async def _repair_rules_periodically(self) -> None:
+        """Periodically restore nftables rules that were flushed, and retry rejected ones."""
         await self._has_synced.wait()
         while True:
             await self._clock.sleep(_VERIFY_PERIOD_S)

@@ -75,7 +75,7 @@ class LocalPod(NamedTuple):
 
 
 class ParsedPolicy(NamedTuple):
-    """A NetworkPolicy with its rules by policy type. A missing type is not restricted."""
+    """A NetworkPolicy with its ingress and egress rules. A missing direction is unrestricted."""
 
     namespace: str
     selector: Selector
@@ -114,7 +114,7 @@ def parse_policy(policy: NetworkPolicy) -> ParsedPolicy | None:
 
 
 def plan_chains(pods: Iterable[LocalPod], policies: Collection[ParsedPolicy]) -> PodChains:
-    """Return the chains of all pods that a policy selects. The policies of a pod are additive."""
+    """Return the nftables chains for all pods that at least one NetworkPolicy selects."""
     chains: PodChains = {name: {} for name in _VERDICT_MAPS.values()}
     for pod in pods:
         selecting = [
@@ -129,7 +129,7 @@ def plan_chains(pods: Iterable[LocalPod], policies: Collection[ParsedPolicy]) ->
 
 
 class PolicyTable:
-    """Programs pod chains into nftables. It caches the committed state to send only differences."""
+    """The nftables table that enforces NetworkPolicies. A sync sends only what has changed."""
 
     def __init__(self) -> None:
         self.is_synced = False
@@ -148,11 +148,11 @@ class PolicyTable:
         self._pod_elements: dict[str, dict[str, str]] = {}
 
     def update_groups(self, update: PodGroupUpdate) -> None:
-        """Record an update of pod groups from the server, for the next `sync`."""
+        """Record changes to the IPs of pods that NetworkPolicies select, for the next `sync`."""
         groups = self._group_elements
         deleted = groups.keys() - update.added.keys() if update.is_first else update.gone
         for group in list(deleted):
-            self._toggle(group, groups.pop(group, set()))
+            self._mark_set_elements_changed(group, groups.pop(group, set()))
         for group, elements in update.added.items():
             current = groups.setdefault(group, set())
             removed = current.intersection(update.removed.get(group, ()))
@@ -161,47 +161,47 @@ class PolicyTable:
             added = set(elements) - current
             current -= removed
             current |= added
-            self._toggle(group, removed | added)
+            self._mark_set_elements_changed(group, removed | added)
 
     async def sync(self, desired: PodChains) -> None:
-        """Commit all pending changes in one transaction. Raises `Unavailable`."""
+        """Apply all pending rule changes in one nftables transaction. Raises `Unavailable`."""
         if self.is_synced and desired is self._applied and not self._toggled:
             return
         try:
-            await self._commit(desired)
+            await self._commit_nftables_changes(desired)
         except Unavailable:
-            await self._diagnose(desired)
-            await self._commit(desired)
+            await self._find_rejected_expressions(desired)
+            await self._commit_nftables_changes(desired)
         self._applied = desired
 
     async def verify(self) -> None:
-        """Request a full sync if the rules were flushed, or skipped ones would now load.
+        """Request a full sync if nftables was flushed, or now accepts rules that it rejected.
 
         Raises `Unavailable`.
         """
         if not await has_rules(TABLE, "to_pods"):
             self.is_synced = False
         elif self.rejected and self._applied is not None:
-            await self._diagnose(self._applied)
+            await self._find_rejected_expressions(self._applied)
         if self.ipv6_error and self._chains:
             await self._block_ipv6()
 
-    def _toggle(self, group: str, elements: set[str]) -> None:
+    def _mark_set_elements_changed(self, group: str, elements: set[str]) -> None:
         self._toggled[group] = self._toggled.get(group, set()) ^ elements
 
-    async def _commit(self, desired: PodChains) -> None:
+    async def _commit_nftables_changes(self, desired: PodChains) -> None:
         reset = ""
         if not self.is_synced:
             await self._block_ipv6()
             reset = _EMPTY_TABLE
             self._sets, self._chains, self._pod_elements = {}, {}, {}
-        if script := reset + "".join(self._commands(desired)):
+        if script := reset + "".join(self._nft_update_commands(desired)):
             self.is_synced = False
             await commit([script])
             self.is_synced = True
 
     async def _block_ipv6(self) -> None:
-        """Load the IPv6 table in its own transaction, because the kernel may lack IPv6."""
+        """Load the nftables table that blocks IPv6, separately since the kernel may lack IPv6."""
         try:
             await commit([_BLOCK_IPV6])
         except Unavailable as error:
@@ -209,19 +209,19 @@ class PolicyTable:
         else:
             self.ipv6_error = ""
 
-    async def _diagnose(self, desired: PodChains) -> None:
-        """Find the expressions that `nft` rejects. Raises `Unavailable` if no table loads."""
+    async def _find_rejected_expressions(self, desired: PodChains) -> None:
+        """Find the rule expressions that `nft` rejects. Raises `Unavailable` if `nft` fails."""
         await commit([_EMPTY_TABLE], is_dry_run=True)
         chains = [chain for by_ip in desired.values() for chain in by_ip.values()]
         groups = {group for chain in chains for group in chain.groups}
 
-        def script_of(expressions: Sequence[str]) -> str:
-            rules = "".join(_add_chain("trial", expressions))
-            sets = (_add_set(group) for group in groups if group.id in rules)
+        def build_test_script(expressions: Sequence[str]) -> str:
+            rules = "".join(_nft_add_chain_commands("trial", expressions))
+            sets = (_nft_add_set_command(group) for group in groups if group.id in rules)
             return "".join((_EMPTY_TABLE, *sets, rules))
 
         expressions = sorted({expression for chain in chains for expression in chain.expressions})
-        rejected = await find_rejected(expressions, script_of)
+        rejected = await find_rejected(expressions, build_test_script)
         if rejected.keys() != self.rejected.keys():
             self.is_synced = False
         self.rejected = rejected
@@ -229,7 +229,7 @@ class PolicyTable:
     def _loadable(self, chain: Chain) -> list[str]:
         return [expression for expression in chain.expressions if expression not in self.rejected]
 
-    def _commands(self, desired: PodChains) -> Iterator[str]:
+    def _nft_update_commands(self, desired: PodChains) -> Iterator[str]:
         """Yield the `nft` commands from the cached to the desired state, and update the cache."""
         chains = {chain.name: chain for by_ip in desired.values() for chain in by_ip.values()}
         sets = {group.id: group for chain in chains.values() for group in chain.groups}
@@ -240,23 +240,23 @@ class PolicyTable:
         for name, group in sets.items():
             current = self._group_elements.get(name, set())
             if name not in self._sets:
-                yield _add_set(group)
-                yield from _element_command("add", name, current)
+                yield _nft_add_set_command(group)
+                yield from _nft_element_command("add", name, current)
             elif changed := toggled.get(name):
-                yield from _element_command("delete", name, changed - current)
-                yield from _element_command("add", name, changed & current)
+                yield from _nft_element_command("delete", name, changed - current)
+                yield from _nft_element_command("add", name, changed & current)
         for name, chain in chains.items():
             if name not in self._chains:
-                yield from _add_chain(name, self._loadable(chain))
-        yield from self._dispatch_commands(desired)
+                yield from _nft_add_chain_commands(name, self._loadable(chain))
+        yield from self._verdict_map_commands(desired)
         for name in self._chains.keys() - chains.keys():
             yield f"flush chain {TABLE} {name}\ndelete chain {TABLE} {name}\n"
         for name in self._sets.keys() - sets.keys():
             yield f"delete set {TABLE} {name}\n"
         self._chains, self._sets = chains, sets
 
-    def _dispatch_commands(self, desired: PodChains) -> Iterator[str]:
-        """Yield the commands that update the verdict maps and the set for hairpin traffic."""
+    def _verdict_map_commands(self, desired: PodChains) -> Iterator[str]:
+        """Yield `nft` commands that update the maps from pod IPs to chains, and the hairpin set."""
         pod_elements = {
             name: {ip: f"{ip} : goto {chain.name}" for ip, chain in by_ip.items()}
             for name, by_ip in desired.items()
@@ -266,8 +266,8 @@ class PolicyTable:
         for name, new in pod_elements.items():
             old = self._pod_elements.get(name, {})
             stale_keys = [old[ip].partition(" : ")[0] for ip in old if new.get(ip) != old[ip]]
-            yield from _element_command("delete", name, stale_keys)
-            yield from _element_command("add", name, set(new.values()) - set(old.values()))
+            yield from _nft_element_command("delete", name, stale_keys)
+            yield from _nft_element_command("add", name, set(new.values()) - set(old.values()))
         self._pod_elements = pod_elements
 
 
@@ -284,12 +284,12 @@ def _chain_of(rules: Sequence[AllowRule]) -> Chain:
     return Chain(name, expressions, frozenset(group for rule in rules for group in rule.groups))
 
 
-def _add_set(group: PodGroup) -> str:
+def _nft_add_set_command(group: PodGroup) -> str:
     key_type = "ipv4_addr . inet_proto . inet_service" if group.port else "ipv4_addr"
     return f"add set {TABLE} {group.id} {{ type {key_type}; }}\n"
 
 
-def _add_chain(chain: str, expressions: Iterable[str]) -> Iterator[str]:
+def _nft_add_chain_commands(chain: str, expressions: Iterable[str]) -> Iterator[str]:
     """Yield the commands for a chain that accepts only the matching connections."""
     yield f"add chain {TABLE} {chain}\n"
     for expression in expressions:
@@ -297,6 +297,6 @@ def _add_chain(chain: str, expressions: Iterable[str]) -> Iterator[str]:
     yield f"add rule {TABLE} {chain} drop\n"
 
 
-def _element_command(action: str, name: str, elements: Iterable[str]) -> Iterator[str]:
+def _nft_element_command(action: str, name: str, elements: Iterable[str]) -> Iterator[str]:
     if listed := ", ".join(sorted(elements)):
         yield f"{action} element {TABLE} {name} {{ {listed} }}\n"

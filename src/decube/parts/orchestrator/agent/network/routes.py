@@ -60,7 +60,7 @@ class RouteController:
         async with asyncio.TaskGroup() as tasks:
             verifier = None
             async for _ in self._informer.changes():
-                await self._sync()
+                await self._sync_routes()
                 verifier = verifier or tasks.create_task(self._verify_loop(), name="routes-verify")
 
     async def _verify_loop(self) -> None:
@@ -68,13 +68,13 @@ class RouteController:
         while True:
             await self._clock.sleep(_VERIFY_PERIOD_S)
             async with self._lock:
-                with suppress(DecubeError):  # `_sync` reports a broken `ip`.
+                with suppress(DecubeError):  # `_sync_routes` reports a broken `ip`.
                     await self._routes.verify()
-            await self._sync()
+            await self._sync_routes()
 
-    async def _sync(self) -> None:
+    async def _sync_routes(self) -> None:
         async with self._lock:
-            node_ips, errors = _peer_ips(self._informer.objects.values(), self._node)
+            node_ips, errors = _peer_node_ips(self._informer.objects.values(), self._node)
             self._problems.report_each(_INVALID_ADDRESS, errors)
             try:
                 await self._routes.sync(node_ips)
@@ -85,8 +85,8 @@ class RouteController:
                 self._problems.clear(_ROUTES_FAILED)
 
 
-class _Route(NamedTuple):
-    """The node behind a pod CIDR. It is tunneled if it is in none of this host's subnets."""
+class _PodCidrRoute(NamedTuple):
+    """The route to another node's pod CIDR: direct within a subnet, else through VXLAN."""
 
     node_ip: str
     is_tunneled: bool
@@ -98,7 +98,7 @@ class NodeRoutes:
     def __init__(self, node_ip: str, pod_cidr: str) -> None:
         self._node_ip = node_ip
         self._pod_cidr = pod_cidr
-        self._installed: dict[str, _Route] = {}
+        self._installed: dict[str, _PodCidrRoute] = {}
         self._needs_cleanup = True
         self._has_tunnel = False
 
@@ -114,7 +114,7 @@ class NodeRoutes:
             return
         subnets = await _local_subnets()
         desired = {
-            cidr: _Route(ip, not any(IPv4Address(ip) in subnet for subnet in subnets))
+            cidr: _PodCidrRoute(ip, not any(IPv4Address(ip) in subnet for subnet in subnets))
             for cidr, ip in node_ips.items()
         }
         changed = {
@@ -125,7 +125,7 @@ class NodeRoutes:
             cidr: self._installed.pop(cidr) for cidr in [*self._installed] if cidr not in desired
         }
         await _delete_routes(removed)
-        await _delete_tunnel_endpoints(_tunneled(removed))
+        await _delete_tunnel_endpoints(_tunneled_node_ips(removed))
         direct = [
             f"route replace {cidr} via {route.node_ip} proto {ROUTE_PROTOCOL}"
             for cidr, route in changed.items()
@@ -133,10 +133,10 @@ class NodeRoutes:
         ]
         try:
             if direct:
-                await _run_batch("ip", direct)
+                await _run_iproute_batch("ip", direct)
         finally:
-            if tunneled := _tunneled(changed):
-                await self._ensure_tunnel()
+            if tunneled := _tunneled_node_ips(changed):
+                await self._recreate_vxlan_device()
                 await _add_tunnel_routes(tunneled)
         self._installed = desired
 
@@ -148,7 +148,7 @@ class NodeRoutes:
         if self._installed and self._installed.keys() - await _routed_cidrs():
             self._installed, self._needs_cleanup, self._has_tunnel = {}, True, False
 
-    async def _ensure_tunnel(self) -> None:
+    async def _recreate_vxlan_device(self) -> None:
         """Create the VXLAN device. An existing one is replaced: it may have an old node IP."""
         if self._has_tunnel:
             return
@@ -162,7 +162,7 @@ class NodeRoutes:
         self._has_tunnel = True
 
 
-def _peer_ips(nodes: Iterable[Node], own_name: str) -> tuple[dict[str, str], dict[str, str]]:
+def _peer_node_ips(nodes: Iterable[Node], own_name: str) -> tuple[dict[str, str], dict[str, str]]:
     """Return the `InternalIP` of the other Nodes by `podCIDR`, and errors for invalid Nodes."""
     node_ips, errors = {}, {}
     for node in nodes:
@@ -179,7 +179,7 @@ def _peer_ips(nodes: Iterable[Node], own_name: str) -> tuple[dict[str, str], dic
     return node_ips, errors
 
 
-def _tunneled(routes: Mapping[str, _Route]) -> dict[str, str]:
+def _tunneled_node_ips(routes: Mapping[str, _PodCidrRoute]) -> dict[str, str]:
     return {cidr: route.node_ip for cidr, route in routes.items() if route.is_tunneled}
 
 
@@ -206,30 +206,30 @@ async def _delete_routes(cidrs: Iterable[str]) -> None:
 
 
 async def _add_tunnel_routes(node_ips: Mapping[str, str]) -> None:
-    await _run_batch("bridge", _fdb_commands("replace", node_ips))
+    await _run_iproute_batch("bridge", _bridge_fdb_commands("replace", node_ips))
     commands: list[str] = []
     for cidr in node_ips:
         commands += (
             f"neighbour replace {_vtep_ip(cidr)} lladdr {_vtep_mac(cidr)} dev {TUNNEL}",
             f"route replace {cidr} via {_vtep_ip(cidr)} dev {TUNNEL} proto {ROUTE_PROTOCOL} onlink",
         )
-    await _run_batch("ip", commands)
+    await _run_iproute_batch("ip", commands)
 
 
 async def _delete_tunnel_endpoints(node_ips: Mapping[str, str]) -> None:
     if node_ips:
         commands = [f"neighbour delete {_vtep_ip(cidr)} dev {TUNNEL}" for cidr in node_ips]
-        await _run_batch("ip", commands)
-        await _run_batch("bridge", _fdb_commands("delete", node_ips))
+        await _run_iproute_batch("ip", commands)
+        await _run_iproute_batch("bridge", _bridge_fdb_commands("delete", node_ips))
 
 
-def _fdb_commands(action: str, node_ips: Mapping[str, str]) -> list[str]:
+def _bridge_fdb_commands(action: str, node_ips: Mapping[str, str]) -> list[str]:
     return [
         f"fdb {action} {_vtep_mac(cidr)} dev {TUNNEL} dst {ip}" for cidr, ip in node_ips.items()
     ]
 
 
-async def _run_batch(program: str, commands: Iterable[str]) -> None:
+async def _run_iproute_batch(program: str, commands: Iterable[str]) -> None:
     """Run commands of `ip` or `bridge`, continuing after errors. Raises `Unavailable`."""
     script = "".join(f"{command}\n" for command in commands)
     await run_program(program, "-force", "-batch", "-", text=script)

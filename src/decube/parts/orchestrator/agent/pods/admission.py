@@ -39,7 +39,7 @@ class PodRejection(NamedTuple):
 
 
 class NodeAdmission(NamedTuple):
-    """The admission checks of a node. An entry of `allowed_unsafe_sysctls` may end with `*`."""
+    """Decides whether a node accepts a new pod, by checks such as resource fit and sysctls."""
 
     allowed_unsafe_sysctls: tuple[str, ...]
     allocatable: Callable[[], Mapping[str, str]]
@@ -61,7 +61,7 @@ class NodeAdmission(NamedTuple):
         )
 
     def _check_fit(self, requests: ResourceList, in_use: list[ResourceList]) -> PodRejection | None:
-        """Reject for the first insufficient resource, ignoring those not in `allocatable`."""
+        """Reject a pod if one of its requests exceeds what is left of the node's `allocatable`."""
         allocatable = parse_resources(self.allocatable())
         for name in sorted(requests.keys() & allocatable.keys()):
             requested, capacity = requests[name], allocatable[name]

@@ -82,7 +82,7 @@ class NodeContext:
         self.volumes = VolumeManager(
             directory, self.references, csi, self.events, clock, local=local
         )
-        self.prober = Prober(runtime, self.events, self._wake)
+        self.prober = Prober(runtime, self.events, self._wake_pod_worker)
         self.hooks = LifecycleHooks(runtime, self.events)
         self.waiting_reasons: dict[str, dict[str, WaitingReason]] = {}
         """Why containers are waiting, by pod uid and container name."""
@@ -91,7 +91,7 @@ class NodeContext:
         # The status of an exited instance never changes, so it is cached.
         self._exited: dict[str, ContainerInstance] = {}
 
-    def _wake(self, uid: str) -> None:
+    def _wake_pod_worker(self, uid: str) -> None:
         self.wake_worker(uid)
 
     def now_ns(self) -> int:
@@ -105,12 +105,12 @@ class NodeContext:
             self.runtime.list_sandboxes(labels), self.runtime.list_containers(labels)
         )
         containers = await asyncio.gather(
-            *(self._with_status(uid, instance) for instance in listed)
+            *(self._with_exit_status(uid, instance) for instance in listed)
         )
         return PodRuntimeState(sandboxes, containers)
 
-    async def _with_status(self, uid: str, listed: ContainerInstance) -> ContainerInstance:
-        """Add the timestamps, exit code and termination message to a listed instance."""
+    async def _with_exit_status(self, uid: str, listed: ContainerInstance) -> ContainerInstance:
+        """Add the timestamps, exit code and termination message to a container from a CRI list."""
         if listed.id in self._exited:
             return self._exited[listed.id]
         try:
@@ -118,14 +118,14 @@ class NodeContext:
         except NotFound:
             return listed
         if instance.state == "exited":
-            instance = replace(instance, message=self._termination_message(uid, instance))
+            instance = replace(instance, message=self._read_termination_message(uid, instance))
             if len(self._exited) >= _EXITED_CACHE_MAX:
                 self._exited.clear()
             self._exited[listed.id] = instance
         return instance
 
-    def _termination_message(self, uid: str, instance: ContainerInstance) -> str:
-        """Return the termination message of an exited instance, by `terminationMessagePolicy`."""
+    def _read_termination_message(self, uid: str, instance: ContainerInstance) -> str:
+        """Return the termination message of an exited container, by `terminationMessagePolicy`."""
         message = self.volumes.termination_message(uid, instance.name) or instance.message
         falls_back = instance.annotations.get(MESSAGE_POLICY_ANNOTATION) == "FallbackToLogsOnError"
         if message or not instance.exit_code or not falls_back:

@@ -40,7 +40,7 @@ class PodManager:
     def __init__(self, api: KubernetesClient, node: NodeContext, admission: NodeAdmission) -> None:
         self._node = node
         self._admission = admission
-        node.wake_worker = self._wake
+        node.wake_worker = self._wake_pod_worker
         self._informer = Informer(api, PODS, {"fieldSelector": f"spec.nodeName={node.name}"})
         self._has_synced = False
         """Whether the informer has listed the pods. Until then, no pod counts as orphaned."""
@@ -59,8 +59,8 @@ class PodManager:
             async for changes in self._informer.changes():
                 for _, pod in changes:
                     if pod is not None and not is_record(pod):
-                        self._handle_update(pod)
-                self._handle_removals()
+                        self._handle_pod_update(pod)
+                self._handle_removed_pods()
                 self._has_synced = True
 
     def bound_pods(self) -> list[Pod]:
@@ -68,33 +68,33 @@ class PodManager:
         pods = self._informer.objects.values()
         return [pod for pod in pods if not is_record(pod) and static_uid_of(pod) is None]
 
-    def _admit(self, pod: Pod) -> PodRejection | None:
+    def _admit_pod(self, pod: Pod) -> PodRejection | None:
         active_pods = (worker.pod for worker in self._workers.values() if worker.holds_resources)
         return self._admission.admit(pod, active_pods)
 
-    def _wake(self, uid: str) -> None:
+    def _wake_pod_worker(self, uid: str) -> None:
         if uid in self._workers:
             self._workers[uid].wake()
 
-    def _handle_update(self, api_pod: Pod) -> None:
+    def _handle_pod_update(self, api_pod: Pod) -> None:
         pod = self._node.static_pods.from_api(api_pod)
         if pod is None:
             return
         if worker := self._workers.get(uid_of(pod)):
             worker.update(pod)
         elif pod is api_pod:  # A mirror pod never starts a worker.
-            self._start_worker(pod)
+            self._start_pod_worker(pod)
 
-    def _handle_removals(self) -> None:
-        """Notify the workers of pods that are neither in the API nor static."""
+    def _handle_removed_pods(self) -> None:
+        """Tell pod workers when their pod is gone from the API or the static pod manifests."""
         desired = {uid_of(pod) for pod in self._informer.objects.values()}
         desired |= self._node.static_pods.pods.keys()
         for uid, worker in self._workers.items():
             if uid not in desired and not worker.is_gone:
                 worker.update(None)
 
-    def _start_worker(self, pod: Pod, *, is_gone: bool = False) -> None:
-        uid, worker = uid_of(pod), PodWorker(self._node, pod, self._admit, is_gone=is_gone)
+    def _start_pod_worker(self, pod: Pod, *, is_gone: bool = False) -> None:
+        uid, worker = uid_of(pod), PodWorker(self._node, pod, self._admit_pod, is_gone=is_gone)
 
         async def run_worker() -> None:
             try:
@@ -113,7 +113,7 @@ class PodManager:
         for uid, pod in static_pods.pods.items():
             if uid not in self._workers and key_of(pod) not in taken:
                 taken.add(key_of(pod))
-                self._start_worker(pod)
+                self._start_pod_worker(pod)
 
     async def _poll_manifests(self) -> None:
         """Start and terminate static pods as their manifests change."""
@@ -141,7 +141,7 @@ class PodManager:
         while True:
             try:
                 async for uid in self._node.runtime.watch_exits():
-                    self._wake(uid)
+                    self._wake_pod_worker(uid)
             except Unimplemented:  # containerd 1.6
                 return
             except DecubeError as error:
@@ -166,7 +166,7 @@ class PodManager:
                         self._workers[uid].wake()
                 elif self._has_synced:
                     orphan = next(sandbox for sandbox in sandboxes if sandbox.uid == uid)
-                    self._remove_orphan(uid, orphan.namespace, orphan.name)
+                    self._remove_orphaned_pod(uid, orphan.namespace, orphan.name)
             self._remove_orphaned_volumes()
             old_states = states
             await asyncio.sleep(_POLL_INTERVAL_S)
@@ -178,15 +178,15 @@ class PodManager:
         self._has_removed_orphaned_volumes = True
         desired = self._workers.keys() | self._node.static_pods.pods.keys()
         for uid in self._node.volumes.pod_uids() - desired:
-            self._remove_orphan(uid)
+            self._remove_orphaned_pod(uid)
 
-    def _remove_orphan(self, uid: str, namespace: str = "", name: str = "") -> None:
+    def _remove_orphaned_pod(self, uid: str, namespace: str = "", name: str = "") -> None:
         """Remove a pod that was deleted while no agent was running."""
         pod: Pod = {
             "metadata": {"namespace": namespace, "name": name, "uid": uid},
             "spec": {"containers": [], "terminationGracePeriodSeconds": 0},
         }
-        self._start_worker(pod, is_gone=True)
+        self._start_pod_worker(pod, is_gone=True)
 
 
 def _states_by_pod(sandboxes: list[Sandbox], containers: list[ContainerInstance]) -> _StatesByPod:

@@ -48,7 +48,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class StaticPods:
-    """The static pods of a node, by uid in `pods`, and their mirror pods."""
+    """Holds the static pods of a node by uid, and manages their mirror pods in the API."""
 
     def __init__(self, api: KubernetesClient, manifests: ManifestDirectory, node: str) -> None:
         self.pods: dict[str, Pod] = {}
@@ -66,7 +66,7 @@ class StaticPods:
         }
 
     def from_api(self, pod: Pod) -> Pod | None:
-        """Translate a mirror pod to its static pod with the mirror's status; None for an orphan.
+        """Return a mirror pod's static pod with the mirror's status, None if it is gone.
 
         Any other pod is returned as it is.
         """
@@ -110,9 +110,9 @@ class StaticPods:
         for pod in list(self.pods.values()):
             if key_of(pod) not in api_pods:
                 with suppress(AlreadyExists):
-                    await self._create_mirror(pod)
+                    await self._create_mirror_pod(pod)
 
-    async def _create_mirror(self, pod: Pod) -> None:
+    async def _create_mirror_pod(self, pod: Pod) -> None:
         node = await self._api.get(NODES, "", self._node)
         owner: OwnerReference = {**node_reference(node), "controller": True}
         metadata: ObjectMeta = {
@@ -132,7 +132,7 @@ def static_uid_of(pod: Pod) -> str | None:
 
 
 class _ManifestFile(NamedTuple):
-    """The last valid pod of a file. `version` is the file's mtime and size at the last read."""
+    """A static pod manifest: its last valid pod, and its mtime and size at the last read."""
 
     version: tuple[int, int]
     pod: Pod | None
@@ -148,14 +148,14 @@ class ManifestDirectory:
         self._files: dict[str, _ManifestFile] = {}
 
     def read(self) -> dict[str, Pod]:
-        """Return the pods by uid. Only changed files are parsed."""
+        """Return the static pods in the directory by uid. Only changed files are parsed."""
         try:
-            self._files = {path.name: self._read_file(path) for path in self._paths()}
+            self._files = {path.name: self._read_file(path) for path in self._list_manifest_files()}
         except OSError as error:
             _log.warning("the static pods cannot be read", error=str(error))
         return {uid_of(file.pod): file.pod for file in self._files.values() if file.pod is not None}
 
-    def _paths(self) -> list[Path]:
+    def _list_manifest_files(self) -> list[Path]:
         """Return the manifests, without the hidden files of editors. Raises `OSError`."""
         if not self._directory.exists():
             return []
@@ -169,15 +169,15 @@ class ManifestDirectory:
         if version == old.version:
             return old
         try:
-            pod = _parse_manifest(_read_normalized(path), self._node, self._clock.now())
+            pod = _parse_manifest(_read_with_unix_newlines(path), self._node, self._clock.now())
         except (OSError, ValueError, Invalid) as error:
             _log.warning("a static pod cannot be used", file=str(path), error=str(error))
             return old if isinstance(error, OSError) else old._replace(version=version)
         return _ManifestFile(version, pod)
 
 
-def _read_normalized(path: Path) -> str:
-    """Return a manifest with Unix line endings. Its hash is the uid, so this must never change."""
+def _read_with_unix_newlines(path: Path) -> str:
+    """Read a manifest with Unix line endings. The static pod's uid is the hash of the result."""
     data = path.read_bytes()
     bom = "\ufeff" if data.startswith(BOM_UTF8) else ""
     return bom + decode(data).replace("\r\n", "\n").replace("\r", "\n")
@@ -198,17 +198,17 @@ def _parse_manifest(content: str, node: str, now: datetime) -> Pod:
     uid = sha256(f"{node}\n{content}".encode()).hexdigest()[:_UID_LENGTH]
     content = content.removeprefix("\ufeff")
     try:
-        return _static_pod(_single_object(content), uid, node, now)
+        return _build_static_pod(_parse_single_object(content), uid, node, now)
     except (YamlError, StatusError, Invalid) as error:
         # An earlier release parsed manifests like configuration files: no-break spaces indent, and
         # `y` is a string. An upgrade must not stop their pods.
         with suppress(YamlError, StatusError, Invalid):
             if isinstance(manifest := parse_document(content), dict):
-                return _static_pod(manifest, uid, node, now)
+                return _build_static_pod(manifest, uid, node, now)
         raise Invalid(str(error)) from error
 
 
-def _single_object(content: str) -> Object:
+def _parse_single_object(content: str) -> Object:
     """Return the only object in a manifest, parsed as kubectl does. Raises `YamlError`."""
     from decube.kit.documents.manifests import (  # noqa: PLC0415
         KUBECTL,
@@ -226,7 +226,7 @@ def _single_object(content: str) -> Object:
     return documents[0]
 
 
-def _static_pod(manifest: Object, uid: str, node: str, now: datetime) -> Pod:
+def _build_static_pod(manifest: Object, uid: str, node: str, now: datetime) -> Pod:
     """Bind a pod to this node, like `config.applyDefaults`. Raises `StatusError` and `Invalid`."""
     from decube.parts.orchestrator.validation.metadata import init_metadata  # noqa: PLC0415
     from decube.parts.orchestrator.validation.pods import complete_static_pod, decode_static_pod  # noqa: PLC0415

@@ -49,7 +49,7 @@ _GRACE_AFTER_HOOK_S_MIN: Final = 2.0
 
 
 class PodSyncer:
-    """Executes the actions for one pod, and clears `waiting_reasons` of containers that start."""
+    """Starts and stops the sandbox and containers of one pod, as its sync plan says."""
 
     def __init__(self, node: NodeContext, waiting_reasons: dict[str, WaitingReason]) -> None:
         self._node = node
@@ -61,7 +61,7 @@ class PodSyncer:
     async def execute(
         self, pod: Pod, action: PodAction, state: PodRuntimeState, pod_ips: list[str]
     ) -> None:
-        """Execute an action. Raises `ContainerStartError`, or the runtime's `DecubeError`."""
+        """Start or stop a sandbox or container. Raises `ContainerStartError` or `DecubeError`."""
         node = self._node
         if isinstance(action, StartContainer):
             if (sandbox := state.ready_sandbox) is not None:
@@ -124,9 +124,9 @@ class PodSyncer:
         await asyncio.gather(node.images.ensure(pod, container), node.apply_network_policies(pod))
         parent = await self._sandbox_config(pod, sandbox.attempt)
         try:
-            inputs = await self._container_inputs(pod, action, state)
+            inputs = await self._resolve_env_and_mounts(pod, action, state)
         except PodConfigError as error:
-            raise self._start_failed(pod, name, "CreateContainerConfigError", error) from error
+            raise self._record_failure(pod, name, "CreateContainerConfigError", error) from error
         config = container_config(pod, container, action.previous, inputs, node.config.memory_bytes)
         (parent.log_directory / name).mkdir(parents=True, exist_ok=True)
         try:
@@ -134,7 +134,7 @@ class PodSyncer:
             node.events.record(pod, "Created", f"Container created: {name}", container=name)
             await node.runtime.start_container(container_id)
         except DecubeError as error:
-            raise self._start_failed(pod, name, "RunContainerError", error) from error
+            raise self._record_failure(pod, name, "RunContainerError", error) from error
         node.events.record(pod, "Started", f"Container started: {name}", container=name)
         self._waiting_reasons.pop(name, None)
         if not await node.hooks.post_start(pod, container, container_id):
@@ -142,20 +142,20 @@ class PodSyncer:
         if action.previous is not None:
             await self._remove_old_instances(pod, name, container_id)
 
-    def _start_failed(
+    def _record_failure(
         self, pod: Pod, name: str, reason: str, error: DecubeError
     ) -> ContainerStartError:
         """Record a `Failed` event for a container, and return the error to raise."""
         self._node.events.record(pod, "Failed", f"Error: {error.message}", container=name)
         return ContainerStartError(name, reason, error.message, _RETRY_AFTER_S)
 
-    async def _container_inputs(
+    async def _resolve_env_and_mounts(
         self, pod: Pod, action: StartContainer, state: PodRuntimeState
     ) -> ContainerInputs:
         """Resolve a container's environment and mounts. Raises `PodConfigError`, `DecubeError`."""
         node, container, name = self._node, action.container, action.container["name"]
         verify_supported(pod, container)
-        image_user = await self._image_user(pod, container)
+        image_user = await self._read_image_user(pod, container)
         verify_run_as_non_root(pod, container, image_user)
         service_links = service_variables(pod, node.references)
         try:
@@ -170,7 +170,7 @@ class PodSyncer:
         target_id = _target_container_id(action.target_container_name, state)
         return ContainerInputs(environment, mounts, target_id, image_user)
 
-    async def _image_user(self, pod: Pod, container: Container) -> str:
+    async def _read_image_user(self, pod: Pod, container: Container) -> str:
         """Return the user of a container's image, or "" if its security context needs none."""
         if not needs_image_user(pod, container):
             return ""
@@ -178,7 +178,7 @@ class PodSyncer:
         return "" if image is None else image.user
 
     async def _remove_old_instances(self, pod: Pod, name: str, current_id: str) -> None:
-        """Remove a container's old instances and logs, except the previous one for `lastState`."""
+        """Remove a container's earlier runs and their logs, but keep one for `lastState`."""
         state = await self._node.runtime_state(uid_of(pod))
         old = sorted(
             (
@@ -196,7 +196,7 @@ class PodSyncer:
 
 
 def _target_container_id(name: str, state: PodRuntimeState) -> str:
-    """Resolve a `targetContainerName`, if any. Raises `PodConfigError` unless the target runs."""
+    """Return the id of an ephemeral container's target, if any. Raises `PodConfigError`."""
     if not name:
         return ""
     instance = state.latest(name)
@@ -223,15 +223,15 @@ async def terminate_pod(
     loop = asyncio.get_running_loop()
     deadline_s = loop.time() + deletion_grace_s(pod)
 
-    async def stop(instance: ContainerInstance) -> None:
+    async def stop_with_killing_event(instance: ContainerInstance) -> None:
         name = instance.name
         node.events.record(pod, "Killing", f"Stopping container {name}", container=name)
         await _stop_container(node, pod, instance, deadline_s - loop.time())
 
     containers, sidecars = stop_order(pod, state)
-    await asyncio.gather(*map(stop, containers))
+    await asyncio.gather(*map(stop_with_killing_event, containers))
     for sidecar in sidecars:
-        await stop(sidecar)
+        await stop_with_killing_event(sidecar)
     for sandbox in state.sandboxes:
         await node.runtime.stop_sandbox(sandbox.id)
     if report is not None:

@@ -51,7 +51,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class PodWorker:
-    """Syncs one pod. `pod` is its latest version; `is_gone` means that the API no longer has it."""
+    """Syncs one pod from its admission to its removal, like a pod worker of the kubelet."""
 
     def __init__(
         self,
@@ -105,7 +105,7 @@ class PodWorker:
         """Sync until the pod is completely removed, like the kubelet's `podWorkerLoop`."""
         while True:
             self._needs_sync.clear()
-            self._sync_task = asyncio.create_task(self._sync(), name="pod-sync")
+            self._sync_task = asyncio.create_task(self._sync_pod(), name="pod-sync")
             requeue_after_s: float | None = 0.0
             try:
                 requeue_after_s = await self._sync_task
@@ -116,16 +116,16 @@ class PodWorker:
                     raise
             except DecubeError as error:
                 requeue_after_s = self._backoff.next_delay_s()
-                _log.warning("pod sync failed, retrying", pod=self._log_name, error=error.message)
+                _log.warning("pod sync failed, retrying", pod=self._pod_name, error=error.message)
             except Exception:  # noqa: BLE001 - the root of the pod's task
                 requeue_after_s = self._backoff.next_delay_s()
-                _log.exception("pod sync failed unexpectedly", pod=self._log_name)
+                _log.exception("pod sync failed unexpectedly", pod=self._pod_name)
             if requeue_after_s == _REMOVED:
                 return
             await self._wait_for_next_sync(requeue_after_s)
 
     async def _wait_for_next_sync(self, requeue_after_s: float | None) -> None:
-        delays = (requeue_after_s, _until_active_deadline_s(self.pod, self._node.clock.now()))
+        delays = (requeue_after_s, _seconds_to_active_deadline(self.pod, self._node.clock.now()))
         timeout_s = min((delay for delay in delays if delay is not None), default=None)
         try:
             async with asyncio.timeout(timeout_s):
@@ -134,23 +134,23 @@ class PodWorker:
             return
 
     @property
-    def _log_name(self) -> str:
+    def _pod_name(self) -> str:
         return "/".join(key_of(self.pod))
 
-    async def _sync(self) -> float | None:
+    async def _sync_pod(self) -> float | None:
         """Sync the pod once. Return the requeue delay, None for no requeue, or `_REMOVED`."""
         node, uid = self._node, uid_of(self.pod)
         state = await node.runtime_state(uid)
         if self.should_terminate:
-            return await self._terminate(state)
+            return await self._terminate_unless_unreadable(state)
         if not await self._ensure_admitted(state):
             return None
-        remaining_s = _until_active_deadline_s(self.pod, node.clock.now())
+        remaining_s = _seconds_to_active_deadline(self.pod, node.clock.now())
         if remaining_s is not None and remaining_s <= 0:
             self.pod = await node.fail_pod(self.pod, "DeadlineExceeded", _DEADLINE_MESSAGE)
         if not self._is_static and is_lost(self.pod, state):
             await self._fail_as_lost()
-        await self._adopt(state)
+        await self._adopt_running_pod(state)
         plan = plan_sync(self.pod, state, node.prober.result, node.now_ns())
         for instance in plan.backing_off:
             self._waiting_reasons[instance.name] = crash_loop_reason(instance, self.pod)
@@ -159,7 +159,7 @@ class PodWorker:
             return plan.requeue_after_s
         # Actions are slow, so the status that the previous sync produced is written meanwhile.
         retry_after_s, reported = await asyncio.gather(
-            self._execute(plan.actions, state), self._report_status(state), return_exceptions=True
+            self._run_plan(plan.actions, state), self._report_status(state), return_exceptions=True
         )
         if isinstance(retry_after_s, BaseException):
             raise retry_after_s
@@ -170,8 +170,8 @@ class PodWorker:
         await self._report_status(await node.runtime_state(uid))
         return min(retry_after_s, plan.requeue_after_s or retry_after_s)
 
-    async def _terminate(self, state: PodRuntimeState) -> float:
-        """Terminate the pod, unless it is missing from lists only because it cannot be decoded."""
+    async def _terminate_unless_unreadable(self, state: PodRuntimeState) -> float:
+        """Terminate the pod, unless it only seems deleted because the API cannot decode it."""
         may_exist = self.is_gone and state.sandboxes and not self._is_static
         if may_exist and await self._node.is_unreadable(self.pod):
             return _UNREADABLE_REQUEUE_S
@@ -204,7 +204,7 @@ class PodWorker:
         self.pod = await self._node.fail_pod(self.pod, *_LOST)
         self._node.events.record(self.pod, *_LOST, is_warning=True)
 
-    async def _adopt(self, state: PodRuntimeState) -> None:
+    async def _adopt_running_pod(self, state: PodRuntimeState) -> None:
         """Register the IP and volumes of a running pod, which a previous agent may have started."""
         if state.ready_sandbox is None:
             return
@@ -212,8 +212,8 @@ class PodWorker:
             self._node.register_pod_ip(self.pod, ips[0])
         await self._node.volumes.adopt(self.pod)
 
-    async def _execute(self, actions: Sequence[PodAction], state: PodRuntimeState) -> float | None:
-        """Execute actions. If containers cannot start, return the shortest retry delay."""
+    async def _run_plan(self, actions: Sequence[PodAction], state: PodRuntimeState) -> float | None:
+        """Start and stop the planned containers. If some cannot start, return the retry delay."""
         retry_after_s: float | None = None
         ips = await self._pod_ips(state)
         for action in actions:
@@ -243,7 +243,7 @@ class PodWorker:
                 self.pod = written
 
 
-def _until_active_deadline_s(pod: Pod, now: datetime) -> float | None:
+def _seconds_to_active_deadline(pod: Pod, now: datetime) -> float | None:
     """Return the time left until `activeDeadlineSeconds`, None if no deadline applies."""
     status, deadline_s = pod.get("status", {}), pod["spec"].get("activeDeadlineSeconds")
     if deadline_s is None or "startTime" not in status or is_terminal(pod):

@@ -102,7 +102,7 @@ def sandbox_config(
 
 
 class ContainerInputs(NamedTuple):
-    """The resolved inputs of a container's configuration. `image_user` is "" for root."""
+    """The values resolved before a container is created, such as its environment and mounts."""
 
     environment: Mapping[str, str]
     mounts: tuple[Mount, ...]
@@ -117,12 +117,12 @@ def container_config(
     inputs: ContainerInputs,
     memory_bytes: int,
 ) -> ContainerConfig:
-    """Return the configuration of the instance after `previous`, like `generateContainerConfig`."""
+    """Return the CRI configuration of a container's next run, like `generateContainerConfig`."""
     environment = inputs.environment
     name, attempt = container["name"], 0 if previous is None else previous.attempt + 1
     limits = effective_limits(pod, container)
     requests = container.get("resources", {}).get("requests", {})
-    shares = _quantity(requests or limits, "cpu").milli * 1024 // 1000
+    shares = _parse_resource_quantity(requests or limits, "cpu").milli * 1024 // 1000
     has_exited = previous is not None and previous.state == "exited"
     failures = consecutive_failures(previous) if previous is not None and has_exited else 0
     return ContainerConfig(
@@ -130,8 +130,8 @@ def container_config(
         attempt=attempt,
         image=container["image"],
         log_name=f"{name}/{attempt}.log",
-        command=_expand_all(container.get("command"), environment),
-        arguments=_expand_all(container.get("args"), environment),
+        command=_expand_env_vars(container.get("command"), environment),
+        arguments=_expand_env_vars(container.get("args"), environment),
         working_directory=container.get("workingDir", ""),
         environment=environment,
         mounts=inputs.mounts,
@@ -149,8 +149,8 @@ def container_config(
         has_stdin=bool(container.get("stdin")),
         has_stdin_once=bool(container.get("stdinOnce")),
         has_tty=bool(container.get("tty")),
-        memory_bytes=_quantity(limits, "memory").value,
-        cpus=_quantity(limits, "cpu").milli / 1000,
+        memory_bytes=_parse_resource_quantity(limits, "memory").value,
+        cpus=_parse_resource_quantity(limits, "cpu").milli / 1000,
         cpu_shares=min(max(_CPU_SHARES_MIN, shares), _CPU_SHARES_MAX),
         oom_score_adj=_oom_score_adj(pod, requests, memory_bytes),
         security=_security_options(pod, container, inputs.image_user),
@@ -238,11 +238,11 @@ def _app_armor_profile(profile: AppArmorProfile | None) -> str:
     return built_in.get(profile["type"]) or profile["localhostProfile"]
 
 
-def _expand_all(words: list[str] | None, environment: Mapping[str, str]) -> tuple[str, ...]:
+def _expand_env_vars(words: list[str] | None, environment: Mapping[str, str]) -> tuple[str, ...]:
     return tuple(expand_variables(word, environment) for word in words or ())
 
 
-def _quantity(quantities: Mapping[str, str], name: str) -> Quantity:
+def _parse_resource_quantity(quantities: Mapping[str, str], name: str) -> Quantity:
     return parse_quantity(str(quantities.get(name, "0")))
 
 
@@ -253,7 +253,7 @@ def _oom_score_adj(pod: Pod, requests: Mapping[str, str], memory_bytes: int) -> 
         return _OOM_GUARANTEED
     if qos_class == "BestEffort":
         return _OOM_BEST_EFFORT
-    per_mille = 1000 * _quantity(requests, "memory").value // max(1, memory_bytes)
+    per_mille = 1000 * _parse_resource_quantity(requests, "memory").value // max(1, memory_bytes)
     return min(max(3, 1000 - per_mille), 999)
 
 

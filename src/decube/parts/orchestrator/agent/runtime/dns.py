@@ -25,7 +25,7 @@ _HOSTS_HEADER: Final = """\
 """
 
 
-def _pod_names(pod: Pod, domain: str) -> list[str]:
+def _pod_hostnames(pod: Pod, domain: str) -> list[str]:
     """Return a pod's FQDN, if it has a `subdomain`, and its hostname."""
     metadata, spec = pod["metadata"], pod["spec"]
     if name := spec.get("hostnameOverride"):
@@ -38,7 +38,7 @@ def _pod_names(pod: Pod, domain: str) -> list[str]:
 
 def pod_hostname(pod: Pod, domain: str) -> str:
     """Return the hostname for a pod's UTS namespace, honoring `setHostnameAsFQDN`."""
-    return _pod_names(pod, domain)[0 if pod["spec"].get("setHostnameAsFQDN") else -1]
+    return _pod_hostnames(pod, domain)[0 if pod["spec"].get("setHostnameAsFQDN") else -1]
 
 
 def pod_dns_config(pod: Pod, cluster_dns: tuple[str, ...], domain: str) -> DnsConfig:
@@ -58,7 +58,7 @@ def pod_dns_config(pod: Pod, cluster_dns: tuple[str, ...], domain: str) -> DnsCo
     else:
         base = DnsConfig() if policy == "None" else host_dns_config()
     # Deduplicate options by name: glibc uses the last occurrence, and musl the first.
-    options = (*base.options, *map(_format_option, custom.get("options", ())))
+    options = (*base.options, *map(_format_resolver_option, custom.get("options", ())))
     return DnsConfig(
         servers=tuple(dict.fromkeys((*base.servers, *custom.get("nameservers", ())))),
         searches=tuple(dict.fromkeys((*base.searches, *custom.get("searches", ())))),
@@ -92,7 +92,7 @@ def _parse_resolv_conf(file: Path) -> DnsConfig:
     )
 
 
-def _format_option(option: PodDNSConfigOption) -> str:
+def _format_resolver_option(option: PodDNSConfigOption) -> str:
     return f"{option['name']}:{option['value']}" if option.get("value") else option["name"]
 
 
@@ -102,7 +102,7 @@ def hosts_file(pod: Pod, domain: str = "cluster.local") -> str:
     entries = [(alias["ip"], *alias.get("hostnames", ())) for alias in spec.get("hostAliases", ())]
     if not spec.get("hostNetwork"):
         addresses = pod.get("status", {}).get("podIPs", ())
-        entries[:0] = [(address["ip"], *_pod_names(pod, domain)) for address in addresses]
+        entries[:0] = [(address["ip"], *_pod_hostnames(pod, domain)) for address in addresses]
     elif _HOSTS_FILE.exists():
         header = _HOSTS_FILE.read_text("utf-8", "replace") + "\n"
     return header + "".join("\t".join(entry) + "\n" for entry in entries)

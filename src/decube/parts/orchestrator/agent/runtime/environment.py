@@ -39,11 +39,11 @@ _API_SERVICE: Final[Service] = {
 
 
 def service_variables(pod: Pod, references: ReferencedObjects) -> dict[str, str]:
-    """Return the Service links, like `getServiceEnvVarMap`. `KUBERNETES_*` is always included."""
-    variables = _service_links(_API_SERVICE)
+    """Return the environment variables of Services, like the kubelet's `getServiceEnvVarMap`."""
+    variables = _service_link_variables(_API_SERVICE)
     if pod["spec"].get("enableServiceLinks", True):
         for service in references.services(namespace_of(pod)):
-            variables |= _service_links(service)
+            variables |= _service_link_variables(service)
     return variables
 
 
@@ -57,7 +57,7 @@ async def container_variables(
     """
     variables: dict[str, str] = {}
     for source in container.get("envFrom", ()):
-        values = await _env_from(source, namespace_of(pod), references)
+        values = await _resolve_env_from(source, namespace_of(pod), references)
         prefix = source.get("prefix", "")
         variables |= {f"{prefix}{name}": value for name, value in values.items()}
     for variable in container.get("env", ()):
@@ -65,7 +65,7 @@ async def container_variables(
         if value_from is None:
             visible = ChainMap(variables, service_links)
             variables[name] = expand_variables(variable.get("value", ""), visible)
-        elif (value := await _value_from(value_from, pod, container, references)) is not None:
+        elif (value := await _env_var_value(value_from, pod, container, references)) is not None:
             variables[name] = value
     return variables
 
@@ -89,21 +89,21 @@ def expand_variables(template: str, variables: Mapping[str, str]) -> str:
     return "".join(parts) + template[position:]
 
 
-async def _env_from(
+async def _resolve_env_from(
     source: EnvFromSource, namespace: str, references: ReferencedObjects
 ) -> dict[str, str]:
     """Return all values of the ConfigMap or Secret in an `envFrom` entry."""
     if config_map := source.get("configMapRef"):
         return _config_map_values(await references.config_map(namespace, config_map))
     if secret := source.get("secretRef"):
-        return _secret_values(await references.secret(namespace, secret))
+        return _decode_secret_data(await references.secret(namespace, secret))
     return {}
 
 
-async def _value_from(
+async def _env_var_value(
     source: EnvVarSource, pod: Pod, container: Container, references: ReferencedObjects
 ) -> str | None:
-    """Resolve a `valueFrom`. Return None if its key is optional and missing."""
+    """Return the value of an env var's `valueFrom`, None if its key is optional and missing."""
     if field := source.get("fieldRef"):
         return pod_field_value(pod, field["fieldPath"])
     if resource := source.get("resourceFieldRef"):
@@ -115,7 +115,7 @@ async def _value_from(
             _config_map_values(await references.config_map(namespace, selector)),
         )
     elif selector := source.get("secretKeyRef"):
-        kind, values = "Secret", _secret_values(await references.secret(namespace, selector))
+        kind, values = "Secret", _decode_secret_data(await references.secret(namespace, selector))
     else:
         return None
     key = selector["key"]
@@ -128,7 +128,7 @@ def _config_map_values(config_map: ConfigMap) -> dict[str, str]:
     return config_map.get("data") or {}
 
 
-def _secret_values(secret: Secret) -> dict[str, str]:
+def _decode_secret_data(secret: Secret) -> dict[str, str]:
     data = secret.get("data") or {}
     return {key: base64.b64decode(value).decode(errors="replace") for key, value in data.items()}
 
@@ -151,13 +151,13 @@ def pod_field_value(pod: Pod, path: str) -> str:
         return fields[path]
     for field, values in (("labels", labels_of(pod)), ("annotations", annotations_of(pod))):
         if path == f"metadata.{field}":
-            return "\n".join(f'{name}="{_escaped(values[name])}"' for name in sorted(values))
+            return "\n".join(f'{name}="{_escape_string(values[name])}"' for name in sorted(values))
         if path.startswith(f"metadata.{field}['"):
             return values.get(path.removeprefix(f"metadata.{field}['").removesuffix("']"), "")
     return ""
 
 
-def _escaped(value: str) -> str:
+def _escape_string(value: str) -> str:
     return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")
 
 
@@ -185,7 +185,7 @@ def effective_limits(pod: Pod, container: Container) -> dict[str, str]:
     return {**pod_level, **container.get("resources", {}).get("limits", {})}
 
 
-def _service_links(service: Service) -> dict[str, str]:
+def _service_link_variables(service: Service) -> dict[str, str]:
     """Return the Docker-link style variables of a Service, like `envvars.FromServices`."""
     address, ports = service["spec"].get("clusterIP", ""), service["spec"].get("ports") or []
     if address in ("", "None") or not ports:

@@ -39,7 +39,7 @@ class HandlerTarget(NamedTuple):
 
 
 async def run_handler(handler: Probe, target: HandlerTarget, timeout_s: float) -> str:
-    """Run an action. Return its failure message, "" on success. Raises `DecubeError`."""
+    """Run a probe or hook. Return its failure message, "" on success. Raises `DecubeError`."""
     if command := handler.get("exec"):
         code, output = await target.runtime.exec_sync(
             target.container_id, command.get("command", ()), timeout_s
@@ -56,11 +56,11 @@ async def run_handler(handler: Probe, target: HandlerTarget, timeout_s: float) -
 
 async def _run_network_action(handler: Probe, target: HandlerTarget) -> str:
     if http_get := handler.get("httpGet"):
-        return await _http_get(http_get, target)
+        return await _run_http_get_action(http_get, target)
     if tcp_socket := handler.get("tcpSocket"):
-        return await _tcp_socket(tcp_socket, target)
+        return await _run_tcp_socket_action(tcp_socket, target)
     if grpc := handler.get("grpc"):
-        return await _grpc_health(grpc, target)
+        return await _run_grpc_health_check(grpc, target)
     return ""
 
 
@@ -74,7 +74,7 @@ def _resolve_port(port: int | str, container: Container) -> int:
     raise ValueError(f"the container has no port named {port}")
 
 
-async def _tcp_socket(action: TCPSocketAction, target: HandlerTarget) -> str:
+async def _run_tcp_socket_action(action: TCPSocketAction, target: HandlerTarget) -> str:
     """Run a `tcpSocket` action: open a connection and close it."""
     host = action.get("host") or target.pod_ip
     _, writer = await asyncio.open_connection(host, _resolve_port(action["port"], target.container))
@@ -82,7 +82,7 @@ async def _tcp_socket(action: TCPSocketAction, target: HandlerTarget) -> str:
     return ""
 
 
-async def _http_get(action: HTTPGetAction, target: HandlerTarget) -> str:
+async def _run_http_get_action(action: HTTPGetAction, target: HandlerTarget) -> str:
     """Run an `httpGet` action. Like the kubelet, it does not verify certificates."""
     host = action.get("host") or target.pod_ip
     port = _resolve_port(action["port"], target.container)
@@ -110,7 +110,7 @@ async def _http_get(action: HTTPGetAction, target: HandlerTarget) -> str:
     )
 
 
-async def _grpc_health(action: GRPCAction, target: HandlerTarget) -> str:
+async def _run_grpc_health_check(action: GRPCAction, target: HandlerTarget) -> str:
     """Run a `grpc` action with the gRPC health checking protocol."""
     import grpc  # noqa: PLC0415 - few containers have gRPC probes
     from grpc_health.v1 import health_pb2, health_pb2_grpc  # noqa: PLC0415
@@ -140,20 +140,20 @@ class LifecycleHooks:
         if not hook:
             return True
         target = self._target(pod, container, container_id)
-        return await self._run(pod, target, hook, None, "FailedPostStartHook")
+        return await self._run_lifecycle_hook(pod, target, hook, None, "FailedPostStartHook")
 
     async def pre_stop(
         self, pod: Pod, container: Container, container_id: str, grace_s: float
     ) -> None:
         """Run a container's `preStop` hook, for at most the grace period."""
         target, hook = self._target(pod, container, container_id), container["lifecycle"]["preStop"]
-        await self._run(pod, target, hook, grace_s, "FailedPreStopHook")
+        await self._run_lifecycle_hook(pod, target, hook, grace_s, "FailedPreStopHook")
 
     def _target(self, pod: Pod, container: Container, container_id: str) -> HandlerTarget:
         pod_ip = pod.get("status", {}).get("podIP", "")
         return HandlerTarget(self._runtime, container_id, pod_ip, container)
 
-    async def _run(
+    async def _run_lifecycle_hook(
         self,
         pod: Pod,
         target: HandlerTarget,

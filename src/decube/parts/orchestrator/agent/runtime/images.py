@@ -72,9 +72,9 @@ class ImageManager:
             self._events.record(pod, "Pulled", message, container=name)
             return
         if policy != "Never":
-            await self._pull(pod, name, image)
+            await self._pull_image_with_backoff(pod, name, image)
 
-    async def _pull(self, pod: Pod, name: str, image: str) -> None:
+    async def _pull_image_with_backoff(self, pod: Pod, name: str, image: str) -> None:
         by_image = self._backoffs.setdefault(uid_of(pod), {})
         failures, retry_at_s, last_error = by_image.get(image, _PullBackoff())
         remaining_s = retry_at_s - self._clock.monotonic_s()
@@ -100,7 +100,7 @@ class ImageManager:
 
     async def _pull_with_credentials(self, pod: Pod, image: str) -> None:
         """Pull an image, trying each of the pod's credentials for its registry."""
-        auths: list[RegistryAuth | None] = list(await self._credentials(pod, image))
+        auths: list[RegistryAuth | None] = list(await self._read_pull_credentials(pod, image))
         for auth in auths[:-1]:
             try:
                 return await self._runtime.images.pull(image, auth)
@@ -108,24 +108,24 @@ class ImageManager:
                 continue
         return await self._runtime.images.pull(image, auths[-1] if auths else None)
 
-    async def _credentials(self, pod: Pod, image: str) -> list[RegistryAuth]:
+    async def _read_pull_credentials(self, pod: Pod, image: str) -> list[RegistryAuth]:
         auths: list[RegistryAuth] = []
         for reference in pod["spec"].get("imagePullSecrets", ()):
             secret = await self._references.secret(
                 namespace_of(pod), {"name": reference["name"], "optional": True}
             )
-            auths += _credentials_in(secret.get("data") or {}, _registry_of(image))
+            auths += _registry_credentials(secret.get("data") or {}, _image_registry_host(image))
         return auths
 
 
-def _registry_of(image: str) -> str:
+def _image_registry_host(image: str) -> str:
     """Return the registry host of an image reference."""
     first, slash, _ = image.partition("/")
     is_host = slash and ("." in first or ":" in first or first == "localhost")
     return first if is_host else _DOCKER_HUB
 
 
-def _credentials_in(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
+def _registry_credentials(data: Mapping[str, str], registry: str) -> list[RegistryAuth]:
     """Return the credentials for a registry in the Docker configuration of a pull Secret."""
     try:
         if encoded := data.get(".dockerconfigjson"):
@@ -139,7 +139,7 @@ def _credentials_in(data: Mapping[str, str], registry: str) -> list[RegistryAuth
     auths = []
     for server, entry in servers.items():
         host = server.removeprefix("https://").removeprefix("http://").partition("/")[0]
-        if _matches(host, registry) or (
+        if _matches_registry_host(host, registry) or (
             registry == _DOCKER_HUB and host.endswith(f".{_DOCKER_HUB}")
         ):
             fields = {name: str(entry.get(name, "")) for name in ("username", "password", "auth")}
@@ -147,7 +147,7 @@ def _credentials_in(data: Mapping[str, str], registry: str) -> list[RegistryAuth
     return auths
 
 
-def _matches(pattern: str, registry: str) -> bool:
+def _matches_registry_host(pattern: str, registry: str) -> bool:
     """Return whether a host pattern such as `*.example.com` matches a registry."""
     pattern_labels, labels = pattern.split("."), registry.split(".")
     return len(pattern_labels) == len(labels) and all(map(fnmatchcase, labels, pattern_labels))

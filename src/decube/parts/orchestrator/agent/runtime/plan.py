@@ -33,7 +33,7 @@ class StartSandbox(NamedTuple):
 
 
 class StartContainer(NamedTuple):
-    """Start a new instance of a container in the ready sandbox, as the successor of `previous`."""
+    """The planned action to start or restart a container in the pod's ready sandbox."""
 
     container: Container
     previous: ContainerInstance | None
@@ -41,7 +41,7 @@ class StartContainer(NamedTuple):
 
 
 class StopContainer(NamedTuple):
-    """Stop a container instance. `grace_s` is the failed probe's own grace period, if any."""
+    """The planned action to stop a container. A failed probe may set its own grace period."""
 
     instance: ContainerInstance
     reason: str
@@ -58,7 +58,7 @@ PodAction = StartSandbox | StartContainer | StopContainer | StopSandbox
 
 
 class SyncPlan(NamedTuple):
-    """The actions for one sync of a pod. `backing_off` are instances in `CrashLoopBackOff`."""
+    """The actions for one sync of a pod, and its containers that are in `CrashLoopBackOff`."""
 
     actions: list[PodAction]
     requeue_after_s: float | None = None
@@ -79,7 +79,7 @@ def plan_sync(
     """Plan the next actions for a pod that is not terminating."""
     sandbox = state.ready_sandbox
     if is_finished(pod, state):
-        return _plan_shutdown(pod, state)
+        return _plan_pod_shutdown(pod, state)
     if sandbox is None:
         return _plan_new_sandbox(state)
     planner = _ContainerPlanner(pod, state, sandbox.id, probe_result, now_ns)
@@ -105,7 +105,7 @@ def _plan_new_sandbox(state: PodRuntimeState) -> SyncPlan:
     return SyncPlan([StartSandbox(attempt)])
 
 
-def _plan_shutdown(pod: Pod, state: PodRuntimeState) -> SyncPlan:
+def _plan_pod_shutdown(pod: Pod, state: PodRuntimeState) -> SyncPlan:
     """Stop a finished pod's containers, then its sidecars one at a time, then its sandbox."""
     containers, sidecars = stop_order(pod, state)
     if running := containers or sidecars[:1]:
@@ -136,13 +136,13 @@ class _ContainerPlanner:
     def plan_init_containers(self) -> bool:
         """Plan init containers and sidecars. Return whether the regular containers can start."""
         spec = self._pod["spec"]
-        is_initialized = any(map(self._latest_in_sandbox, spec["containers"]))
+        is_initialized = any(map(self._latest_container_in_sandbox, spec["containers"]))
         for container in spec.get("initContainers", ()):
             if is_sidecar(container):
                 if not self.plan_container(container, "Always") and not is_initialized:
                     return False
                 continue
-            instance = self._latest_in_sandbox(container)
+            instance = self._latest_container_in_sandbox(container)
             has_succeeded = instance and instance.state == "exited" and not instance.exit_code
             if is_initialized or has_succeeded:
                 continue
@@ -153,7 +153,7 @@ class _ContainerPlanner:
 
     def plan_container(self, container: Container, policy: str) -> bool:
         """Plan to start, restart or stop a container. Return whether it is `started`."""
-        instance = self._latest_in_sandbox(container)
+        instance = self._latest_container_in_sandbox(container)
         if instance is None or instance.state == "created":
             self.actions.append(StartContainer(container, self._state.latest(container["name"])))
             return False
@@ -176,7 +176,7 @@ class _ContainerPlanner:
                 self.actions.append(StartContainer(container, instance))
         return False
 
-    def _latest_in_sandbox(self, container: Container) -> ContainerInstance | None:
+    def _latest_container_in_sandbox(self, container: Container) -> ContainerInstance | None:
         return self._state.latest(container["name"], sandbox_id=self._sandbox_id)
 
 

@@ -71,7 +71,7 @@ class Prober:
     def update_pod(
         self, pod: Pod, state: PodRuntimeState, pod_ip: str
     ) -> tuple[frozenset[str], frozenset[str]]:
-        """Probe exactly the running containers of a pod. Return the started and the ready ids."""
+        """Probe a pod's running containers only. Return the ids of the started and ready ones."""
         uid, spec = uid_of(pod), pod["spec"]
         running: dict[str, Container] = {}
         for container in (*spec.get("initContainers", ()), *spec["containers"]):
@@ -107,7 +107,7 @@ class Prober:
     def _start_probes(self, pod: Pod, target: HandlerTarget) -> None:
         container = target.container
         probed = _ProbedContainer(
-            uid_of(pod), container, _reported_status(pod, target.container_id)
+            uid_of(pod), container, _find_container_status(pod, target.container_id)
         )
         self._containers[target.container_id] = probed
         probes = {
@@ -117,12 +117,12 @@ class Prober:
         }
         for probe_type, probe in probes.items():
             if probe:
-                loop = self._probe_loop(
-                    pod, probed, probe_type, _expanded(probe, container), target
+                loop = self._run_probe_periodically(
+                    pod, probed, probe_type, _expand_probe_command(probe, container), target
                 )
                 probed.tasks.append(asyncio.create_task(loop, name=f"probe-{container['name']}"))
 
-    async def _probe_loop(
+    async def _run_probe_periodically(
         self,
         pod: Pod,
         probed: _ProbedContainer,
@@ -137,7 +137,7 @@ class Prober:
             await probed.started.wait()
         successes = failures = 0
         while True:
-            failure = await self._probe(pod, probe_type, probe, target)
+            failure = await self._run_probe_once(pod, probe_type, probe, target)
             if failure is not None:
                 successes, failures = (0, failures + 1) if failure else (successes + 1, 0)
             if successes >= probe.get("successThreshold", 1):
@@ -150,7 +150,7 @@ class Prober:
                 self._set_result(probed, probe_type, failure=f"failed {probe_type.lower()} probe")
             await asyncio.sleep(period_s * random.uniform(0.95, 1.0))  # noqa: S311 - no secret
 
-    async def _probe(
+    async def _run_probe_once(
         self, pod: Pod, probe_type: str, probe: Probe, target: HandlerTarget
     ) -> str | None:
         """Probe once. Return the failure message, "" on success, None if the runtime is down."""
@@ -177,7 +177,7 @@ class Prober:
             self._on_change(probed.pod_uid)
 
 
-def _reported_status(pod: Pod, container_id: str) -> ContainerStatus:
+def _find_container_status(pod: Pod, container_id: str) -> ContainerStatus:
     """Return the entry for a container id in a pod's status, or {}."""
     status = pod.get("status", {})
     entries: list[ContainerStatus] = [
@@ -190,7 +190,7 @@ def _reported_status(pod: Pod, container_id: str) -> ContainerStatus:
     return {}
 
 
-def _expanded(probe: Probe, container: Container) -> Probe:
+def _expand_probe_command(probe: Probe, container: Container) -> Probe:
     """Expand `$(NAME)` in an exec probe, like `ExpandContainerCommandOnlyStatic`."""
     if "exec" not in probe:
         return probe

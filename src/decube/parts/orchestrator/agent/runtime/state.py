@@ -72,7 +72,7 @@ class ContainerStartError(Exception):
 
 
 def consecutive_failures(instance: ContainerInstance) -> int:
-    """Return how many instances of a container have exited in a row, including this instance."""
+    """Return how many times in a row a container has exited, including this run."""
     # An instance that failed to start has no `started_ns`.
     if instance.started_ns and instance.finished_ns - instance.started_ns >= _BACKOFF_RESET_NS:
         return 1

@@ -81,7 +81,7 @@ def generate_pod_status(
     preserved = {name: value for name, value in old.items() if name in _PRESERVED_FIELDS}
     status: PodStatus = {
         **cast("PodStatus", preserved),
-        "phase": _phase(pod, state, statuses, is_final=inputs.is_final),
+        "phase": _compute_pod_phase(pod, state, statuses, is_final=inputs.is_final),
         "hostIP": inputs.host_ip,
         "hostIPs": [{"ip": inputs.host_ip}],
         "containerStatuses": statuses,
@@ -98,7 +98,7 @@ def generate_pod_status(
         status["podIP"], status["podIPs"] = ips[0], [{"ip": ip} for ip in ips]
     elif "podIP" in old:
         status["podIP"], status["podIPs"] = old["podIP"], old["podIPs"]
-    status["conditions"] = _conditions(pod, status, rfc3339(now), is_initialized=is_initialized)
+    status["conditions"] = _pod_conditions(pod, status, rfc3339(now), is_initialized=is_initialized)
     return status
 
 
@@ -111,7 +111,7 @@ def crash_loop_reason(instance: ContainerInstance, pod: Pod) -> WaitingReason:
     return WaitingReason("CrashLoopBackOff", message)
 
 
-def _phase(
+def _compute_pod_phase(
     pod: Pod, state: PodRuntimeState, statuses: list[ContainerStatus], *, is_final: bool
 ) -> str:
     """Return the phase of a pod, like the kubelet's `getPhase`. A terminal phase never changes."""
@@ -135,7 +135,7 @@ def _phase(
 def _container_status(
     container: Container, state: PodRuntimeState, inputs: StatusInputs, default_reason: str
 ) -> ContainerStatus:
-    """Return the status of a container. It waits with `default_reason` unless a start failed."""
+    """Return one entry of a pod's `containerStatuses`, from the container's runtime state."""
     name = container["name"]
     instance, waiting = state.latest(name), inputs.waiting_reasons.get(name)
     status: ContainerStatus = {
@@ -145,20 +145,20 @@ def _container_status(
         "restartCount": 0 if instance is None else instance.attempt,
         "ready": instance is not None and instance.id in inputs.ready,
         "started": instance is not None and instance.id in inputs.started,
-        "state": _waiting_state(waiting or WaitingReason(default_reason, "")),
+        "state": _waiting_container_state(waiting or WaitingReason(default_reason, "")),
         "lastState": {},
     }
     if instance is None:
         return status
     status["containerID"] = _CONTAINER_ID_SCHEME + instance.id
     if (previous := state.previous(instance)) is not None:
-        status["lastState"] = {"terminated": _terminated_state(previous)}
+        status["lastState"] = {"terminated": _terminated_container_state(previous)}
     if instance.state == "running":
-        status["state"] = {"running": {"startedAt": _timestamp(instance.started_ns)}}
+        status["state"] = {"running": {"startedAt": _nanoseconds_to_rfc3339(instance.started_ns)}}
     elif instance.state == "exited" and waiting:
-        status["lastState"] = {"terminated": _terminated_state(instance)}
+        status["lastState"] = {"terminated": _terminated_container_state(instance)}
     elif instance.state == "exited":
-        status["state"] = {"terminated": _terminated_state(instance)}
+        status["state"] = {"terminated": _terminated_container_state(instance)}
     return status
 
 
@@ -181,13 +181,13 @@ def _ephemeral_status(
     return {**status, "ready": False}
 
 
-def _waiting_state(waiting: WaitingReason) -> ContainerState:
+def _waiting_container_state(waiting: WaitingReason) -> ContainerState:
     if waiting.message:
         return {"waiting": {"reason": waiting.reason, "message": waiting.message}}
     return {"waiting": {"reason": waiting.reason}}
 
 
-def _terminated_state(instance: ContainerInstance) -> ContainerStateTerminated:
+def _terminated_container_state(instance: ContainerInstance) -> ContainerStateTerminated:
     if instance.state != "exited":
         message = "The container could not be located when the pod was terminated"
         return {
@@ -198,8 +198,8 @@ def _terminated_state(instance: ContainerInstance) -> ContainerStateTerminated:
     terminated: ContainerStateTerminated = {
         "exitCode": instance.exit_code,
         "reason": instance.reason or ("Error" if instance.exit_code else "Completed"),
-        "startedAt": _timestamp(instance.started_ns),
-        "finishedAt": _timestamp(instance.finished_ns),
+        "startedAt": _nanoseconds_to_rfc3339(instance.started_ns),
+        "finishedAt": _nanoseconds_to_rfc3339(instance.finished_ns),
         "containerID": _CONTAINER_ID_SCHEME + instance.id,
     }
     if instance.message:
@@ -207,11 +207,11 @@ def _terminated_state(instance: ContainerInstance) -> ContainerStateTerminated:
     return terminated
 
 
-def _timestamp(nanoseconds: int) -> str:
+def _nanoseconds_to_rfc3339(nanoseconds: int) -> str:
     return rfc3339(datetime.fromtimestamp(nanoseconds // _NS_PER_S, UTC))
 
 
-def _conditions(
+def _pod_conditions(
     pod: Pod, status: PodStatus, now: str, *, is_initialized: bool
 ) -> list[PodCondition]:
     """Return the pod's conditions, with the four that the kubelet owns updated."""

@@ -1,4 +1,4 @@
-"""A stream request from an API server, and the connection on which the agent responds to it.
+"""A `kubectl logs`, `exec` or proxy request, and the connection on which the agent answers it.
 
 The response is one JSON line with the status and the headers, followed by raw bytes.
 """
@@ -26,7 +26,7 @@ _OPEN_S_MAX: Final = 10.0
 
 
 class StreamRequest(msgspec.Struct):
-    """A client's request that an API server has forwarded, with its `query` and `headers`.
+    """A `kubectl logs`, `exec` or proxy request that an API server forwarded to this node.
 
     `kind` is `log`, `exec`, `attach`, `portforward`, `proxy` or `tunnel`. The last two connect to
     `port` of the pod, with TLS if `is_secure`.
@@ -45,7 +45,7 @@ class StreamRequest(msgspec.Struct):
 
 
 class StreamConnection:
-    """The upgraded connection to an API server that carries one stream."""
+    """An upgraded HTTP connection to an API server, for one `logs`, `exec` or proxy request."""
 
     def __init__(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         self.reader = reader
@@ -55,7 +55,7 @@ class StreamConnection:
     @classmethod
     @asynccontextmanager
     async def open(cls, config: ClientConfig, path: str) -> AsyncIterator[StreamConnection]:
-        """Connect to an API server and upgrade. Raises `OSError` and `DecubeError`."""
+        """Open an upgraded HTTP connection to an API server. Raises `OSError` and `DecubeError`."""
         destination = config.destination
         async with asyncio.timeout(_OPEN_S_MAX):
             reader, writer = await asyncio.open_connection(
@@ -108,7 +108,7 @@ class StreamConnection:
         await self.send(body)
 
     async def send(self, data: bytes) -> None:
-        """Send bytes."""
+        """Send bytes of the response to the API server."""
         self.writer.write(data)
         await self.writer.drain()
 
@@ -118,8 +118,8 @@ async def pipe(
 ) -> None:
     """Copy bytes both ways between a local socket and the API server, until either side closes."""
     directions = {
-        asyncio.create_task(_copy(reader, connection.writer), name="agent-stream-down"),
-        asyncio.create_task(_copy(connection.reader, writer), name="agent-stream-up"),
+        asyncio.create_task(_copy_until_eof(reader, connection.writer), name="agent-stream-down"),
+        asyncio.create_task(_copy_until_eof(connection.reader, writer), name="agent-stream-up"),
     }
     try:
         await asyncio.wait(directions, return_when=asyncio.FIRST_COMPLETED)
@@ -127,8 +127,8 @@ async def pipe(
         await cancel_and_wait(*directions)
 
 
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-    """Copy bytes until EOF."""
+async def _copy_until_eof(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    """Copy bytes from one socket stream to another until EOF."""
     while data := await reader.read(_READ_BYTES):
         writer.write(data)
         await writer.drain()

@@ -39,7 +39,7 @@ def parse_log_options(query: str, now: datetime) -> LogOptions:
     """Parse the query string of a log request. Raises `Invalid`."""
     parameters = {name: values[-1] for name, values in parse_qs(query).items()}
 
-    def integer(name: str) -> int | None:
+    def parse_integer_parameter(name: str) -> int | None:
         value = parameters.get(name)
         if value is not None and not value.isdecimal():
             raise Invalid(f'{name} is not a number: "{value}"', field=name)
@@ -47,7 +47,7 @@ def parse_log_options(query: str, now: datetime) -> LogOptions:
 
     since = None
     try:
-        if (seconds := integer("sinceSeconds")) is not None:
+        if (seconds := parse_integer_parameter("sinceSeconds")) is not None:
             since = now - timedelta(seconds=seconds)
         elif value := parameters.get("sinceTime"):
             since = datetime.fromisoformat(value).astimezone(UTC)
@@ -62,8 +62,8 @@ def parse_log_options(query: str, now: datetime) -> LogOptions:
         is_previous=parameters.get("previous") in truthy,
         has_timestamps=parameters.get("timestamps") in truthy,
         since=since,
-        tail_lines=integer("tailLines"),
-        limit_bytes=integer("limitBytes"),
+        tail_lines=parse_integer_parameter("tailLines"),
+        limit_bytes=parse_integer_parameter("limitBytes"),
     )
 
 
@@ -107,22 +107,22 @@ async def send_log(request: StreamRequest, node: NodeContext, connection: Stream
             if remaining_bytes == 0 or (not data and (is_done or not options.follow)):
                 return
             if not data:
-                if _is_rotated(file, path):
+                if _is_log_rotated(file, path):
                     files.close()
                     file = files.enter_context(path.open("rb"))
                     continue
-                is_done = connection.is_closed or not await _is_running(node, instance.id)
+                is_done = connection.is_closed or not await _is_container_running(node, instance.id)
                 await asyncio.sleep(0 if is_done else _POLL_INTERVAL_S)
 
 
-async def _is_running(node: NodeContext, container_id: str) -> bool:
+async def _is_container_running(node: NodeContext, container_id: str) -> bool:
     try:
         return await node.runtime.exit_of(container_id) is None
     except NotFound:
         return False
 
 
-def _is_rotated(file: BinaryIO, path: Path) -> bool:
+def _is_log_rotated(file: BinaryIO, path: Path) -> bool:
     """Return whether a log was rotated, and the open file has been read to its end."""
     with suppress(FileNotFoundError):  # The new file may not exist yet.
         new, old = path.stat(), os.fstat(file.fileno())
@@ -131,7 +131,7 @@ def _is_rotated(file: BinaryIO, path: Path) -> bool:
 
 
 def format_lines(lines: list[bytes], options: LogOptions) -> Iterator[bytes]:
-    """Yield the client's output for log lines of the form `TIMESTAMP STREAM TAG TEXT`."""
+    """Convert lines of a CRI log file to the output of `kubectl logs`."""
     for line in lines:
         timestamp, _, tag, text = line.split(b" ", 3)
         # The runtime writes timestamps in the host's time zone.

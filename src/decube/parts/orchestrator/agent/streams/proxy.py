@@ -43,7 +43,7 @@ async def proxy_http(
         ("host", f"{request.pod['name']}:{request.port}"),
         *((name, value) for name, values in request.headers.items() for value in values),
     ]
-    reader, writer = await _connect(request, node)
+    reader, writer = await _connect_to_pod_port(request, node)
     try:
         writer.write(encode_request_head(request.method, target, request_headers, "HTTP/1.0"))
         length = int(request.headers.get("content-length", ["0"])[0])
@@ -51,7 +51,7 @@ async def proxy_http(
         await writer.drain()
         try:
             async with asyncio.timeout(_HEAD_S_MAX):
-                status, headers = await _read_head(reader)
+                status, headers = await _read_response_head(reader)
         except (OSError, EOFError, MalformedMessage) as error:
             message = f"port {request.port} of pod {request.pod['name']} does not respond with HTTP"
             raise Unavailable(message) from error
@@ -67,7 +67,7 @@ async def tunnel_tcp(
     request: StreamRequest, node: NodeContext, connection: StreamConnection
 ) -> None:
     """Connect the API server to a port of a pod until either side closes. Raises `DecubeError`."""
-    reader, writer = await _connect(request, node)
+    reader, writer = await _connect_to_pod_port(request, node)
     try:
         await connection.send_head(HTTPStatus.SWITCHING_PROTOCOLS, ())
         await pipe(reader, writer, connection)
@@ -76,7 +76,7 @@ async def tunnel_tcp(
             writer.close()
 
 
-async def _connect(
+async def _connect_to_pod_port(
     request: StreamRequest, node: NodeContext
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     """Connect to the requested port of a pod. Raises `DecubeError`."""
@@ -111,7 +111,7 @@ async def proxy_to_runtime(
     request: StreamRequest, node: NodeContext, connection: StreamConnection
 ) -> None:
     """Serve `exec`, `attach` or port forwarding through the runtime. Raises `DecubeError`."""
-    url = urlsplit(await _streaming_url(request, node))
+    url = urlsplit(await _request_streaming_url(request, node))
     target = f"{url.path}?{url.query}" if url.query else url.path
     is_websocket = "sec-websocket-key" in request.headers
     headers = [
@@ -123,14 +123,14 @@ async def proxy_to_runtime(
     reader, writer = await asyncio.open_connection(url.hostname, url.port, limit=HEAD_BYTES_MAX)
     try:
         writer.write(encode_request_head(request.method, target, headers))
-        await connection.send_head(*await _read_head(reader))
+        await connection.send_head(*await _read_response_head(reader))
         await pipe(reader, writer, connection)
     finally:
         with suppress(OSError):
             writer.close()
 
 
-async def _read_head(reader: asyncio.StreamReader) -> tuple[int, list[tuple[str, str]]]:
+async def _read_response_head(reader: asyncio.StreamReader) -> tuple[int, list[tuple[str, str]]]:
     """Read a response's status, and the headers that are passed on to the client."""
     status, headers = await read_response_head(reader)
     return status, [
@@ -138,8 +138,8 @@ async def _read_head(reader: asyncio.StreamReader) -> tuple[int, list[tuple[str,
     ]
 
 
-async def _streaming_url(request: StreamRequest, node: NodeContext) -> str:
-    """Return the runtime's streaming URL for a request."""
+async def _request_streaming_url(request: StreamRequest, node: NodeContext) -> str:
+    """Return the container runtime's URL for an `exec`, `attach` or port-forward request."""
     state, query = await node.runtime_state(request.pod["uid"]), parse_qs(request.query)
     if state.ready_sandbox is None:
         raise Unavailable(f"pod {request.pod['name']} does not run")
@@ -149,14 +149,14 @@ async def _streaming_url(request: StreamRequest, node: NodeContext) -> str:
     if instance is None or instance.state != "running":
         raise NotFound(f"container {request.container} of pod {request.pod['name']} does not run")
 
-    def is_set(name: str) -> bool:
+    def has_flag(name: str) -> bool:
         return query.get(name, ["false"])[-1].lower() in ("true", "1")
 
     return await node.runtime.streaming_url(
         instance.id,
         query.get("command"),
-        has_tty=is_set("tty"),
-        has_stdin=is_set("stdin"),
-        has_stdout=is_set("stdout"),
-        has_stderr=is_set("stderr") and not is_set("tty"),  # A TTY merges stderr into stdout.
+        has_tty=has_flag("tty"),
+        has_stdin=has_flag("stdin"),
+        has_stdout=has_flag("stdout"),
+        has_stderr=has_flag("stderr") and not has_flag("tty"),  # A TTY merges stderr into stdout.
     )

@@ -1,4 +1,4 @@
-"""Receives stream requests from every API server, and connects back to serve each of them.
+"""Receives `logs`, `exec` and proxy requests from API servers, and connects back to serve them.
 
 Unlike a kubelet, the agent listens on no port for streams, so API servers need no route to it.
 """
@@ -34,7 +34,7 @@ _log = structlog.get_logger("decube.agent")
 
 
 class StreamServer:
-    """Watches all API servers for stream requests, and serves each request in its own task."""
+    """Watches all API servers for `logs`, `exec` and proxy requests, and serves each in a task."""
 
     def __init__(self, servers: ApiServers, node: NodeContext) -> None:
         self._servers = servers
@@ -53,13 +53,13 @@ class StreamServer:
                     watches.pop(address).cancel()
                 for address in addresses - watches.keys():
                     watches[address] = asyncio.create_task(
-                        self._serve_server(address), name="agent-streams"
+                        self._keep_watching_api_server(address), name="agent-streams"
                     )
         finally:
             tasks = (*watches.values(), *self._running)
             await cancel_and_wait(*tasks)
 
-    async def _serve_server(self, address: ServerAddress) -> None:
+    async def _keep_watching_api_server(self, address: ServerAddress) -> None:
         """Watch one API server, and reconnect after errors, until cancelled."""
         config = self._servers.client_config
         destination = config.destination._replace(
@@ -69,7 +69,7 @@ class StreamServer:
         try:
             while True:
                 try:
-                    await self._watch(http, config)
+                    await self._watch_stream_requests(http, config)
                 except DecubeError as error:
                     _log.debug(
                         "cannot watch stream requests", server=address.host, error=error.message
@@ -80,8 +80,8 @@ class StreamServer:
         finally:
             http.close()
 
-    async def _watch(self, http: HttpClient, config: ClientConfig) -> None:
-        """Read requests from one watch connection. Raises `DecubeError`."""
+    async def _watch_stream_requests(self, http: HttpClient, config: ClientConfig) -> None:
+        """Read `logs`, `exec` and proxy requests from one API server. Raises `DecubeError`."""
         path, token = f"{self._path}/tasks", config.token
         opened = http.stream(path, token=token, idle_timeout_s=_IDLE_TIMEOUT_S)
         async with opened as (response, batches):
@@ -92,9 +92,9 @@ class StreamServer:
                 return
             async for lines in batches:
                 for line in lines:
-                    self._start(_DECODER.decode(line), config)
+                    self._start_request_task(_DECODER.decode(line), config)
 
-    def _start(self, request: StreamRequest, config: ClientConfig) -> None:
+    def _start_request_task(self, request: StreamRequest, config: ClientConfig) -> None:
         if len(self._running) >= _CONCURRENT_STREAMS_MAX:
             return
         task = asyncio.create_task(self._serve(request, config), name=f"agent-{request.kind}")
@@ -102,7 +102,7 @@ class StreamServer:
         task.add_done_callback(self._running.discard)
 
     async def _serve(self, request: StreamRequest, config: ClientConfig) -> None:
-        """Serve a request on a new connection."""
+        """Serve a `logs`, `exec` or proxy request on a new connection to the API server."""
         request.pod["uid"] = self._node.static_pods.translate_uid(request.pod["uid"])
         path = f"{self._path}/links/{request.id}"
         try:

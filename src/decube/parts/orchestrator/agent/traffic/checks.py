@@ -61,14 +61,14 @@ async def check_traffic(
     for (name, remedy), result in zip(_REMEDIES.items(), results, strict=True):
         if is_live:
             yield name, result, f"start the agent, or {remedy}; {_CONDITIONS_HINT}"
-        elif not is_node and name in _PORTS and (reason := _port_conflict(*_PORTS[name])):
+        elif not is_node and name in _PORTS and (reason := _find_port_conflict(*_PORTS[name])):
             port_remedy = "let the program with this port listen only on its own addresses"
             yield name, ConnectivityResult(is_working=False, detail=reason), port_remedy
         else:
             yield name, result._replace(detail=f"in a trial network: {result.detail}"), remedy
 
 
-def _port_conflict(address: str, port: int, socket_types: Sequence[socket.SocketKind]) -> str:
+def _find_port_conflict(address: str, port: int, socket_types: Sequence[socket.SocketKind]) -> str:
     """Return the error that binding an address would cause, or "" if it is free."""
     for socket_type in socket_types:
         with socket.socket(socket.AF_INET, socket_type) as probe:

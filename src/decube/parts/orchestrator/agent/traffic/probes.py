@@ -89,14 +89,14 @@ async def run_probe(probe: Awaitable[str]) -> ConnectivityResult:
 
 async def connect(client: TrialPod, host: str, port: int) -> str:
     """Open a TCP connection from a test pod. Raises `Unavailable`."""
-    async with _connection(client, host, port):
+    async with _connect_from_pod(client, host, port):
         return f"{host}:{port} responds"
 
 
 async def resolve(client: TrialPod) -> str:
     """Resolve `kubernetes.default` with the node's DNS server. Raises `Unavailable`."""
     loop, query = asyncio.get_running_loop(), dns.message.make_query(API_NAME, "A")
-    async with _connection(client, DNS_ADDRESS, DNS_PORT, socket.SOCK_DGRAM) as connection:
+    async with _connect_from_pod(client, DNS_ADDRESS, DNS_PORT, socket.SOCK_DGRAM) as connection:
         await loop.sock_sendall(connection, query.to_wire())
         response = await loop.sock_recv(connection, _RESPONSE_BYTES_MAX)
     with suppress(dns.exception.DNSException):
@@ -109,7 +109,7 @@ async def resolve(client: TrialPod) -> str:
 async def request_api(client: TrialPod) -> str:
     """Send an anonymous request to the API server. Raises `Unavailable`."""
     # Nothing secret is sent and nothing is trusted, so the check needs no CA.
-    async with _connection(client, API_ADDRESS, API_PORT) as connection:
+    async with _connect_from_pod(client, API_ADDRESS, API_PORT) as connection:
         reader, writer = await asyncio.open_connection(
             sock=connection, ssl=insecure_tls_context(), server_hostname=API_NAME
         )
@@ -126,10 +126,10 @@ async def request_api(client: TrialPod) -> str:
 
 
 @asynccontextmanager
-async def _connection(
+async def _connect_from_pod(
     client: TrialPod, host: str, port: int, socket_type: socket.SocketKind = socket.SOCK_STREAM
 ) -> AsyncIterator[socket.socket]:
-    """Connect from a test pod. Errors and a timeout in the block raise `Unavailable`."""
+    """Open a connection from a test pod. Errors and timeouts while using it raise `Unavailable`."""
     try:
         with namespaces.socket_in(client.namespace, socket_type) as connection:
             connection.settimeout(0)
@@ -155,21 +155,21 @@ async def probe_live_node(network: CniNetwork) -> list[ConnectivityResult]:
 
 
 async def connect_through_service(client: TrialPod, server: TrialPod) -> str:
-    """Connect through a temporary frontend in the proxy's table. Raises `Unavailable`."""
+    """Connect from a test pod through a temporary Service IP. Raises `Unavailable`."""
     if not await has_table():
         raise Unavailable("the rules of Services are not loaded")
     frontend = Frontend((f"{server.address} . {PORT}",))
     with suppress(Unavailable):  # It exists only after a killed check.
-        _update_frontend(frontend, None)
-    _update_frontend(None, frontend)
+        _update_test_service_rules(frontend, None)
+    _update_test_service_rules(None, frontend)
     try:
         return await connect(client, SERVICE_ADDRESS, SERVICE_PORT)
     finally:
         with suppress(Unavailable):  # The agent may have replaced the table.
-            _update_frontend(frontend, None)
+            _update_test_service_rules(frontend, None)
 
 
-def _update_frontend(old: Frontend | None, new: Frontend | None) -> None:
+def _update_test_service_rules(old: Frontend | None, new: Frontend | None) -> None:
     delta = TableDelta(set(INITIAL_CHAINS))
     delta.update_frontend(_SERVICE_FRONTEND, old, new)
     send_batch(encode_batch([delta]))

@@ -61,7 +61,7 @@ _POLICY: Final[NetworkPolicy] = {"metadata": {"namespace": "default"}, "spec": {
 async def check_nftables() -> str:
     """Check that every kind of rule that an agent uses can be loaded. Raises `Unavailable`."""
 
-    async def load() -> None:
+    async def load_sample_rules() -> None:
         await setup.ensure_masquerade(_POD_CIDR, is_synced=False)
         if missing := await find_missing_features():
             raise Unavailable("; ".join(f"{name}: {reason}" for name, reason in missing.items()))
@@ -70,7 +70,7 @@ async def check_nftables() -> str:
         if reason := next(iter(rules.rejected.values()), rules.ipv6_error):
             raise Unavailable(f"network policies: {reason}")
 
-    await _in_new_namespace(load)
+    await _run_in_new_network_namespace(load_sample_rules)
     return "the rules of Services and network policies load"
 
 
@@ -78,7 +78,7 @@ async def probe_trial_node(plugin_directories: Sequence[str]) -> list[Connectivi
     """Run all connectivity probes in a temporary pod network. Raises `Unavailable`."""
     firewall = await _read_firewall()
 
-    async def probe() -> list[ConnectivityResult]:
+    async def set_up_network_and_probe() -> list[ConnectivityResult]:
         for command, rules in firewall:
             with suppress(Unavailable):  # Rules can name devices that only the host has.
                 await run_program(*command.split(), text=rules)
@@ -94,35 +94,35 @@ async def probe_trial_node(plugin_directories: Sequence[str]) -> list[Connectivi
                 attempts = (
                     probes.connect(client, server.address, probes.PORT),
                     _connect_through_service(client, server),
-                    _resolve(client),
+                    _probe_cluster_dns(client),
                     _connect_to_api_address(client),
                 )
                 return await asyncio.gather(*map(probes.run_probe, attempts))
 
-    return await _in_new_namespace(probe)
+    return await _run_in_new_network_namespace(set_up_network_and_probe)
 
 
-async def _in_new_namespace(function: Callable[[], Coroutine[Any, Any, T]]) -> T:
+async def _run_in_new_network_namespace(function: Callable[[], Coroutine[Any, Any, T]]) -> T:
     """Run a coroutine in a new network namespace. Raises `Unavailable`.
 
     It has its own thread and loop, because the programs and threads that it starts inherit the
     namespace, and the worker threads of this loop would not.
     """
 
-    async def run() -> T:
+    async def run_with_loopback_up() -> T:
         await run_program("ip", "link", "set", "lo", "up")
         return await function()
 
-    def in_thread() -> T:
+    def unshare_network_and_run() -> T:
         try:
             namespaces.check(namespaces.LIBC.unshare(namespaces.CLONE_FLAGS["net"]))
         except OSError as error:
             text = f"cannot create a network namespace: {system_reason(error)}"
             raise Unavailable(text) from error
-        return asyncio.run(run())
+        return asyncio.run(run_with_loopback_up())
 
     with ThreadPoolExecutor(1, "decube-check") as thread:
-        return await asyncio.get_running_loop().run_in_executor(thread, in_thread)
+        return await asyncio.get_running_loop().run_in_executor(thread, unshare_network_and_run)
 
 
 async def _read_firewall() -> list[tuple[str, str]]:
@@ -148,7 +148,7 @@ async def _connect_through_service(client: TrialPod, server: TrialPod) -> str:
     return await connect_through_service(client, server)
 
 
-async def _resolve(client: TrialPod) -> str:
+async def _probe_cluster_dns(client: TrialPod) -> str:
     zone = Zone("cluster.local", DNS_ADDRESS)
     zone.replace(("default", "kubernetes"), service_records(_API_SERVICE, (), zone.domain))
     udp, tcp = listening_sockets(DNS_ADDRESS, DNS_PORT)

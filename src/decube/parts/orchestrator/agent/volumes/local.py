@@ -92,7 +92,7 @@ class LocalVolumes:
         Raises `DecubeError` and `OSError`.
         """
         try:
-            await self._reconcile(name, pod_uid)
+            await self._reconcile_volume(name, pod_uid)
         except DecubeError:
             # If the directory exists, the pod starts even though the API write failed.
             self._dirty.add(name)
@@ -112,23 +112,23 @@ class LocalVolumes:
         return path
 
     async def run(self, nodes: SharedInformer[Node]) -> None:
-        """Reconcile until cancelled. `nodes` caches this node. Raises `Unauthenticated`."""
+        """Reconcile the directories of local volumes until cancelled. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._watch(), name="watched-volumes")
+            tasks.create_task(self._watch_persistent_volumes(), name="watched-volumes")
             await self._changed.wait()
             while True:
                 self._changed.clear()
-                await self._reconcile_dirty()
+                await self._reconcile_changed_volumes()
                 with suppress(DecubeError):  # The next pass retries.
-                    await self._publish_orphans(nodes.objects.get(("", self._node)))
+                    await self._report_orphaned_directories(nodes.objects.get(("", self._node)))
                 await wait_at_most(self._changed.wait(), _SCAN_INTERVAL_S)
 
-    async def _watch(self) -> None:
+    async def _watch_persistent_volumes(self) -> None:
         async for changes in self._informer.changes():
             self._dirty.update(name for (_, name), _ in changes)
             self._changed.set()
 
-    async def _reconcile_dirty(self) -> None:
+    async def _reconcile_changed_volumes(self) -> None:
         """Reconcile the volumes whose objects have changed, or disagree with the disk."""
         on_disk = await asyncio.to_thread(self._storage.names)
         volumes = self._informer.objects.items()
@@ -139,7 +139,7 @@ class LocalVolumes:
         self._dirty, self._failures = set(), {}
         for name in sorted(dirty):
             try:
-                await self._reconcile(name)
+                await self._reconcile_volume(name)
             except DecubeError:  # An unreachable API server is not a node problem.
                 self._dirty.add(name)
             except OSError as error:
@@ -157,16 +157,16 @@ class LocalVolumes:
         self._problems.report_each(_MISSING, self._missing, _MISSING_REMEDY)
         self._problems.report_each(_FAILED, self._failures)
 
-    async def _reconcile(self, name: str, pod_uid: str = "") -> None:
-        """Reconcile one volume. It bypasses the cache, which could hold a stale delete request."""
+    async def _reconcile_volume(self, name: str, pod_uid: str = "") -> None:
+        """Reconcile a directory with its PersistentVolume, read from the API and not the cache."""
         async with self._locks.setdefault(name, asyncio.Lock()):
             for _ in range(_CONFLICTS_MAX):
                 with suppress(Conflict):
-                    await self._apply(name, await self._read(name), pod_uid)
+                    await self._sync_volume(name, await self._get_persistent_volume(name), pod_uid)
                     return
             raise Conflict(f"the volume {name} changes too often")
 
-    async def _read(self, name: str) -> PersistentVolume | None:
+    async def _get_persistent_volume(self, name: str) -> PersistentVolume | None:
         """Return the PersistentVolume of a directory, None if this node has no such volume."""
         try:
             volume = await self._api.get(PERSISTENT_VOLUMES, "", name)
@@ -175,7 +175,7 @@ class LocalVolumes:
         is_here = is_local(volume) and node_of_volume(volume) in (self._node, "")
         return volume if is_here else None
 
-    async def _apply(self, name: str, volume: PersistentVolume | None, pod_uid: str) -> None:
+    async def _sync_volume(self, name: str, volume: PersistentVolume | None, pod_uid: str) -> None:
         storage = self._storage
         exists, record = self.exists(name), storage.record(name)
         self._orphans.pop(name, None)
@@ -202,8 +202,8 @@ class LocalVolumes:
         if plan.record is not None and plan.record != record:
             await asyncio.to_thread(storage.save, name, plan.record)
 
-    async def _publish_orphans(self, node: Node | None) -> None:
-        """List the orphans in an annotation of the Node, for `decube volumes`."""
+    async def _report_orphaned_directories(self, node: Node | None) -> None:
+        """List the directories that have no PersistentVolume in an annotation of the Node."""
         listed = dict(sorted(self._orphans.items())[:_LISTED_ORPHANS_MAX])
         if node is not None and orphans_of(node) != listed:
             encoded = msgspec.json.encode(listed).decode() if listed else None
@@ -212,7 +212,7 @@ class LocalVolumes:
 
 
 class VolumePlan(NamedTuple):
-    """The desired state of a volume's directory, and the record to save, if any."""
+    """The desired state of a local volume's directory, and the metadata to save, if any."""
 
     state: DirectoryState
     record: VolumeRecord | None = None
@@ -221,7 +221,7 @@ class VolumePlan(NamedTuple):
 def plan_volume(
     volume: PersistentVolume, record: VolumeRecord | None, *, exists: bool, pod_uid: str = ""
 ) -> VolumePlan:
-    """Plan a volume's directory. `pod_uid` identifies a pod that is about to use it."""
+    """Decide whether a local volume's directory should exist, and which metadata to save."""
     generation = generation_of(volume)
     current = record_of(volume)
     last = record or replace(current, policy="Delete")
@@ -268,14 +268,14 @@ class LocalVolumeStorage:
         return {path.name for path in paths if _VOLUME_NAME.fullmatch(path.name) and path.is_dir()}
 
     def create(self, name: str) -> None:
-        """Create an empty directory."""
+        """Create the empty directory of a local volume."""
         self._volumes.mkdir(mode=0o700, exist_ok=True)
         self.path(name).mkdir()
         self.path(name).chmod(0o777)  # Containers run as any user.
         sync_directory(self._volumes)
 
     def remove(self, name: str) -> None:
-        """Delete a directory and its record. Of a symbolic link, only the link is deleted."""
+        """Delete a volume's directory and metadata file. Symbolic links are not followed."""
         path = self.path(name)
         if path.is_symlink():
             path.unlink()
@@ -284,7 +284,7 @@ class LocalVolumeStorage:
         elif path.exists():
             # Rename first, so that no pod finds a half-deleted volume after a crash.
             path.rename(self._volumes / f"{_DELETED_PREFIX}{name}")
-        self._record_file(name).unlink(missing_ok=True)
+        self._metadata_file(name).unlink(missing_ok=True)
         self.finish_removals()
 
     def finish_removals(self) -> None:
@@ -293,17 +293,17 @@ class LocalVolumeStorage:
             shutil.rmtree(path)
 
     def record(self, name: str) -> VolumeRecord | None:
-        """Return the record of a volume, None if it is missing or unreadable."""
+        """Return the saved metadata of a local volume, None if it is missing or unreadable."""
         try:
-            return msgspec.json.decode(self._record_file(name).read_bytes(), type=VolumeRecord)
+            return msgspec.json.decode(self._metadata_file(name).read_bytes(), type=VolumeRecord)
         except (FileNotFoundError, msgspec.DecodeError):
             return None
 
     def save(self, name: str, record: VolumeRecord) -> None:
-        """Replace the record of a volume."""
+        """Replace the metadata file of a local volume."""
         self._records.mkdir(mode=0o700, exist_ok=True)
-        replace_file(self._record_file(name), msgspec.json.encode(record))
+        replace_file(self._metadata_file(name), msgspec.json.encode(record))
         sync_directory(self._records)
 
-    def _record_file(self, name: str) -> Path:
+    def _metadata_file(self, name: str) -> Path:
         return self._records / f"{name}.json"

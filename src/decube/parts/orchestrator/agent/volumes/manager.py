@@ -87,16 +87,16 @@ class VolumeManager:
         while True:
             await self._clock.sleep(_REFRESH_INTERVAL_S)
             for pod in list(self._pods.values()):
-                await self._refresh_files(pod)
+                await self._refresh_pod_files(pod)
 
     async def _refresh_csi_volumes(self) -> None:
-        """Republish and expand CSI volumes, in a separate task so that a driver delays no files."""
+        """Republish and expand the CSI volumes of running pods."""
         while True:
             await self._clock.sleep(_REFRESH_INTERVAL_S)
             for pod in list(self._pods.values()):
                 for volume in pod["spec"].get("volumes", ()):
                     try:
-                        await self._mount(pod, volume, is_remount=True)
+                        await self._mount_volume(pod, volume, is_remount=True)
                     except DecubeError as error:
                         message = f'volume "{volume["name"]}" cannot be remounted: {error.message}'
                         self._events.record(pod, "FailedMount", message, is_warning=True)
@@ -108,27 +108,27 @@ class VolumeManager:
         if old is None or (
             _projects_metadata(pod) and _labels_and_annotations(old) != _labels_and_annotations(pod)
         ):
-            await self._refresh_files(pod)
+            await self._refresh_pod_files(pod)
 
     def pod_uids(self) -> set[str]:
         """Return the uids of the pods that have files or CSI volumes on this node."""
-        return {path.name for path in _entries(self._directory)} | self.csi.pod_uids()
+        return {path.name for path in _list_directory(self._directory)} | self.csi.pod_uids()
 
-    async def _refresh_files(self, pod: Pod) -> None:
+    async def _refresh_pod_files(self, pod: Pod) -> None:
         uid, name = uid_of(pod), name_of(pod)
         try:
-            async with self._lock(uid):
+            async with self._pod_lock(uid):
                 if uid in self._pods:  # The pod may have been removed or updated meanwhile.
                     await self._write_projected_files(self._pods[uid])
         except (DecubeError, OSError) as error:
             _log.warning("a volume cannot be updated", pod=name, error=str(error))
 
-    def _lock(self, uid: str) -> asyncio.Lock:
+    def _pod_lock(self, uid: str) -> asyncio.Lock:
         return self._locks.setdefault(uid, asyncio.Lock())
 
     async def set_up(self, pod: Pod) -> None:
         """Create and mount the volumes of a pod. Idempotent. Raises `DecubeError`."""
-        uid, group = uid_of(pod), _fs_group(pod)
+        uid, group = uid_of(pod), _pod_fs_group(pod)
         try:
             for volume in pod["spec"].get("volumes", ()):
                 if "hostPath" in volume:
@@ -136,14 +136,14 @@ class VolumeManager:
                 elif "emptyDir" in volume:
                     await asyncio.to_thread(self._create_empty_dir, pod, volume, group)
                 else:
-                    await self._mount(pod, volume)
-            async with self._lock(uid):
+                    await self._mount_volume(pod, volume)
+            async with self._pod_lock(uid):
                 await self._write_projected_files(pod)
         except OSError as error:
             raise Internal(f"{error.filename}: {system_reason(error)}") from error
         self._pods[uid] = pod
 
-    async def _mount(self, pod: Pod, volume: Volume, *, is_remount: bool = False) -> None:
+    async def _mount_volume(self, pod: Pod, volume: Volume, *, is_remount: bool = False) -> None:
         """Mount or republish a CSI volume, or prepare a persistent volume on the host's disk."""
         if "csi" in volume:
             await self.csi.mount_inline(pod, volume, is_remount=is_remount)
@@ -176,7 +176,7 @@ class VolumeManager:
             if is_projected(volume):
                 files = await projected_files(pod, volume, self._references)
                 path, now = self.volume_path(pod, volume["name"]), self._clock.now()
-                await asyncio.to_thread(write_files, path, files, now, _fs_group(pod))
+                await asyncio.to_thread(write_files, path, files, now, _pod_fs_group(pod))
 
     def _create_empty_dir(self, pod: Pod, volume: Volume, group: int) -> None:
         """Create an `emptyDir` volume, on disk or as a tmpfs."""
@@ -205,7 +205,7 @@ class VolumeManager:
         mounts: list[Mount] = []
         for mount in container.get("volumeMounts", ()):
             volume = volumes[mount["name"]]
-            source = await self._host_path(pod, volume)
+            source = await self._volume_host_path(pod, volume)
 
             mounts.append(
                 Mount(
@@ -217,7 +217,7 @@ class VolumeManager:
             )
         for device in container.get("volumeDevices", ()):
             volume = volumes[device["name"]]
-            source = await self._host_path(pod, volume)
+            source = await self._volume_host_path(pod, volume)
             mounts.append(
                 Mount(
                     path=device["devicePath"],
@@ -264,10 +264,10 @@ class VolumeManager:
         await self.csi.unmount(uid)
         self._pods.pop(uid, None)
         self._claims.pop(uid, None)
-        async with self._lock(uid):
+        async with self._pod_lock(uid):
             await asyncio.to_thread(remove_volumes, self._directory / uid)
 
-    async def _host_path(self, pod: Pod, volume: Volume) -> Path:
+    async def _volume_host_path(self, pod: Pod, volume: Volume) -> Path:
         """Return the host path of a volume. Raises `PodConfigError`."""
         if "hostPath" in volume:
             return Path(volume["hostPath"]["path"])
@@ -276,11 +276,11 @@ class VolumeManager:
         if "csi" in volume:
             return self.csi.target_path(uid_of(pod), volume["name"])
         if claim := claim_name_of(pod, volume):
-            return await self._claim_path(pod, claim)
+            return await self._claim_host_path(pod, claim)
         kind = next((name for name in volume if name != "name"), "none")
         raise PodConfigError(f"volume {volume['name']}: this node does not support {kind}")
 
-    async def _claim_path(self, pod: Pod, claim: str) -> Path:
+    async def _claim_host_path(self, pod: Pod, claim: str) -> Path:
         """Return the host path of a claim's PersistentVolume."""
         by_claim = self._claims.setdefault(uid_of(pod), {})
         if claim not in by_claim:
@@ -314,7 +314,7 @@ class VolumeManager:
         return self._directory / uid_of(pod) / "volumes" / name
 
 
-def _entries(directory: Path) -> list[Path]:
+def _list_directory(directory: Path) -> list[Path]:
     return list(directory.iterdir()) if directory.exists() else []
 
 
@@ -330,7 +330,7 @@ def _labels_and_annotations(pod: Pod) -> tuple[object, object]:
     return pod["metadata"].get("labels"), pod["metadata"].get("annotations")
 
 
-def _fs_group(pod: Pod) -> int:
+def _pod_fs_group(pod: Pod) -> int:
     return pod["spec"].get("securityContext", {}).get("fsGroup", -1)
 
 

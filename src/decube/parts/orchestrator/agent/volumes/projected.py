@@ -69,11 +69,13 @@ async def projected_files(
     else:
         projected = volume.get("projected", {})
         sources, mode = projected.get("sources") or [], projected.get("defaultMode", _DEFAULT_MODE)
-    parts = await asyncio.gather(*(_project(pod, source, mode, references) for source in sources))
+    parts = await asyncio.gather(
+        *(_make_files(pod, source, mode, references) for source in sources)
+    )
     return {path: content for part in parts for path, content in part.items()}
 
 
-async def _project(
+async def _make_files(
     pod: Pod, source: VolumeProjection, mode: int, references: ReferencedObjects
 ) -> dict[str, ProjectedFile]:
     """Return the files of one source of a projected volume."""
@@ -93,12 +95,12 @@ async def _project(
     if "configMap" in source:
         config_map = await references.config_map(namespace, source["configMap"])
         data = {key: value.encode() for key, value in (config_map.get("data") or {}).items()}
-        data |= _decoded(config_map.get("binaryData"))
-        return _select_items(source["configMap"], data, mode, f"configMap {namespace}")
+        data |= _decode_base64_values(config_map.get("binaryData"))
+        return _files_for_selected_keys(source["configMap"], data, mode, f"configMap {namespace}")
     if "secret" in source:
         secret = await references.secret(namespace, source["secret"])
-        return _select_items(
-            source["secret"], _decoded(secret.get("data")), mode, f"secret {namespace}"
+        return _files_for_selected_keys(
+            source["secret"], _decode_base64_values(secret.get("data")), mode, f"secret {namespace}"
         )
     if source:
         raise PodConfigError(
@@ -107,13 +109,13 @@ async def _project(
     return {}
 
 
-def _select_items(
+def _files_for_selected_keys(
     source: ConfigMapProjection | SecretProjection,
     data: Mapping[str, bytes],
     mode: int,
     error_prefix: str,
 ) -> dict[str, ProjectedFile]:
-    """Return a file for each of the source's `items`, or for every key if it has none."""
+    """Return a file for each ConfigMap or Secret key in `items`, or for all keys without it."""
     if not (items := source.get("items")):
         return {key: ProjectedFile(value, mode) for key, value in data.items()}
     files = {}
@@ -127,7 +129,7 @@ def _select_items(
     return files
 
 
-def _decoded(data: Mapping[str, str] | None) -> dict[str, bytes]:
+def _decode_base64_values(data: Mapping[str, str] | None) -> dict[str, bytes]:
     return {key: base64.b64decode(value) for key, value in (data or {}).items()}
 
 
@@ -155,7 +157,7 @@ def write_files(
     The files become readable for `group`, unless that is -1.
     """
     directory.mkdir(parents=True, exist_ok=True)
-    if _current_files(directory) == {name: content.data for name, content in files.items()}:
+    if _read_volume_files(directory) == {name: content.data for name, content in files.items()}:
         return False
     new_directory = directory / now.strftime("..%Y_%m_%d_%H_%M_%S.%f")
     for name, content in files.items():
@@ -187,7 +189,7 @@ def write_files(
     return True
 
 
-def _current_files(directory: Path) -> dict[str, bytes] | None:
+def _read_volume_files(directory: Path) -> dict[str, bytes] | None:
     """Return the current files of a volume, None before the first write."""
     data = directory / _DATA_LINK
     if not data.exists():
