@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.errors import (
     bad_request,
     conflict,
 )
-from decube.parts.orchestrator.registry.field_manager import type_of_kind, writer_of
+from decube.parts.orchestrator.registry.field_manager import field_manager_of, type_of_kind
 from decube.parts.orchestrator.registry.patches.managed.apply import (
     ApplyConflict,
     InvalidConfiguration,
@@ -40,16 +40,16 @@ _SCALE: Final = "scale"
 async def apply(
     registry: Registry, kind: ResourceKind, key: ObjectKey, config: Object, options: WriteOptions
 ) -> tuple[Object, bool]:
-    """Apply a configuration. Return the object and whether it was created. Raises `StatusError`."""
+    """Server-side apply an object. Return it and whether it was created. Raises `StatusError`."""
     _validate_configuration(kind, config)
     options = msgspec.structs.replace(options, is_applied=True)
 
-    def merge_into(live: Object) -> Object:
-        return _applied(kind, live, config, options, registry.timestamp)
+    def merge_into_live_object(live: Object) -> Object:
+        return _merge_configuration(kind, live, config, options, registry.timestamp)
 
     for _ in range(_ATTEMPTS_MAX):
         try:
-            return await registry.update(kind, key, merge_into, options), False
+            return await registry.update(kind, key, merge_into_live_object, options), False
         except StatusError as error:
             if error.reason != "NotFound" or options.subresource:
                 raise
@@ -63,7 +63,7 @@ async def apply(
             )
         empty = copy.deepcopy(type_of_kind(kind).empty)
         empty |= {"apiVersion": kind.api_version, "kind": kind.kind}
-        new = await offload(options.patch_weight or 0, merge_into, empty)
+        new = await offload(options.patch_weight or 0, merge_into_live_object, empty)
         new["metadata"] |= {"namespace": key[0], "name": key[1]}
         try:
             return await registry.create(kind, new, options), True
@@ -82,11 +82,11 @@ def _validate_configuration(kind: ResourceKind, config: Object) -> None:
         raise bad_request("metadata.managedFields must be nil")
 
 
-def _applied(
+def _merge_configuration(
     kind: ResourceKind, live: Object, config: Object, options: WriteOptions, now: str
 ) -> Object:
-    """Return the live object with a configuration merged in. Raises `StatusError`."""
-    writer = writer_of(kind, options, now)
+    """Return the live object with an applied configuration merged in. Raises `StatusError`."""
+    writer = field_manager_of(kind, options, now)
     try:
         result = apply_with_migration(
             live, config, type_of_kind(kind), writer, is_forced=options.is_forced
@@ -108,7 +108,7 @@ def _applied(
 
 
 def _conflict_error(conflicts: ApplyConflict, subresource: str) -> StatusError:
-    """Return the 409 error that lists the conflicting fields by manager."""
+    """Return the 409 error of a server-side apply, listing the conflicts by field manager."""
     version = {"apiVersion": "autoscaling/v1"} if subresource == _SCALE else {}
     by_manager = sorted(
         (_format_manager({**entry, **version}), list(islice(format_paths(fields), _CONFLICTS_MAX)))
@@ -132,7 +132,7 @@ def _conflict_error(conflicts: ApplyConflict, subresource: str) -> StatusError:
 
 
 def _format_manager(entry: ManagedEntry) -> str:
-    """Return a manager as conflict messages print it, like `printManager`."""
+    """Return a field manager as apply conflict messages print it, like `printManager`."""
     label = f'"{entry.get("manager", "")}"'
     if entry.get("subresource"):
         label += f' with subresource "{entry["subresource"]}"'

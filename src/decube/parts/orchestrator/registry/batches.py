@@ -43,7 +43,7 @@ _ATTEMPTS_MAX: Final = 8
 
 
 class BatchUpdate(NamedTuple, Generic[ObjectT]):
-    """An object's last known row, and the function that changes it or returns None to skip it.
+    """One update in a batch: the stored object, and a function that returns the new one or None.
 
     A terminating object is removed if the change drops its last finalizer.
     """
@@ -73,7 +73,7 @@ async def update_many(
 async def _update_batch(
     store: Store, kind: ResourceKind, updates: Sequence[BatchUpdate], *, atomic: bool
 ) -> list[int]:
-    """Update the objects of one transaction, retrying after conflicts."""
+    """Update several objects in one store transaction, retrying after conflicts."""
     rows: dict[int, KeyValue] = {index: update.row for index, update in enumerate(updates)}
     for _ in range(_ATTEMPTS_MAX):
         writes: dict[int, Put | Delete] = {}
@@ -110,7 +110,7 @@ async def create_many(
     items: Sequence[Object],
     lease: LeaseId = NO_LEASE,
 ) -> int:
-    """Create complete objects with unused names, and return how many were created.
+    """Create already defaulted objects in batches, and return how many were created.
 
     Objects whose namespace is missing or terminating are skipped.
     """

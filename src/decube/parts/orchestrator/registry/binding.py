@@ -59,9 +59,9 @@ async def bind(
 ) -> None:
     """Bind a pod to the node that a Binding names. Raises `StatusError`."""
     name, metadata = key[1], binding.get("metadata", {})
-    node = _validated_node(name, binding)
+    node = _validate_binding_target(name, binding)
 
-    def assign(pod: Pod) -> Pod:
+    def assign_node(pod: Pod) -> Pod:
         if metadata.get("resourceVersion") not in (None, "", pod["metadata"]["resourceVersion"]):
             raise conflict(PODS, name)
         if reason := binding_conflict(pod, metadata.get("uid", "")):
@@ -75,12 +75,12 @@ async def bind(
 
     row = await read_row(store, PODS, *key)
     if is_dry_run:
-        assign(decode(PODS, row.value, row.mod_revision))
-    elif not any(await update_many(store, PODS, [BatchUpdate(row, assign)])):
+        assign_node(decode(PODS, row.value, row.mod_revision))
+    elif not any(await update_many(store, PODS, [BatchUpdate(row, assign_node)])):
         raise not_found(PODS, name)
 
 
-def _validated_node(name: str, binding: Binding) -> str:
+def _validate_binding_target(name: str, binding: Binding) -> str:
     """Validate a Binding and return its target node. Raises `StatusError`."""
     target, errors = binding.get("target") or {}, FieldErrors()
     if target.get("kind") not in (None, "", "Node"):

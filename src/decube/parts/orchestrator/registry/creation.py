@@ -24,19 +24,19 @@ from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.decoding import decode_request_object
-from decube.parts.orchestrator.registry.field_manager import track_create
+from decube.parts.orchestrator.registry.field_manager import track_created_fields
 from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
-from decube.parts.orchestrator.registry.reservations import reserve
-from decube.parts.orchestrator.registry.storage.rows import encode, limit_size
+from decube.parts.orchestrator.registry.reservations import reserve_ips
+from decube.parts.orchestrator.registry.storage.rows import check_size, encode
 from decube.parts.orchestrator.registry.storage.transactions import (
     ExtraOperations,
     NamespaceLifecycle,
+    key_value_of_failed_txn,
     revision_equals,
-    row_read_by,
 )
-from decube.parts.orchestrator.registry.storage.versioned_store import as_written, store_for
+from decube.parts.orchestrator.registry.storage.versioned_store import as_read_back, store_for
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 from decube.parts.orchestrator.validation.metadata import (
     generate_name,
     init_metadata,
@@ -62,7 +62,7 @@ _COPIED_BYTES_MAX: Final = 1024 * 1024
 
 
 class ObjectCreator:
-    """The create path of the `Registry`."""
+    """Creates objects for the `Registry`: defaults, admits, validates and stores them."""
 
     def __init__(  # noqa: PLR0913 - the collaborators that `Registry` shares with it
         self,
@@ -88,7 +88,7 @@ class ObjectCreator:
 
     async def create(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
         """Create an object whose `metadata.namespace` is set. Raises `StatusError`."""
-        item = await self._prepare(kind, body, options)
+        item = await self._admit_new(kind, body, options)
         metadata = item["metadata"]
         is_generated = bool(metadata.get("generateName")) and not body["metadata"].get("name")
         store = store_for(self._store, kind, self._converter)
@@ -97,7 +97,7 @@ class ObjectCreator:
             key = kind.key(metadata.get("namespace", ""), metadata["name"])
             namespace_conditions = await self._namespaces.condition(kind, metadata)
             read_all = attempt > 0 or options.is_dry_run
-            allocated, extra = await reserve(self._store, kind, item, None, read_all=read_all)
+            allocated, extra = await reserve_ips(self._store, kind, item, None, read_all=read_all)
             if options.is_dry_run:
                 async with self.quotas.charge(kind, allocated):
                     pass
@@ -105,11 +105,11 @@ class ObjectCreator:
                     raise already_exists(kind, metadata["name"])
                 return allocated
             conditions = ExtraOperations((revision_equals(key, 0), *namespace_conditions))
-            result = await self._insert(store, kind, allocated, conditions.plus(extra))
+            result = await self._commit_new_object(store, kind, allocated, conditions.plus(extra))
             if result.succeeded:
                 metadata["resourceVersion"] = str(result.revision)
-                return await as_written(store, allocated)
-            if not row_read_by(result.results):
+                return await as_read_back(store, allocated)
+            if not key_value_of_failed_txn(result.results):
                 self._namespaces.forget(metadata["namespace"])
                 is_taken = False
             elif is_generated:
@@ -122,7 +122,7 @@ class ObjectCreator:
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
-        """Return whether `create_copies` is safe: no quota, webhook or policy applies."""
+        """Return whether objects can be created in bulk: no quota, webhook or policy applies."""
         if self._listers is not None and await self._listers.all(RESOURCE_QUOTAS, namespace):
             return False
         return not await self._admission.has_dynamic_admission(kind)
@@ -130,18 +130,18 @@ class ObjectCreator:
     async def create_copies(
         self, kind: ResourceKind, body: Object, options: WriteOptions, count: int
     ) -> tuple[int, list[str]]:
-        """Create objects that differ only in their generated name and uid; see `can_copy`.
+        """Create `count` objects from one template, each with its own generated name and uid.
 
         Returns the last revision and the names, fewer than `count` if a later batch fails. Raises
         `StatusError` if none could be created.
         """
-        item = await self._prepare(kind, body, options)
-        size = len(limit_size(encode(kind, item)))
+        item = await self._admit_new(kind, body, options)
+        size = len(check_size(encode(kind, item)))
         batch_size = max(1, min(BATCH_SIZE_MAX, _COPIED_BYTES_MAX // size))
         revision, names = 0, list[str]()
         while len(names) < count:
             try:
-                revision, written = await self._write_copies(
+                revision, written = await self._commit_object_copies(
                     kind, item, min(batch_size, count - len(names))
                 )
             except StatusError:
@@ -151,7 +151,7 @@ class ObjectCreator:
             names += written
         return revision, names
 
-    async def _write_copies(
+    async def _commit_object_copies(
         self, kind: ResourceKind, item: Object, count: int
     ) -> tuple[int, list[str]]:
         metadata = item["metadata"]
@@ -178,38 +178,38 @@ class ObjectCreator:
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
 
     async def create_many(self, kind: ResourceKind, items: Sequence[Object]) -> int:
-        """Create complete objects without admission or validation; see `batches.create_many`."""
+        """Create already defaulted objects in batches, without admission or validation."""
         now = rfc3339(self._clock.now())
         for item in items:
             init_metadata(item["metadata"], self._ids.uid(), now)
         lease = await self._event_leases.lease_for(kind)
         return await create_many(self._store, self._namespaces, kind, items, lease)
 
-    async def _prepare(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
+    async def _admit_new(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
         """Default, admit and validate a new object. Raises `StatusError`."""
         _reject_if_crd_terminating(kind, body)
-        weight = await weight_of(kind, body)
+        weight = await cpu_cost_of(kind, body)
         uid, now = self._ids.uid(), rfc3339(self._clock.now())
-        item = await offload(weight, _defaulted, kind, body, options, (uid, now), weight)
+        item = await offload(weight, _decode_and_default, kind, body, options, (uid, now), weight)
         attributes = AdmissionAttributes(
             kind=kind, operation="CREATE", new=item, old=None, options=options
         )
         item = await self._admission.mutate(attributes)
-        await offload(weight, _validate, kind, item, options)
+        await offload(weight, _validate_new_object, kind, item, options)
         await self._cel_validator.validate(kind, item, None)
         attributes.new = item
         await self._admission.validate(attributes)
         return item
 
-    async def _insert(
+    async def _commit_new_object(
         self, store: Store, kind: ResourceKind, item: Object, extra: ExtraOperations
     ) -> TxnResult:
-        """Commit a new object with its quota usage. Raises `StatusError`.
+        """Store a new object and its ResourceQuota usage atomically. Raises `StatusError`.
 
         If a condition fails, the result holds the existing object of that name, if any.
         """
         key = kind.key(item["metadata"].get("namespace", ""), name_of(item))
-        put = Put(key, limit_size(encode(kind, item)), await self._event_leases.lease_for(kind))
+        put = Put(key, check_size(encode(kind, item)), await self._event_leases.lease_for(kind))
         read = RangeRequest(range=KeyRange(key))
         async with self.quotas.charge(kind, item) as charge:
             result = await store.txn(
@@ -226,7 +226,7 @@ class ObjectCreator:
         return result
 
 
-def _defaulted(
+def _decode_and_default(
     kind: ResourceKind,
     body: Object,
     options: WriteOptions,
@@ -240,20 +240,20 @@ def _defaulted(
             "InternalError", "resourceVersion should not be set on objects to be created"
         )
     init_metadata(item["metadata"], *uid_and_time)
-    _limit_expansion(item, weight)
+    _reject_oversized_object(item, weight)
     strategy_of(kind).set_defaults(item)
-    _limit_expansion(item, weight)
-    track_create(kind, item, options)
+    _reject_oversized_object(item, weight)
+    track_created_fields(kind, item, options)
     return item
 
 
-def _limit_expansion(item: Object, weight: int) -> None:
-    """Reject an oversized object early: defaulting expands `{}` to a container of 150 bytes."""
+def _reject_oversized_object(item: Object, weight: int) -> None:
+    """Reject an object that decoding or defaulting has expanded beyond the size limit."""
     if weight >= LARGE and len(encoded := msgspec.json.encode(item)) > EXPANSION_BYTES_MAX:
-        limit_size(encoded)
+        check_size(encoded)
 
 
-def _validate(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
+def _validate_new_object(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
     """Prepare a new object after mutating admission, and validate it. Raises `StatusError`."""
     strategy, metadata = strategy_of(kind), item["metadata"]
     strategy.prepare_for_create(item)

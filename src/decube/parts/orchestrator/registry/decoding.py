@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def decode_request_object(
     kind: ResourceKind, sent: Object, options: WriteOptions, stored: Object | None = None
 ) -> Object:
-    """Return a client's object in canonical form; see `decode_object`. Raises `StatusError`."""
+    """Decode a request's object against the schema of its kind. Raises `StatusError`."""
     custom = kind.custom
     decode_custom = None if custom is None else compiled_schema(custom).prune_and_default
     decoded, problems = decode_object(kind, sent, stored, decode_custom)

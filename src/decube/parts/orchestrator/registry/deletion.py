@@ -14,7 +14,7 @@ from decube.kit.errors import Exhausted
 from decube.model.timestamps import rfc3339
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, not_found
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
-from decube.parts.orchestrator.registry.full_store import is_full
+from decube.parts.orchestrator.registry.full_store import is_store_full_error
 from decube.parts.orchestrator.registry.reservations import (
     release_operations,
     release_operations_by_name,
@@ -51,7 +51,7 @@ _ATTEMPTS_MAX: Final = 8
 
 
 class DeleteAdmission(Protocol):
-    """Runs admission for a DELETE. For an unreadable row, `item` has only name and namespace."""
+    """Runs admission for a DELETE. An undecodable `item` has only its name and namespace."""
 
     async def __call__(self, item: Object, *, is_readable: bool = True) -> None:
         """Raise `StatusError` to reject the deletion."""
@@ -59,7 +59,7 @@ class DeleteAdmission(Protocol):
 
 
 class ObjectDeleter:
-    """The delete path of the `Registry`."""
+    """Deletes objects for the `Registry`, honoring finalizers and grace periods."""
 
     def __init__(self, store: Store, clock: Clock, converter: Converter | None = None) -> None:
         self._store = store
@@ -74,7 +74,7 @@ class ObjectDeleter:
         admit: DeleteAdmission,
         prepare_removal: Callable[[Object], Awaitable[None]] | None = None,
     ) -> tuple[Object, bool]:
-        """Remove an object or mark it as terminating. Return its last state and `is_gone`.
+        """Remove an object or mark it as terminating. Return it and whether it is gone.
 
         `admit` runs before each attempt. If a full store rejects the `deletionTimestamp`, the
         object is removed after `prepare_removal`, if that is given. Raises `StatusError`.
@@ -84,7 +84,7 @@ class ObjectDeleter:
         for _ in range(_ATTEMPTS_MAX):
             write: Operation | None
             if reason := unreadable_reason(row):
-                item = _placeholder(kind, row, reason, options)
+                item = _object_stub(kind, row, reason, options)
                 await admit(item, is_readable=False)
                 write = Delete(KeyRange(row.key))
                 extra = await release_operations_by_name(self._store, kind, key)
@@ -92,7 +92,7 @@ class ObjectDeleter:
                 item = decode(kind, row.value, row.mod_revision)
                 check_preconditions(kind, item, options)
                 await admit(item)
-                write = self._plan_write(kind, row, item, options)
+                write = self._plan_deletion_write(kind, row, item, options)
                 is_removal = isinstance(write, Delete)
                 extra = release_operations(kind, item) if is_removal else NO_EXTRA_OPERATIONS
             is_gone = isinstance(write, Delete)
@@ -101,7 +101,7 @@ class ObjectDeleter:
             try:
                 outcome = await compare_and_swap(store, row, write, extra, frees_space=True)
             except Exhausted as error:
-                if is_gone or prepare_removal is None or not is_full(error):
+                if is_gone or prepare_removal is None or not is_store_full_error(error):
                     raise
                 await prepare_removal(item)
                 is_gone = True
@@ -116,7 +116,7 @@ class ObjectDeleter:
             row = outcome
         raise conflict(kind, key[1])
 
-    def _plan_write(
+    def _plan_deletion_write(
         self, kind: ResourceKind, row: KeyValue, item: Object, options: DeleteOptions
     ) -> Operation | None:
         """Return the write that removes the object or marks it as terminating; None for a no-op."""
@@ -145,8 +145,8 @@ class ObjectDeleter:
         return Put(row.key, encode_update(kind, item, row), row.lease)
 
 
-def _placeholder(kind: ResourceKind, row: KeyValue, reason: str, options: DeleteOptions) -> Object:
-    """Return a metadata-only stand-in for an unreadable row. Raises `StatusError`."""
+def _object_stub(kind: ResourceKind, row: KeyValue, reason: str, options: DeleteOptions) -> Object:
+    """Return a metadata-only stand-in for an undecodable stored object. Raises `StatusError`."""
     if options.preconditions.get("uid"):
         # The uid of an unreadable row is unknown, so the precondition cannot be checked.
         raise StatusError("InternalError", unreadable_message(kind, row.key, reason))

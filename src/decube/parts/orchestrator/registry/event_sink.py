@@ -31,26 +31,26 @@ class RegistryEventSink:
 
     async def create(self, events: Sequence[Event]) -> list[str]:
         """Create Events and return their names. Events in a missing namespace are dropped."""
-        completed = [self._completed(event) for event in events]
+        completed = [self._with_event_defaults(event) for event in events]
         await self._registry.create_many(EVENTS, completed)
         return [name_of(event) for event in completed]
 
     async def update_count(self, key: ObjectKey, count: int, last_timestamp: str) -> bool:
         """Set `count` and `lastTimestamp` of an Event. Return False if it no longer exists."""
 
-        def with_count(event: Event) -> Event:
+        def with_event_count(event: Event) -> Event:
             return {**event, "count": count, "lastTimestamp": last_timestamp}
 
         try:
-            await self._registry.update(EVENTS, key, with_count, WriteOptions())
+            await self._registry.update(EVENTS, key, with_event_count, WriteOptions())
         except StatusError as error:
             if error.reason != "NotFound":
                 raise
             return False
         return True
 
-    def _completed(self, event: Event) -> Event:
-        """Return an Event with its name, source and defaults: `create_many` sets no defaults."""
+    def _with_event_defaults(self, event: Event) -> Event:
+        """Return an Event with its name, source and default values filled in."""
         self._name_suffix += 1
         name = f"{event['involvedObject']['name']}.{self._name_suffix:x}"
         return {

@@ -60,18 +60,18 @@ async def evict(
     now = rfc3339(clock.now())
     status_write = WriteOptions(subresource="status", is_dry_run=bool(options.dry_run))
     if pod.get("status", {}).get("phase") not in _NOT_RUNNING and not is_terminating(pod):
-        budgets = await _budgets_of(store, pod)
+        budgets = await _read_disruption_budgets(store, pod)
         if len(budgets) > 1:
             message = (
                 "This pod has more than one PodDisruptionBudget, which the eviction subresource "
                 "does not support."
             )
             raise StatusError("InternalError", message)
-        if budgets and not _needs_no_disruption(pod, budgets[0]):
-            change = partial(_with_disruption, pod=metadata["name"], now=now)
+        if budgets and not _can_evict_unhealthy_pod(pod, budgets[0]):
+            change = partial(_use_disruption, pod=metadata["name"], now=now)
             await registry.update(POD_DISRUPTION_BUDGETS, key_of(budgets[0]), change, status_write)
 
-    def add_condition(current: Pod) -> Pod:
+    def add_disruption_target_condition(current: Pod) -> Pod:
         check_preconditions(PODS, current, options)
         status, condition = (
             current.get("status", {}),
@@ -80,12 +80,12 @@ async def evict(
         updated = conditions.with_condition(status.get("conditions"), condition)
         return {**current, "status": {**status, "conditions": updated}}
 
-    await registry.update(PODS, key_of(pod), add_condition, status_write)
+    await registry.update(PODS, key_of(pod), add_disruption_target_condition, status_write)
     # Admission has seen the eviction, and does not run again for the deletion.
     await registry.delete(PODS, metadata["namespace"], metadata["name"], options, is_admitted=True)
 
 
-def _needs_no_disruption(pod: Pod, budget: PodDisruptionBudget) -> bool:
+def _can_evict_unhealthy_pod(pod: Pod, budget: PodDisruptionBudget) -> bool:
     """Return whether an unready pod may be evicted under `unhealthyPodEvictionPolicy`."""
     if is_ready(pod):
         return False
@@ -94,7 +94,7 @@ def _needs_no_disruption(pod: Pod, budget: PodDisruptionBudget) -> bool:
     return is_met or budget["spec"].get("unhealthyPodEvictionPolicy") == "AlwaysAllow"
 
 
-async def _budgets_of(store: Store, pod: Pod) -> list[PodDisruptionBudget]:
+async def _read_disruption_budgets(store: Store, pod: Pod) -> list[PodDisruptionBudget]:
     """Read the PodDisruptionBudgets that select a pod from the store, not from a cache."""
     metadata = pod["metadata"]
     query = ListParameters(
@@ -104,18 +104,18 @@ async def _budgets_of(store: Store, pod: Pod) -> list[PodDisruptionBudget]:
     for key, reason in page.unreadable.items():  # it may protect this pod
         raise StatusError("InternalError", unreadable_message(POD_DISRUPTION_BUDGETS, key, reason))
     budgets = [decode(POD_DISRUPTION_BUDGETS, row.value, row.mod_revision) for row in page.rows]
-    return [budget for budget in budgets if _selects(budget, metadata.get("labels", {}))]
+    return [budget for budget in budgets if _pdb_selects(budget, metadata.get("labels", {}))]
 
 
-def _selects(budget: PodDisruptionBudget, labels: dict[str, str]) -> bool:
+def _pdb_selects(budget: PodDisruptionBudget, labels: dict[str, str]) -> bool:
     selector = budget["spec"].get("selector")
     if selector is None:
         return False
     return msgspec.convert(selector, LabelSelector).selector().matches(labels)
 
 
-def _with_disruption(budget: PodDisruptionBudget, pod: str, now: str) -> PodDisruptionBudget:
-    """Return a budget with one disruption used, like `checkAndDecrement`. Raises `StatusError`."""
+def _use_disruption(budget: PodDisruptionBudget, pod: str, now: str) -> PodDisruptionBudget:
+    """Return a PodDisruptionBudget with one allowed disruption used up. Raises `StatusError`."""
     status = budget.get("status") or {}
     name = name_of(budget)
     is_observed = status.get("observedGeneration", 0) >= budget["metadata"].get("generation", 0)

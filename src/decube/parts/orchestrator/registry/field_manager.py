@@ -38,22 +38,22 @@ _STATUS_RESET_FIELDS: Final[dict[str, FieldSet]] = {
 }
 
 
-def track_create(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
+def track_created_fields(kind: ResourceKind, item: Object, options: WriteOptions) -> None:
     """Set `managedFields` of a new object, unless a server-side apply has done so."""
     if not options.is_applied:
         now = item["metadata"]["creationTimestamp"]
-        record_create(item, type_of_kind(kind), writer_of(kind, options, now))
+        record_create(item, type_of_kind(kind), field_manager_of(kind, options, now))
 
 
-def track_update(
+def track_field_changes(
     kind: ResourceKind, item: Object, old: Object, options: WriteOptions, now: str
 ) -> None:
     """Update `managedFields` of a changed object, unless a server-side apply has done so."""
     if not options.is_applied:
-        record_update(item, old, type_of_kind(kind), writer_of(kind, options, now))
+        record_update(item, old, type_of_kind(kind), field_manager_of(kind, options, now))
 
 
-def is_unchanged(new: Object, old: Object) -> bool:
+def is_noop_update(new: Object, old: Object) -> bool:
     """Return whether an update is a no-op, ignoring the timestamps in `managedFields`."""
     new_entries, old_entries = (item["metadata"].get("managedFields") or [] for item in (new, old))
     if len(new_entries) != len(old_entries) or new.get("spec") != old.get("spec"):
@@ -69,29 +69,29 @@ def is_unchanged(new: Object, old: Object) -> bool:
 
 
 def type_of_kind(kind: ResourceKind) -> ObjectType:
-    """Return the type with which the field ownership of a kind is tracked."""
-    return _built_in_type(kind) if kind.custom is None else compiled_schema(kind.custom).object_type
+    """Return the schema by which the `managedFields` of a kind are computed."""
+    return _merge_schema(kind) if kind.custom is None else compiled_schema(kind.custom).object_type
 
 
 @cache
-def _built_in_type(kind: ResourceKind) -> ObjectType:
+def _merge_schema(kind: ResourceKind) -> ObjectType:
     struct = type_of(kind.api_version, kind.kind)
     return ObjectType(shape_of(struct), normalize({}, struct, UnknownFields()))
 
 
-def writer_of(kind: ResourceKind, options: WriteOptions, now: str) -> FieldWriter:
+def field_manager_of(kind: ResourceKind, options: WriteOptions, now: str) -> FieldWriter:
     """Return the field manager of a write request."""
     return FieldWriter(
         manager=options.manager,
         api_version=kind.api_version,
         time=now,
         subresource=options.subresource,
-        ignored=_reset_fields(kind, options.subresource),
+        ignored=_fields_reset_by_subresource(kind, options.subresource),
     )
 
 
 @lru_cache(_KINDS_MAX)
-def _reset_fields(kind: ResourceKind, subresource: str) -> FieldSet:
+def _fields_reset_by_subresource(kind: ResourceKind, subresource: str) -> FieldSet:
     """Return the fields that a write to this subresource cannot change, and so never owns."""
     if subresource == "status":
         return {"f:spec": MEMBER, **_STATUS_RESET_FIELDS.get(kind.group_resource, {})}

@@ -1,4 +1,4 @@
-"""Keeps deletions working when the store is over its quota.
+"""Keeps deletions working when the store (etcd or embedded) has reached its size quota.
 
 A deletion often begins with a put: setting `deletionTimestamp`, or removing a finalizer or an
 owner. The embedded store accepts such puts beyond its quota. A full etcd accepts none, so there an
@@ -38,13 +38,13 @@ _SKIPPABLE_FINALIZERS: Final = (FOREGROUND, TRACKING_FINALIZER)
 """Finalizers that only order or count deletions, and protect no data."""
 
 
-def is_full(error: Exhausted) -> bool:
-    """Return whether an error means that the store has reached its quota."""
+def is_store_full_error(error: Exhausted) -> bool:
+    """Return whether an error says that the store has reached its size quota (etcd: NOSPACE)."""
     return error.details.get("reason") == QUOTA
 
 
 def advances_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> bool:
-    """Return whether an update is a step of a deletion, which a full store should accept."""
+    """Return whether an update helps to delete an object, so that even a full store accepts it."""
     old, new = (attributes.old or {})["metadata"], (attributes.new or {})["metadata"]
     if growth_bytes > _GROWTH_BYTES_MAX:
         return False
@@ -54,10 +54,10 @@ def advances_deletion(attributes: AdmissionAttributes, growth_bytes: int) -> boo
         )
         is_deleted = bool(old.get("deletionTimestamp"))
         return subresource in ("status", "finalize") and (is_deleted or is_release)
-    return _count_holds(new) < _count_holds(old) or _advances_local_volume(attributes)
+    return _count_blockers(new) < _count_blockers(old) or _deletes_local_volume(attributes)
 
 
-def _advances_local_volume(attributes: AdmissionAttributes) -> bool:
+def _deletes_local_volume(attributes: AdmissionAttributes) -> bool:
     """Return whether an update requests or confirms the deletion of a local volume's files."""
     old = cast("PersistentVolume", attributes.old or {})
     new = cast("PersistentVolume", attributes.new or {})
@@ -68,15 +68,15 @@ def _advances_local_volume(attributes: AdmissionAttributes) -> bool:
     return is_deletion_requested(old) and state_of(new) != state_of(old)
 
 
-def _count_holds(metadata: dict[str, Any]) -> int:
+def _count_blockers(metadata: dict[str, Any]) -> int:
     """Count the finalizers, owners and `blockOwnerDeletion` flags: each can delay a deletion."""
     owners = metadata.get("ownerReferences", ())
     blocked = sum(bool(owner.get("blockOwnerDeletion")) for owner in owners)
     return len(metadata.get("finalizers", ())) + len(owners) + blocked
 
 
-def require_removable(kind: ResourceKind, item: Object) -> None:
-    """Raise `StatusError` if a finalizer forbids removing the object without a further write."""
+def require_no_blocking_finalizer(kind: ResourceKind, item: Object) -> None:
+    """Raise `StatusError` if an object must wait for a finalizer, which a full store prevents."""
     metadata = item["metadata"]
     finalizers = [
         name for name in metadata.get("finalizers", ()) if name not in _SKIPPABLE_FINALIZERS

@@ -45,10 +45,10 @@ _IP_ADDRESS_LABELS: Final = {
 }
 
 
-async def reserve(
+async def reserve_ips(
     store: Store, kind: ResourceKind, item: Object, old_item: Object | None, *, read_all: bool
 ) -> tuple[Object, ExtraOperations]:
-    """Allocate a Service's missing IP and ports. Return it with the operations that reserve them.
+    """Allocate a Service's cluster IP and node ports. Return it and the writes that reserve them.
 
     A node only reserves its pod CIDR, and other kinds nothing. With `read_all`, the existing
     reservations are read first. Raises `StatusError`.
@@ -84,7 +84,7 @@ def _limit_reservations(count: int) -> None:
 
 
 def release_operations(kind: ResourceKind, item: Object) -> ExtraOperations:
-    """Return the operations that release the reservations of a deleted Service or node."""
+    """Return the writes that free the IPs, ports or pod CIDR of a deleted Service or node."""
     if kind is NODES:
         key = _pod_cidr_key(cast("Node", item))
         return ExtraOperations((), (Delete(KeyRange(key)),)) if key else NO_EXTRA_OPERATIONS
@@ -97,16 +97,16 @@ def release_operations(kind: ResourceKind, item: Object) -> ExtraOperations:
 async def release_operations_by_name(
     store: Store, kind: ResourceKind, key: ObjectKey
 ) -> ExtraOperations:
-    """Like `release_operations` for an unreadable row, by finding the reservations that name it."""
+    """Return the writes that free the IPs, ports or pod CIDR of an undecodable Service or node."""
     if kind not in (NODES, SERVICES):
         return NO_EXTRA_OPERATIONS
     holder = "/".join(filter(None, key)).encode()
     result = await store.range(RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode())))
-    names = [_reservation_name(row.key) for row in result.kvs if row.value == holder]
+    names = [_reservation_name_from_key(row.key) for row in result.kvs if row.value == holder]
     return ExtraOperations((), _delete_reservations(names[:_RESERVATIONS_MAX]))
 
 
-def _reservation_name(key: bytes) -> str:
+def _reservation_name_from_key(key: bytes) -> str:
     return key.decode(errors="replace").removeprefix(_KEY_PREFIX)
 
 
@@ -129,7 +129,7 @@ def _delete_reservations(names: list[str]) -> tuple[Operation, ...]:
 
 
 def _cluster_ips_among(names: list[str]) -> list[str]:
-    """Return the cluster IPs in a list of reservation names."""
+    """Return the cluster IPs among reservations such as `cluster-ips/IP` and `node-ports/PORT`."""
     prefix = CLUSTER_IPS.key("")
     return [name.removeprefix(prefix) for name in names if name.startswith(prefix)]
 
@@ -139,15 +139,15 @@ def _reservation_key(name: str) -> bytes:
 
 
 async def _read_reservations(store: Store) -> set[str]:
-    """Read the names of all reservations, including those implied by IPAddress objects."""
+    """Read all reserved cluster IPs, node ports and pod CIDRs, including IPAddress objects."""
     everything = RangeRequest(range=KeyRange.prefix(_KEY_PREFIX.encode()), keys_only=True)
     result = await store.range(everything)
-    names = {_reservation_name(row.key) for row in result.kvs}
+    names = {_reservation_name_from_key(row.key) for row in result.kvs}
     return names | {CLUSTER_IPS.key(address) for address in await _ip_addresses_in_use(store)}
 
 
 def _reservations_of(service: Service) -> set[str]:
-    """Return the reservation names for a Service's cluster IPs and node ports."""
+    """Return a Service's cluster IPs and node ports, as `cluster-ips/IP` and `node-ports/PORT`."""
     spec = service["spec"]
     ports = [port.get("nodePort") for port in spec.get("ports", ())]
     return {
@@ -156,7 +156,7 @@ def _reservations_of(service: Service) -> set[str]:
     }
 
 
-def _already_allocated(pool: AllocationRange) -> str:
+def _in_use_message(pool: AllocationRange) -> str:
     return f"provided {pool.noun} is already allocated"
 
 
@@ -177,14 +177,14 @@ class _ServiceAllocator:
         self._start_offset = uuid.UUID(uid_of(service)).int
 
     def allocate(self, *, is_new: bool) -> None:
-        """Reserve the cluster IP and all node ports. Raises `StatusError`."""
+        """Reserve the Service's cluster IP and all its node ports. Raises `StatusError`."""
         spec = self.service["spec"]
         if spec["type"] == "ExternalName":
             return
         if "clusterIPs" not in spec:
             name = name_of(self.service)
             message = f'failed to allocate a serviceIP for Service "{name}": range is full'
-            spec["clusterIP"] = self._allocate_next(CLUSTER_IPS, message)
+            spec["clusterIP"] = self._pick_ip_or_port(CLUSTER_IPS, message)
             spec["clusterIPs"] = [spec["clusterIP"]]
         elif spec["clusterIPs"] != ["None"]:
             self._reserve_cluster_ips(spec["clusterIPs"])
@@ -195,17 +195,17 @@ class _ServiceAllocator:
 
     def _reserve_cluster_ips(self, addresses: list[str]) -> None:
         for address in addresses:
-            problem = self._reserve_value(CLUSTER_IPS, address)
+            problem = self._reserve_ip_or_port(CLUSTER_IPS, address)
             if problem:
                 message = f"failed to allocate IP {address}: {problem}"
-                self._reject("spec.clusterIPs", addresses, message)
+                self._raise_invalid_field("spec.clusterIPs", addresses, message)
 
     def _allocate_node_ports(self, spec: ServiceSpec, *, is_new: bool) -> None:
         ports = spec.get("ports", [])
         for index, port in enumerate(ports):
             node_port = port.get("nodePort")
-            if node_port and (problem := self._reserve_value(NODE_PORTS, node_port)):
-                self._reject(f"spec.ports[{index}].nodePort", node_port, problem)
+            if node_port and (problem := self._reserve_ip_or_port(NODE_PORTS, node_port)):
+                self._raise_invalid_field(f"spec.ports[{index}].nodePort", node_port, problem)
         if spec["type"] == "LoadBalancer" and not spec.get("allocateLoadBalancerNodePorts"):
             return
         # The protocols of one port, such as TCP and UDP of DNS, share the node port.
@@ -215,7 +215,7 @@ class _ServiceAllocator:
                 _limit_reservations(len(self.reserved))  # each search skips all earlier results
                 same_port = shared.get(port["port"]) if is_new else None
                 message = "failed to allocate a nodePort: range is full"
-                port["nodePort"] = same_port or int(self._allocate_next(NODE_PORTS, message))
+                port["nodePort"] = same_port or int(self._pick_ip_or_port(NODE_PORTS, message))
                 shared[port["port"]] = port["nodePort"]
 
     def _allocate_health_check_port(self, spec: ServiceSpec) -> None:
@@ -223,17 +223,17 @@ class _ServiceAllocator:
         port = spec.get("healthCheckNodePort")
         if not port:
             message = "failed to allocate a HealthCheck NodePort 0: range is full"
-            spec["healthCheckNodePort"] = int(self._allocate_next(NODE_PORTS, message))
+            spec["healthCheckNodePort"] = int(self._pick_ip_or_port(NODE_PORTS, message))
             return
         is_used = any(port == entry.get("nodePort") for entry in spec.get("ports", ()))
         problem = (
-            _already_allocated(NODE_PORTS) if is_used else self._reserve_value(NODE_PORTS, port)
+            _in_use_message(NODE_PORTS) if is_used else self._reserve_ip_or_port(NODE_PORTS, port)
         )
         if problem:
             message = f"failed to allocate requested HealthCheck NodePort {port}: {problem}"
             raise internal_error(message)
 
-    def _reserve_value(self, pool: AllocationRange, value: str | int) -> str:
+    def _reserve_ip_or_port(self, pool: AllocationRange, value: str | int) -> str:
         """Reserve a specific IP or port. Return why that is impossible, or ""."""
         name = pool.key(value)
         if name in self._held or name in self.reserved:
@@ -241,11 +241,11 @@ class _ServiceAllocator:
         if not pool.contains(value):
             return pool.out_of_range_message
         if name in self._taken:
-            return _already_allocated(pool)
+            return _in_use_message(pool)
         self.reserved.add(name)
         return ""
 
-    def _allocate_next(self, pool: AllocationRange, full_message: str) -> str:
+    def _pick_ip_or_port(self, pool: AllocationRange, full_message: str) -> str:
         """Reserve and return a free IP or port. Raises `StatusError` if the range is full."""
         value = pool.next_free(self._start_offset, self._taken | self._held | self.reserved)
         if value is None:
@@ -253,7 +253,7 @@ class _ServiceAllocator:
         self.reserved.add(pool.key(value))
         return value
 
-    def _reject(self, field: str, value: object, message: str) -> None:
+    def _raise_invalid_field(self, field: str, value: object, message: str) -> None:
         errors = FieldErrors()
         errors.invalid(field, value, message)
         raise invalid(SERVICES, name_of(self.service), errors)

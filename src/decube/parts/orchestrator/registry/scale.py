@@ -18,7 +18,7 @@ _METADATA_FIELDS: Final = ("name", "namespace", "uid", "resourceVersion", "creat
 
 
 def scale_of(item: Object, custom: CustomType | None = None) -> Object:
-    """Return the Scale of a workload, or of a custom resource with `custom`."""
+    """Return the `autoscaling/v1` Scale of a built-in workload or of a custom resource."""
     if custom is None or custom.scale is None:
         replicas, status = _built_in_scale(item)
     else:
@@ -37,7 +37,7 @@ def _built_in_scale(item: Object) -> tuple[int, Object]:
     """Return `spec.replicas` and the Scale's `status` for a built-in workload."""
     spec, status = item["spec"], item.get("status", {})
     scale_status: dict[str, Any] = {"replicas": status.get("replicas", 0)}
-    if selector := _selector_string(spec.get("selector")):
+    if selector := _format_label_selector(spec.get("selector")):
         scale_status["selector"] = selector
     return spec.get("replicas", 0), scale_status
 
@@ -49,7 +49,7 @@ def with_replicas(item: Object, replicas: int, custom: CustomType | None) -> Obj
     return _with_custom_replicas(item, custom.scale, replicas)
 
 
-def _selector_string(selector: JsonValue) -> str:
+def _format_label_selector(selector: JsonValue) -> str:
     if not isinstance(selector, dict):
         return ""
     if "matchLabels" not in selector and "matchExpressions" not in selector:
@@ -63,7 +63,7 @@ def _selector_string(selector: JsonValue) -> str:
         return ""
 
 
-def _integer_at(item: Object, path: str) -> int | None:
+def _integer_at_path(item: Object, path: str) -> int | None:
     """Return the integer at a JSON path, None if it is missing or has another type."""
     value = next(iter(find_values(item, path)), None)
     return value if type(value) is int else None
@@ -71,21 +71,21 @@ def _integer_at(item: Object, path: str) -> int | None:
 
 def _custom_scale(item: Object, paths: ScalePaths) -> tuple[int, Object]:
     """Return the desired replica count and the Scale's `status` for a custom resource."""
-    status: dict[str, Any] = {"replicas": _integer_at(item, paths.status_replicas_path) or 0}
+    status: dict[str, Any] = {"replicas": _integer_at_path(item, paths.status_replicas_path) or 0}
     path = paths.label_selector_path
     selector = next(iter(find_values(item, path)), "") if path else ""
     if selector and isinstance(selector, str):
         status["selector"] = selector
-    return _integer_at(item, paths.spec_replicas_path) or 0, status
+    return _integer_at_path(item, paths.spec_replicas_path) or 0, status
 
 
 def _with_custom_replicas(item: Object, paths: ScalePaths, replicas: int) -> Object:
     """Return a copy of a custom resource with the value at `specReplicasPath` set."""
-    return _with_value(item, paths.spec_replicas_path.strip(".").split("."), replicas)
+    return _with_field_set(item, paths.spec_replicas_path.strip(".").split("."), replicas)
 
 
-def _with_value(item: Object, names: list[str], value: int) -> Object:
+def _with_field_set(item: Object, names: list[str], value: int) -> Object:
     first, *rest = names
     child = item.get(first)
-    new = _with_value(child if isinstance(child, dict) else {}, rest, value) if rest else value
+    new = _with_field_set(child if isinstance(child, dict) else {}, rest, value) if rest else value
     return {**item, first: new}

@@ -33,22 +33,22 @@ from decube.parts.orchestrator.registry.cel_validation import CelValidator
 from decube.parts.orchestrator.registry.creation import ObjectCreator
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.deletion import ObjectDeleter, is_finalized
-from decube.parts.orchestrator.registry.field_manager import is_unchanged, track_update
+from decube.parts.orchestrator.registry.field_manager import is_noop_update, track_field_changes
 from decube.parts.orchestrator.registry.full_store import (
     advances_deletion,
     delete_namespace_contents,
-    require_removable,
+    require_no_blocking_finalizer,
 )
 from decube.parts.orchestrator.registry.options import (
     DeleteOptions,
     WriteOptions,
     encode_delete_options,
 )
-from decube.parts.orchestrator.registry.reservations import release_operations, reserve
+from decube.parts.orchestrator.registry.reservations import release_operations, reserve_ips
 from decube.parts.orchestrator.registry.storage.rows import (
+    check_size,
     decode,
     encode_update,
-    limit_size,
     read_row,
 )
 from decube.parts.orchestrator.registry.storage.transactions import (
@@ -58,13 +58,13 @@ from decube.parts.orchestrator.registry.storage.transactions import (
 )
 from decube.parts.orchestrator.registry.storage.unreadable import require_readable
 from decube.parts.orchestrator.registry.storage.versioned_store import (
-    as_written,
+    as_read_back,
     needs_migration,
     store_for,
 )
 from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 from decube.parts.orchestrator.validation.metadata import (
     preserve_system_fields,
     raise_if_invalid,
@@ -159,7 +159,7 @@ class Registry:
         return cast("ObjectT", await self._creator.create(kind, cast("Object", item), options))
 
     async def can_copy(self, kind: ResourceKind, namespace: str) -> bool:
-        """Return whether `create_copies` is safe: no quota, webhook or policy applies."""
+        """Return whether objects can be created in bulk: no quota, webhook or policy applies."""
         return await self._creator.can_copy(kind, namespace)
 
     async def create_copies(
@@ -169,7 +169,7 @@ class Registry:
         options: WriteOptions,
         count: int,
     ) -> tuple[int, list[str]]:
-        """Create objects that differ only in name and uid; see `ObjectCreator.create_copies`."""
+        """Create `count` objects from one template, each with its own generated name and uid."""
         return await self._creator.create_copies(kind, cast("Object", template), options, count)
 
     async def update(
@@ -184,9 +184,9 @@ class Registry:
         After a concurrent write, `change` is called again with the new version. The
         `resourceVersion` in its result must be the current one, or missing. Raises `StatusError`.
         """
-        return cast("ObjectT", await self._update(kind, key, change, options))
+        return cast("ObjectT", await self._update_with_retries(kind, key, change, options))
 
-    async def _update(
+    async def _update_with_retries(
         self,
         kind: ResourceKind,
         key: ObjectKey,
@@ -208,11 +208,11 @@ class Registry:
             now = self.timestamp
             new = await self._prepare_update(attributes, now, weight)
             await self._admission.validate(attributes)
-            if is_unchanged(new, old) and not needs_migration(store):
+            if is_noop_update(new, old) and not needs_migration(store):
                 return old
             read_all = attempt > 0 or options.is_dry_run
-            new, extra = await reserve(self._store, kind, new, old, read_all=read_all)
-            value = limit_size(encode_update(kind, new, row, now))
+            new, extra = await reserve_ips(self._store, kind, new, old, read_all=read_all)
+            value = check_size(encode_update(kind, new, row, now))
             if options.is_dry_run:
                 async with self._quotas.charge(kind, new, old):
                     pass
@@ -223,16 +223,16 @@ class Registry:
             if is_finalized(new):
                 write, extra = Delete(KeyRange(row.key)), release_operations(kind, old)
             attributes.new = new
-            outcome = await self._write(store, row, write, extra, attributes)
+            outcome = await self._commit_update(store, row, write, extra, attributes)
             if isinstance(outcome, int):
                 new["metadata"]["resourceVersion"] = str(outcome)
-                return new if is_finalized(new) else await as_written(store, new)
+                return new if is_finalized(new) else await as_read_back(store, new)
             if outcome is None:
                 raise not_found(kind, key[1])
             row = require_readable(kind, outcome)
         raise conflict(kind, key[1])
 
-    async def _write(
+    async def _commit_update(
         self,
         store: Store,
         row: KeyValue,
@@ -240,7 +240,7 @@ class Registry:
         extra: ExtraOperations,
         attributes: AdmissionAttributes,
     ) -> int | KeyValue | None:
-        """Commit an update with its quota usage; see `compare_and_swap`. Raises `StatusError`."""
+        """Store an update and its ResourceQuota usage by compare-and-swap. Raises `StatusError`."""
         kind = attributes.kind
         growth_bytes = len(write.value) - len(row.value) if isinstance(write, Put) else 0
         frees_space = isinstance(write, Delete) or advances_deletion(attributes, growth_bytes)
@@ -263,9 +263,9 @@ class Registry:
         *,
         is_admitted: bool = False,
     ) -> tuple[ObjectT, bool]:
-        """Remove an object or mark it as terminating. Return its last state and `is_gone`.
+        """Remove an object or mark it as terminating. Return it and whether it is gone.
 
-        `client` carries the requesting user; this server's own deletions need none. `is_admitted`
+        `client` carries the requesting user, and is omitted by built-in controllers. `is_admitted`
         skips admission, for a caller that has run it already. Raises `StatusError`.
         """
         client = client or WriteOptions()
@@ -292,9 +292,9 @@ class Registry:
             await self._admission.validate(attributes)
 
         async def prepare_removal(item: Object) -> None:
-            require_removable(kind, item)
+            require_no_blocking_finalizer(kind, item)
             if kind is NAMESPACES:
-                await self._empty_namespace(name)
+                await self._delete_namespace_contents(name)
 
         # Other controllers replace pods, which is only safe after their agents have stopped them.
         can_skip_grace = client.user is not None or client.is_cleanup
@@ -303,7 +303,7 @@ class Registry:
         )
         return cast("ObjectT", deleted), is_gone
 
-    async def _empty_namespace(self, namespace: str) -> None:
+    async def _delete_namespace_contents(self, namespace: str) -> None:
         """Delete a namespace's contents directly: a full etcd cannot mark it as terminating."""
 
         def delete(kind: ResourceKind, name: str) -> Awaitable[object]:
@@ -347,7 +347,7 @@ class Registry:
         return await update_many(self._store, kind, updates, atomic=atomic)
 
     async def create_many(self, kind: ResourceKind[ObjectT], items: Sequence[ObjectT]) -> int:
-        """Create complete objects in batches, without admission; see `batches.create_many`."""
+        """Create already defaulted objects in batches, without admission; return how many."""
         return await self._creator.create_many(kind, cast("Sequence[Object]", items))
 
     async def bind(self, key: ObjectKey, binding: Binding, options: WriteOptions) -> None:
@@ -363,7 +363,7 @@ class Registry:
         unmutated = attributes.new
         new = attributes.new = await self._admission.mutate(attributes)
         await offload(weight, _validate_update, attributes, is_mutated=new is not unmutated)
-        if not is_unchanged(new, old):
+        if not is_noop_update(new, old):
             await self._cel_validator.validate(attributes.kind, new, old)
         return new
 
@@ -371,8 +371,8 @@ class Registry:
 async def _apply_change(
     kind: ResourceKind, row: KeyValue, change: Callable[[Object], Object], options: WriteOptions
 ) -> tuple[Object, Object, int]:
-    """Return the stored object, the decoded result of `change`, and their offload weight."""
-    weight = await weight_of(kind, row.value)
+    """Return the stored object, the object after `change`, and the CPU cost of handling them."""
+    weight = await cpu_cost_of(kind, row.value)
     old = await offload(weight, decode, kind, row.value, row.mod_revision)
     live = await offload(weight, decode, kind, row.value, row.mod_revision)
     if options.patch_weight is None:
@@ -381,7 +381,7 @@ async def _apply_change(
         changed = await offload(max(weight, options.patch_weight), change, live)
     if not isinstance(changed, dict):
         raise bad_request("the result of the patch is not an object")
-    weight = max(weight, await weight_of(kind, changed))
+    weight = max(weight, await cpu_cost_of(kind, changed))
     return old, await offload(weight, decode_request_object, kind, changed, options, old), weight
 
 
@@ -392,7 +392,7 @@ def _default_update(attributes: AdmissionAttributes, now: str) -> None:
     strategy.set_defaults(new)
     if attributes.options.subresource == "status":
         strategy.prepare_for_status_update(new, old)
-    track_update(attributes.kind, new, old, attributes.options, now)
+    track_field_changes(attributes.kind, new, old, attributes.options, now)
 
 
 def _validate_update(attributes: AdmissionAttributes, *, is_mutated: bool) -> None:
@@ -404,7 +404,7 @@ def _validate_update(attributes: AdmissionAttributes, *, is_mutated: bool) -> No
             strategy.prepare_for_subresource_update(new, old, subresource)
         else:
             strategy.prepare_for_update(new, old)
-        if _bumps_generation(strategy, new, old):
+        if _should_increment_generation(strategy, new, old):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     elif is_mutated:
         strategy.prepare_for_status_update(new, old)
@@ -419,7 +419,7 @@ def _validate_update(attributes: AdmissionAttributes, *, is_mutated: bool) -> No
     raise_if_invalid(attributes.kind, new, strategy.validate_name, errors)
 
 
-def _bumps_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:
+def _should_increment_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:
     ignored = ("metadata",) if strategy.status_bumps_generation else ("metadata", "status")
     return strategy.has_generation and any(
         new.get(name) != old.get(name) for name in new.keys() | old.keys() if name not in ignored

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
 _encode = msgspec.json.Encoder().encode
 
 
-async def weight_of(kind: ResourceKind, item: AnyObject | bytes) -> int:
-    """Return the `kit.offload` weight of an object or its JSON."""
+async def cpu_cost_of(kind: ResourceKind, item: AnyObject | bytes) -> int:
+    """Estimate the CPU cost of decoding and validating an object, to offload heavy work."""
     weight = weigh(item if isinstance(item, bytes) else _encode(item))
     if (custom := kind.custom) is None:
         # Even a small definition can have patterns that are slow to compile.

@@ -28,7 +28,7 @@ from decube.parts.orchestrator.registry.storage.rows import decode, read_row, re
 from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate, parse_predicate
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_message
 from decube.parts.orchestrator.registry.storage.versioned_store import rows_in_version, store_for
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 from decube.store.types import LATEST, KeyRange, KeyValue, RangeRequest
 
 if TYPE_CHECKING:
@@ -73,7 +73,7 @@ class ReadHandler:
         kind, representation = target.kind, negotiate_representation(accept)
         row = await read_row(self._store_of(target), kind, *target.key)
         # The defaults of a custom kind are applied at each read.
-        weight = 0 if kind.custom is None else await weight_of(kind, row.value)
+        weight = 0 if kind.custom is None else await cpu_cost_of(kind, row.value)
         if representation == "object":
             return Response(
                 200, await offload(weight, response_json, kind, row.value, row.mod_revision)
@@ -350,7 +350,7 @@ class _ListEncoder:
         weight = 0
         if self._kind.custom is not None and rows:
             # The defaults of a custom kind are applied at each read.
-            weight = await weight_of(self._kind, max((row.value for row in rows), key=len))
+            weight = await cpu_cost_of(self._kind, max((row.value for row in rows), key=len))
         return await offload(weight, self._encode, rows)
 
     def _encode(self, rows: list[KeyValue]) -> bytes:

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.identity.token_key import ISSUER
 from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.registry.decoding import decode_request_object
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 
 if TYPE_CHECKING:
     from decube.access.control import AlwaysOnGuard
@@ -46,7 +46,7 @@ class ReviewHandler:
     ) -> Object:
         """Return a review with its `status` filled in. Raises `StatusError`."""
         review = await offload(
-            await weight_of(target.kind, sent), decode_request_object, target.kind, sent, options
+            await cpu_cost_of(target.kind, sent), decode_request_object, target.kind, sent, options
         )
         if len(review.get("spec", {}).get("groups", ())) > _GROUPS_MAX:
             raise bad_request(f"a review can have at most {_GROUPS_MAX} groups")

@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, uid_of
 from decube.parts.orchestrator.model.node_users import node_of
 from decube.parts.orchestrator.registry.decoding import decode_request_object
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -58,7 +58,7 @@ class TokenRequestHandler:
     async def handle(self, target: Target, sent: Object, options: WriteOptions) -> Object:
         """Return the TokenRequest with a new token in its status. Raises `StatusError`."""
         request = await offload(
-            await weight_of(_TOKEN_REQUESTS, sent),
+            await cpu_cost_of(_TOKEN_REQUESTS, sent),
             decode_request_object,
             _TOKEN_REQUESTS,
             sent,

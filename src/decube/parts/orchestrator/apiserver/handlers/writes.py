@@ -23,7 +23,7 @@ from decube.parts.orchestrator.registry.apply import apply
 from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
 from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
 from decube.parts.orchestrator.registry.patches.strategic_merge import apply_strategic_merge_patch
-from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache, parse_renewal
+from decube.parts.orchestrator.registry.storage.node_leases import RenewalCache, parse_lease_renewal
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace
 
@@ -76,7 +76,7 @@ class WriteHandler:
     ) -> Response:
         """Update a node's Lease, on a fast path if only `renewTime` changes."""
         key = LEASES.key(*target.key)
-        renewal = parse_renewal(request.content, request.header(b"content-type"), options)
+        renewal = parse_lease_renewal(request.content, request.header(b"content-type"), options)
         if renewal is not None and (lease := await self._renewals.renew(key, renewal)):
             return json_response(lease)
         response = await self._write(target, request, options)

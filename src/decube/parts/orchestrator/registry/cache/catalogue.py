@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class Catalogue:
-    """Looks up built-in and custom kinds.
+    """Finds the served built-in and custom kinds by resource, kind or storage key prefix.
 
     `custom_kinds` returns the kinds of the established CustomResourceDefinitions. The indexes are
     rebuilt whenever it returns a different sequence object.
@@ -27,22 +27,22 @@ class Catalogue:
         self._by_kind: dict[tuple[str, str], ResourceKind] = {}
 
     def __iter__(self) -> Iterator[ResourceKind]:
-        self._refresh()
+        self._rebuild_stale_indexes()
         return iter(self._by_resource.values())
 
     def find(self, group: str, version: str, resource: str) -> ResourceKind | None:
         """Return the kind of a `GroupVersionResource`."""
-        self._refresh()
+        self._rebuild_stale_indexes()
         return self._by_resource.get((group, version, resource))
 
     def find_by_prefix(self, key_prefix: str) -> ResourceKind | None:
         """Return the preferred version of the kind that is stored under a key prefix."""
-        self._refresh()
+        self._rebuild_stale_indexes()
         return self._by_prefix.get(key_prefix)
 
     def find_by_kind(self, group: str, kind: str) -> ResourceKind | None:
         """Return the preferred version of a `GroupKind`."""
-        self._refresh()
+        self._rebuild_stale_indexes()
         return self._by_kind.get((group, kind))
 
     def versions(self) -> dict[str, list[str]]:
@@ -54,7 +54,7 @@ class Catalogue:
                 versions.append(kind.version)
         return by_group
 
-    def _refresh(self) -> None:
+    def _rebuild_stale_indexes(self) -> None:
         custom_kinds = self.custom_kinds()
         if custom_kinds is self._indexed_custom_kinds:
             return

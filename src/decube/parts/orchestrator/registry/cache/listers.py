@@ -54,11 +54,11 @@ class Listers:
         self._last_writes[kind.group_resource] = revision
 
     def kinds(self) -> list[ResourceKind]:
-        """Return all kinds that are served."""
+        """Return all built-in and custom kinds that the API serves."""
         return list(self._watch_caches.catalogue)
 
     def is_unreadable(self, kind: ResourceKind, namespace: str, name: str) -> bool:
-        """Return whether an object's current row is unreadable, so the cached one is stale."""
+        """Return whether a stored object cannot be decoded, so its cached version is stale."""
         return kind.key(namespace, name) in self._watch_caches.of(kind).cache.unreadable
 
     def other_versions(self, kind: ResourceKind) -> list[ResourceKind]:
@@ -78,7 +78,7 @@ class Listers:
         return next(matches, None)
 
     async def row(self, kind: ResourceKind, namespace: str, name: str) -> KeyValue | None:
-        """Return the row of an object, None if it does not exist. Raises `StatusError`."""
+        """Return an object as stored, from the cache or store, or None. Raises `StatusError`."""
         key = kind.key(namespace, name)
         entry = self._watch_caches.of(kind).cache.get(key)
         if entry is not None:
@@ -87,19 +87,19 @@ class Listers:
         return require_readable(kind, result.kvs[0]) if result.kvs else None
 
     async def current_row(self, kind: ResourceKind, namespace: str, name: str) -> KeyValue | None:
-        """Like `row`, but first wait for the cache to contain this server's own writes."""
+        """Return an object as stored, once the cache contains this server's own writes."""
         cache = self._watch_caches.of(kind).cache
-        if not self._is_current(kind, cache):
-            await self._wait_until_current(kind, cache)
+        if not self._cache_has_own_writes(kind, cache):
+            await self._wait_for_own_writes(kind, cache)
         return await self.row(kind, namespace, name)
 
     async def first_in_namespace(
         self, kind: ResourceKind[ObjectT], namespace: str, count_max: int
     ) -> list[ObjectT]:
-        """Return the first objects of a built-in kind in a namespace, without memoizing them."""
+        """Return up to `count_max` objects of a built-in kind in a namespace, sorted by name."""
         cache = self._watch_caches.of(kind).cache
-        if not self._is_current(kind, cache):
-            await self._wait_until_current(kind, cache)
+        if not self._cache_has_own_writes(kind, cache):
+            await self._wait_for_own_writes(kind, cache)
         rows = sorted((entry.row for entry in cache.select("namespace", namespace)), key=_ROW_KEY)
         return [decode(kind, row.value, row.mod_revision) for row in rows[:count_max]]
 
@@ -123,8 +123,8 @@ class Listers:
             return False
         for kind in kinds:
             cache = self._watch_caches.of(kind).cache
-            if not self._is_current(kind, cache):
-                await self._wait_until_current(kind, cache)
+            if not self._cache_has_own_writes(kind, cache):
+                await self._wait_for_own_writes(kind, cache)
             if cache.row_count:
                 return True
         return False
@@ -143,11 +143,11 @@ class Listers:
                 return False
         return True
 
-    def _is_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> bool:
+    def _cache_has_own_writes(self, kind: ResourceKind, cache: Cache[ObjectView]) -> bool:
         """Return whether a cache contains this server's own writes, as it nearly always does."""
         return cache.has(Revision(self._last_writes.get(kind.group_resource, 0)))
 
-    async def _wait_until_current(self, kind: ResourceKind, cache: Cache[ObjectView]) -> None:
+    async def _wait_for_own_writes(self, kind: ResourceKind, cache: Cache[ObjectView]) -> None:
         await cache.wait_until_loaded()
         await cache.wait_until(Revision(self._last_writes.get(kind.group_resource, 0)))
 
@@ -157,8 +157,8 @@ class Listers:
         The same list object is returned until the cache changes.
         """
         cache = self._watch_caches.of(kind).cache
-        if not self._is_current(kind, cache):
-            await self._wait_until_current(kind, cache)
+        if not self._cache_has_own_writes(kind, cache):
+            await self._wait_for_own_writes(kind, cache)
         key = (kind.group_resource, kind.version, namespace)
         changes, objects = self._lists.get(key, (-1, []))
         if changes != cache.changes:

@@ -18,7 +18,7 @@ _CACHE_WAIT_S_MAX: Final = 1.0
 
 
 def open_listing(store: Store, watch_cache: WatchCache, query: ListParameters) -> ListIterator:
-    """Start a list. Raises `StatusError` for an invalid `continue` token."""
+    """Return an iterator for a LIST request. Raises `StatusError` for a bad `continue` token."""
     is_latest = query.revision == LATEST and not query.token
     if (
         is_latest
@@ -30,7 +30,7 @@ def open_listing(store: Store, watch_cache: WatchCache, query: ListParameters) -
 
 
 class _NodeListIterator(ListIterator):
-    """A consistent read from the cache: it waits until the cache reaches the store's revision."""
+    """Lists one node's pods from the watch cache, once it has reached the store's revision."""
 
     def __init__(self, store: Store, watch_cache: WatchCache, query: ListParameters) -> None:
         super().__init__(store, watch_cache.kind, query, watch_cache.cache)
@@ -38,11 +38,11 @@ class _NodeListIterator(ListIterator):
         self._node = query.selection.value_of("spec.nodeName")
         self._rows: list[KeyValue] | None = None
 
-    async def _read(self) -> RangeResult:
+    async def _read_next_range(self) -> RangeResult:
         if self._rows is None and self.revision == LATEST:
-            self._rows = await self._rows_from_cache()
+            self._rows = await self._node_pods_from_cache()
         if self._rows is None:
-            return await super()._read()
+            return await super()._read_next_range()
         page, size = [], 0
         while self._rows and size < CHUNK_BYTES:
             page.append(self._rows.pop())
@@ -50,7 +50,7 @@ class _NodeListIterator(ListIterator):
         count = len(page) + len(self._rows)
         return RangeResult(Revision(self.revision), tuple(page), count, more=bool(self._rows))
 
-    async def _rows_from_cache(self) -> list[KeyValue] | None:
+    async def _node_pods_from_cache(self) -> list[KeyValue] | None:
         """Return the node's pods in reverse order; None if the cache lags too far behind."""
         newest = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
         try:

@@ -14,7 +14,7 @@ _WAKEUPS_PER_ITERATION: Final = 8
 
 
 class WakeQueue:
-    """Resolves futures in order, a few per iteration of the event loop."""
+    """Wakes waiting watchers in order, a few per iteration of the event loop."""
 
     def __init__(self) -> None:
         self._waiters: deque[asyncio.Future[None]] = deque()
@@ -23,13 +23,13 @@ class WakeQueue:
         """Schedule a waiter to be woken."""
         self._waiters.append(waiter)
         if len(self._waiters) == 1:
-            waiter.get_loop().call_soon(self._wake)
+            waiter.get_loop().call_soon(self._wake_next_waiters)
 
-    def _wake(self) -> None:
+    def _wake_next_waiters(self) -> None:
         for _ in range(min(_WAKEUPS_PER_ITERATION, len(self._waiters))):
-            _resolve(self._waiters.popleft())
+            _wake_waiter(self._waiters.popleft())
         if self._waiters:
-            self._waiters[0].get_loop().call_soon(self._wake)
+            self._waiters[0].get_loop().call_soon(self._wake_next_waiters)
 
 
 class Notifier:
@@ -72,12 +72,12 @@ class Notifier:
         """Arm the timeout. An earlier timer is reused, since most waits end with a notification."""
         if self._timer is None or self._timer_s > deadline_s:
             self._stop_timer()
-            self._timer, self._timer_s = loop.call_at(deadline_s, self._on_timeout), deadline_s
+            self._timer, self._timer_s = loop.call_at(deadline_s, self._wake_on_timeout), deadline_s
 
-    def _on_timeout(self) -> None:
+    def _wake_on_timeout(self) -> None:
         self._timer = None
         if self._waiter is not None:
-            _resolve(self._waiter)
+            _wake_waiter(self._waiter)
 
     def _stop_timer(self) -> None:
         if self._timer is not None:
@@ -85,6 +85,6 @@ class Notifier:
             self._timer = None
 
 
-def _resolve(waiter: asyncio.Future[None]) -> None:
+def _wake_waiter(waiter: asyncio.Future[None]) -> None:
     if not waiter.done():
         waiter.set_result(None)

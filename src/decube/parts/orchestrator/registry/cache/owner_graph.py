@@ -39,7 +39,7 @@ class OwnerEdge(msgspec.Struct, frozen=True, rename="camel"):
 
 
 class GraphNode(msgspec.Struct, frozen=True):
-    """The metadata of one object. An unreadable row has only its `namespace`."""
+    """An object's metadata in the owner graph. An undecodable object has only its `namespace`."""
 
     uid: str = ""
     namespace: str = ""
@@ -82,9 +82,9 @@ _UNREADABLE_INDEX: Final = "unreadable"
 
 
 def graph_node_of(row: KeyValue) -> GraphNode:
-    """Decode the graph node of a row."""
+    """Decode the metadata of a stored object that the garbage collector's owner graph needs."""
     if unreadable_reason(row):
-        return _unreadable_node(row.key)
+        return _graph_node_of_unreadable_object(row.key)
     is_record = False
     try:
         if row.key.startswith(_POD_KEY_PREFIX):
@@ -93,7 +93,7 @@ def graph_node_of(row: KeyValue) -> GraphNode:
         else:
             metadata = _DECODER.decode(row.value).metadata
     except (msgspec.DecodeError, UnicodeDecodeError):
-        return _unreadable_node(row.key)
+        return _graph_node_of_unreadable_object(row.key)
     return GraphNode(
         metadata.uid,
         sys.intern(metadata.namespace),
@@ -104,7 +104,7 @@ def graph_node_of(row: KeyValue) -> GraphNode:
     )
 
 
-def _unreadable_node(key: bytes) -> GraphNode:
+def _graph_node_of_unreadable_object(key: bytes) -> GraphNode:
     if key.startswith(_NON_OBJECT_PREFIXES):
         return GraphNode()
     namespace, slash, _ = (
@@ -114,10 +114,10 @@ def _unreadable_node(key: bytes) -> GraphNode:
 
 
 class _GraphCache(Cache[GraphNode]):
-    """A cache that drops the rows' values, which would take most of the memory."""
+    """A cache that keeps only the objects' metadata, since their JSON would take most memory."""
 
     def kept(self, row: KeyValue) -> KeyValue:
-        """Return the row without its value."""
+        """Return the key-value pair to cache: without the object's JSON, to save memory."""
         return msgspec.structs.replace(row, value=b"")
 
 
@@ -165,7 +165,7 @@ class OwnerGraph:
         return kind
 
     def get(self, key: bytes) -> Entry[GraphNode] | None:
-        """Return the entry of a storage key, None if the object does not exist."""
+        """Return the metadata of the object with a storage key, None if it does not exist."""
         return next((entry for cache in self.caches if (entry := cache.get(key))), None)
 
     def dependents(self, uid: str) -> Iterator[Entry[GraphNode]]:
@@ -186,7 +186,7 @@ class OwnerGraph:
                     yield entry
 
     def unreadable(self) -> Iterator[bytes]:
-        """Yield the keys of unreadable rows; none while the graph is not running."""
+        """Yield the storage keys of undecodable objects; none while the graph is not running."""
         for cache in self.caches if self._is_running else ():
             for entry in cache.select(_UNREADABLE_INDEX, ""):
                 if self.is_served(entry.row.key):

@@ -110,25 +110,25 @@ class Subscription:
             self.replay_after(self._buffer[0].revision - 1)
 
     def replay_after(self, revision: int) -> None:
-        """Discard the buffer, and serve the events after a revision from the history."""
+        """Discard the buffered watch events, and resend those after a revision from history."""
         self._replay_after = revision
-        self._clear()
+        self._clear_event_buffer()
         self._notifier.notify()
 
     def expire(self) -> None:
         """End the watch with 410 Gone, because events were lost to compaction."""
         self.is_expired = True
-        self._clear()
+        self._clear_event_buffer()
         self._notifier.notify()
 
     async def next(self, timeout_s: float) -> list[WatchEvent]:
         """Return the next events, or an empty list on a timeout or if the watch `is_expired`."""
         while not self.is_expired and await self._notifier.wait(timeout_s):
-            if events := self._drain():
+            if events := self._take_pending_events():
                 return events
         return []
 
-    def _drain(self) -> list[WatchEvent]:
+    def _take_pending_events(self) -> list[WatchEvent]:
         events = self._buffer
         if self._replay_after is not None:
             try:
@@ -141,21 +141,21 @@ class Subscription:
             self._replay_after = next_revision
         if self._replay_after is not None:
             self._notifier.notify()
-        self._clear()
+        self._clear_event_buffer()
         return events
 
-    def _clear(self) -> None:
+    def _clear_event_buffer(self) -> None:
         self._buffer = []
         self.buffered_bytes = 0
 
 
 class _LastReadableCache(Cache[ObjectView]):
-    """Keeps an object's last readable version: agents would stop a pod that seems deleted."""
+    """A cache that keeps a corrupted object's last valid version, so it does not seem deleted."""
 
     keeps_last_readable = True
 
 
-def _view_if_readable(row: KeyValue) -> ObjectView:
+def _decode_indexed_fields(row: KeyValue) -> ObjectView:
     require_intact(row)
     return view_of(row)
 
@@ -169,7 +169,7 @@ class WatchCache:
         self.cache: Cache[ObjectView] = _LastReadableCache(
             store,
             KeyRange.prefix(kind.key_prefix.encode()),
-            view=_view_if_readable,
+            view=_decode_indexed_fields,
             indexes=INDEXES,
         )
         self.revision = Revision(0)
@@ -200,7 +200,7 @@ class WatchCache:
             try:
                 async for events in self.cache.watch(self.revision):
                     for event in events:
-                        self._dispatch(WatchEvent(self.kind, event))
+                        self._dispatch_to_watches(WatchEvent(self.kind, event))
                     self.revision = self.cache.revision
             except Compacted:
                 self._synced.clear()
@@ -208,12 +208,12 @@ class WatchCache:
                     for subscription in group:
                         subscription.expire()
 
-    def _dispatch(self, event: WatchEvent) -> None:
-        for scope in self._event_scopes(event):
+    def _dispatch_to_watches(self, event: WatchEvent) -> None:
+        for scope in self._watch_scopes_of_event(event):
             for subscription in self._subscriptions.get(scope, ()):
                 subscription.add(event)
 
-    def _entry_scopes(self, entry: Entry[ObjectView]) -> Iterator[Scope]:
+    def _watch_scopes_of_object(self, entry: Entry[ObjectView]) -> Iterator[Scope]:
         namespace, name = self.kind.parse_key(entry.row.key)
         yield "namespace", namespace
         yield "name", f"{namespace}/{name}"
@@ -225,7 +225,7 @@ class WatchCache:
     ) -> Subscription:
         """Start a watch after a revision; `unsubscribe` ends it. Raises a 410 `StatusError`."""
         await self._synced.wait()
-        scope = _scope_of(namespace, selection)
+        scope = _narrowest_watch_scope(namespace, selection)
         subscription = Subscription(self, scope, revision)
         try:
             if self.cache.changes_between(Revision(revision), self.revision):
@@ -245,31 +245,31 @@ class WatchCache:
             if is_full and cached.revision > events[-1].revision:
                 return events, events[-1].revision
             event = WatchEvent(self.kind, cached)
-            if scope == _ALL or scope in self._event_scopes(event):
+            if scope == _ALL or scope in self._watch_scopes_of_event(event):
                 events.append(event)
                 size += event.size_bytes
         return events, None
 
-    def _event_scopes(self, event: WatchEvent) -> set[Scope]:
+    def _watch_scopes_of_event(self, event: WatchEvent) -> set[Scope]:
         scopes = {_ALL}
         for entry in (event.before, event.after):
             if entry is not None:
-                scopes.update(self._entry_scopes(entry))
+                scopes.update(self._watch_scopes_of_object(entry))
         return scopes
 
     def unsubscribe(
         self, namespace: str, selection: SelectionPredicate, subscription: Subscription
     ) -> None:
         """Stop sending events to a watch."""
-        scope = _scope_of(namespace, selection)
+        scope = _narrowest_watch_scope(namespace, selection)
         group = self._subscriptions.get(scope, set())
         group.discard(subscription)
         if not group:
             self._subscriptions.pop(scope, None)
 
 
-def _scope_of(namespace: str, selection: SelectionPredicate) -> Scope:
-    """Return the narrowest scope that contains every object a watch can match."""
+def _narrowest_watch_scope(namespace: str, selection: SelectionPredicate) -> Scope:
+    """Return the narrowest filter (a name, node or namespace) that covers all a watch can match."""
     if name := selection.value_of("metadata.name"):
         scope = namespace or selection.value_of("metadata.namespace")
         if scope or not selection.kind.is_namespaced:

@@ -44,7 +44,7 @@ class WatchCaches:
         return watch_cache
 
     def unreadable(self) -> dict[bytes, ResourceKind]:
-        """Return the key and kind of each unreadable row that this server has seen."""
+        """Return the key and kind of each undecodable stored object that this server has seen."""
         keys = {
             key for watch_cache in self._caches.values() for key in watch_cache.cache.unreadable
         }

@@ -23,7 +23,7 @@ _OPERATIONS_MAX: Final = 10_000
 
 
 class PatchTestFailed(ValueError):
-    """A `test` operation found a different value."""
+    """The `test` operation of a JSON patch found another value than it expected."""
 
 
 def apply_json_patch(value: JsonValue, operations: JsonValue) -> JsonValue:
@@ -37,9 +37,9 @@ def apply_json_patch(value: JsonValue, operations: JsonValue) -> JsonValue:
             f"{len(operations)}",
         )
     # Operations modify both in place, and a patch is applied again after a conflict.
-    document, budget = [_copy(value)], _CopyBudget()
+    document, budget = [_deep_copy_json(value)], _CopyBudget()
     try:
-        for operation in _copy(operations):
+        for operation in _deep_copy_json(operations):
             _apply_operation(document, operation, budget)
         check_limits(msgspec.json.encode(document[0]))
     except TooLarge as error:
@@ -52,18 +52,18 @@ def apply_json_patch(value: JsonValue, operations: JsonValue) -> JsonValue:
     return document[0]
 
 
-def _copy(value: JsonValue) -> JsonValue:
+def _deep_copy_json(value: JsonValue) -> JsonValue:
     return msgspec.json.decode(msgspec.json.encode(value))
 
 
 class _CopyBudget:
-    """Limits the total size of `copy` operations, each of which can double the document."""
+    """Limits the total size of a JSON patch's `copy` operations: each can double the document."""
 
     def __init__(self) -> None:
         self._bytes = self._values = 0
 
     def copy(self, value: JsonValue) -> JsonValue:
-        """Return a deep copy of a value. Raises `TooLarge` if the budget is used up."""
+        """Return a deep copy of a value. Raises `TooLarge` if the patch has copied too much."""
         encoded = msgspec.json.encode(value)
         self._bytes += len(encoded)
         if self._bytes > EXPANSION_BYTES_MAX:
@@ -78,29 +78,29 @@ def _apply_operation(document: list[Any], operation: dict[str, Any], budget: _Co
     path = _parse_pointer(operation["path"])
     match operation["op"]:
         case "add":
-            _add(document, path, operation["value"])
+            _add_value(document, path, operation["value"])
         case "remove":
-            _remove(document, path)
+            _remove_value(document, path)
         case "replace":
             parent, name = _resolve_parent(document, path)
             if not isinstance(parent, dict):  # Kubernetes also replaces a missing field
-                _child(parent, name)
+                _get_child_value(parent, name)
             parent[name] = operation["value"]
         case "move":
-            _add(document, path, _remove(document, _parse_pointer(operation["from"])))
+            _add_value(document, path, _remove_value(document, _parse_pointer(operation["from"])))
         case "copy":
             parent, name = _resolve_parent(document, _parse_pointer(operation["from"]))
-            _add(document, path, budget.copy(_child(parent, name)))
+            _add_value(document, path, budget.copy(_get_child_value(parent, name)))
         case "test":
             parent, name = _resolve_parent(document, path)
-            if _child(parent, name) != operation["value"]:
+            if _get_child_value(parent, name) != operation["value"]:
                 raise PatchTestFailed(f"testing path {operation['path']} value failed")
         case other:
             raise ValueError(f"Unexpected kind: {other}")
 
 
 def _parse_pointer(pointer: str) -> list[str]:
-    """Split a JSON pointer. It starts at a one-element list, so the root can be replaced too."""
+    """Split a JSON pointer into segments, after a "0" for the list that wraps the document."""
     if pointer and not pointer.startswith("/"):
         raise ValueError(f'the path "{pointer}" does not start with /')
     return ["0", *(part.replace("~1", "/").replace("~0", "~") for part in pointer.split("/")[1:])]
@@ -110,11 +110,11 @@ def _resolve_parent(document: JsonValue, path: list[str]) -> tuple[Any, Any]:
     """Return the container that holds the target of a path, and the target's key or index."""
     value = document
     for step in path[:-1]:
-        value = _child(value, _key(value, step))
-    return value, _key(value, path[-1])
+        value = _get_child_value(value, _parse_key_or_index(value, step))
+    return value, _parse_key_or_index(value, path[-1])
 
 
-def _key(value: JsonValue, step: str) -> JsonValue:
+def _parse_key_or_index(value: JsonValue, step: str) -> JsonValue:
     if isinstance(value, list):
         if step == "-":
             return len(value)
@@ -124,14 +124,14 @@ def _key(value: JsonValue, step: str) -> JsonValue:
     return step
 
 
-def _child(value: JsonValue, key: JsonValue) -> JsonValue:
+def _get_child_value(value: JsonValue, key: JsonValue) -> JsonValue:
     try:
         return value[key]
     except (KeyError, IndexError, TypeError):
         raise ValueError(f"missing value: unable to find key {key}") from None
 
 
-def _add(document: list[Any], path: list[str], value: JsonValue) -> None:
+def _add_value(document: list[Any], path: list[str], value: JsonValue) -> None:
     parent, key = _resolve_parent(document, path)
     if isinstance(parent, list) and parent is not document:
         if key > len(parent):
@@ -141,8 +141,8 @@ def _add(document: list[Any], path: list[str], value: JsonValue) -> None:
         parent[key] = value
 
 
-def _remove(document: list[Any], path: list[str]) -> JsonValue:
+def _remove_value(document: list[Any], path: list[str]) -> JsonValue:
     parent, key = _resolve_parent(document, path)
-    removed = _child(parent, key)
+    removed = _get_child_value(parent, key)
     del parent[key]
     return removed

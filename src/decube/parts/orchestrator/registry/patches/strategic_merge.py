@@ -42,17 +42,17 @@ def apply_strategic_merge_patch(
     if directive not in ("merge", "replace", "delete"):
         raise bad_request(f"Unknown patch type found: {directive}")
     if directive != "merge":
-        return {} if directive == "delete" else _without_directives(patch)
-    fields = _fields(struct)
+        return {} if directive == "delete" else _strip_patch_directives(patch)
+    fields = _schema_fields_of(struct)
     merged = dict(value) if isinstance(value, dict) else {}
     if (retained := patch.get(_RETAIN_KEYS)) is not None:
         kept = _hashable_set(retained, _RETAIN_KEYS)
         merged = {name: item for name, item in merged.items() if name in kept}
     for name, removed in patch.items():
         if name.startswith(_DELETE_FROM_LIST):
-            field, gone = name.removeprefix(_DELETE_FROM_LIST), _hashable_set(removed, name)
-            items = _as_list(merged.get(field))
-            merged[field] = [item for item in items if _hashable(item) not in gone]
+            field, gone = (name.removeprefix(_DELETE_FROM_LIST), _hashable_set(removed, name))
+            items = _list_or_empty(merged.get(field))
+            merged[field] = [item for item in items if _hashable_json(item) not in gone]
     for name, change in patch.items():
         if name.startswith("$"):
             continue
@@ -72,12 +72,12 @@ def _reorder_unpatched_lists(
     """Apply `$setElementOrder` to the lists that the patch does not otherwise mention."""
     for name, order in patch.items():
         field = name.removeprefix(_SET_ORDER)
-        if name.startswith(_SET_ORDER) and field not in patch and _as_list(merged.get(field)):
+        if name.startswith(_SET_ORDER) and field not in patch and _list_or_empty(merged.get(field)):
             key = fields[field].patch_merge_key if field in fields else ""
-            merged[field] = _ordered(merged[field], merged[field], order, key)
+            merged[field] = _order_items(merged[field], merged[field], order, key)
 
 
-def _fields(struct: str) -> dict[str, Field]:
+def _schema_fields_of(struct: str) -> dict[str, Field]:
     is_struct = "/" in struct and not struct.startswith(("[]", "map ", "message "))
     return fields_of(struct) if is_struct else {}
 
@@ -90,28 +90,28 @@ def _patch_field(
         return apply_strategic_merge_patch(value, change, field_type.removeprefix("map "))
     if not isinstance(change, list) or field is None or "merge" not in field.patch_strategy:
         return change
-    present = _as_list(value)
+    present = _list_or_empty(value)
     if not field.patch_merge_key:
-        existing = set(map(_hashable, present))
-        merged = [*present, *(item for item in change if _hashable(item) not in existing)]
-        return _ordered(merged, present, order, "")
-    merged = _merge_items(present, change, field.patch_merge_key, field_type.removeprefix("[]"))
-    return _ordered(merged, present, order, field.patch_merge_key)
+        existing = set(map(_hashable_json, present))
+        merged = [*present, *(item for item in change if _hashable_json(item) not in existing)]
+        return _order_items(merged, present, order, "")
+    merged = _merge_by_key(present, change, field.patch_merge_key, field_type.removeprefix("[]"))
+    return _order_items(merged, present, order, field.patch_merge_key)
 
 
-def _merge_items(present: list[Any], change: list[Any], key: str, struct: str) -> list[Any]:
+def _merge_by_key(present: list[Any], change: list[Any], key: str, struct: str) -> list[Any]:
     """Merge two lists of objects by their merge key."""
     if any(item == {_DIRECTIVE: "replace"} for item in change):
-        return [_without_directives(item) for item in change if item != {_DIRECTIVE: "replace"}]
+        return [_strip_patch_directives(item) for item in change if item != {_DIRECTIVE: "replace"}]
     merged = dict(enumerate(present))
     positions: defaultdict[Hashable, list[int]] = defaultdict(list)
     for position, item in merged.items():
-        positions[_key_of(item, key)].append(position)
-    repeats = _RepeatBudget()
+        positions[_merge_key(item, key)].append(position)
+    repeats = _RepeatedMergeKeyLimit()
     for position, item in enumerate(change, len(present)):
         if not isinstance(item, dict) or key not in item:
             raise bad_request(f"map: {item} does not contain declared merge key: {key}")
-        identity = _hashable(item[key])
+        identity = _hashable_json(item[key])
         if item.get(_DIRECTIVE) == "delete":
             for deleted in positions.pop(identity, ()):
                 del merged[deleted]
@@ -124,7 +124,7 @@ def _merge_items(present: list[Any], change: list[Any], key: str, struct: str) -
     return list(merged.values())
 
 
-class _RepeatBudget:
+class _RepeatedMergeKeyLimit:
     """Limits the work for a patch that repeats one merge key, since each merge copies the item."""
 
     def __init__(self) -> None:
@@ -132,7 +132,7 @@ class _RepeatBudget:
         self._bytes = 0
 
     def count(self, identity: Hashable, item: object) -> None:
-        """Count one merge into an item. Raises `StatusError` if the budget is used up."""
+        """Count one merge into a list item. Raises `StatusError` if its key repeats too often."""
         self._counts[identity] += 1
         if self._counts[identity] > _FREE_REPEATS:
             self._bytes += len(_encode(item))
@@ -141,12 +141,12 @@ class _RepeatBudget:
                 raise StatusError("RequestEntityTooLarge", message)
 
 
-def _ordered(merged: list[Any], present: list[Any], order: JsonValue, key: str) -> list[Any]:
-    """Sort items by `order`. Items that it does not name stay near their former neighbours."""
+def _order_items(merged: list[Any], present: list[Any], order: JsonValue, key: str) -> list[Any]:
+    """Sort list items as `$setElementOrder` says. Others stay near their former neighbours."""
     if not isinstance(order, list):
         return merged
-    requested, original = _first_positions(order, key), _first_positions(present, key)
-    keyed = [(_key_of(item, key), item) for item in merged]
+    requested, original = _positions_by_key(order, key), _positions_by_key(present, key)
+    keyed = [(_merge_key(item, key), item) for item in merged]
     named = deque(
         sorted((pair for pair in keyed if pair[0] in requested), key=lambda p: requested[p[0]])
     )
@@ -160,15 +160,15 @@ def _ordered(merged: list[Any], present: list[Any], order: JsonValue, key: str) 
     return [*ordered, *(item for _, item in named)]
 
 
-def _first_positions(items: list[Any], key: str) -> dict[Hashable, int]:
-    return {_key_of(item, key): position for position, item in reversed(list(enumerate(items)))}
+def _positions_by_key(items: list[Any], key: str) -> dict[Hashable, int]:
+    return {_merge_key(item, key): position for position, item in reversed(list(enumerate(items)))}
 
 
-def _key_of(item: object, key: str) -> Hashable:
-    return _hashable(item.get(key) if key and isinstance(item, dict) else item)
+def _merge_key(item: object, key: str) -> Hashable:
+    return _hashable_json(item.get(key) if key and isinstance(item, dict) else item)
 
 
-def _hashable(value: object) -> Hashable:
+def _hashable_json(value: object) -> Hashable:
     """Return a hashable key that is equal for equal JSON values.
 
     Numbers are encoded, because a client could choose numbers whose hashes collide.
@@ -179,18 +179,18 @@ def _hashable(value: object) -> Hashable:
 def _hashable_set(values: object, directive: str) -> set[Hashable]:
     if not isinstance(values, list):
         raise bad_request(f"the value of {directive} is a list")
-    return set(map(_hashable, values))
+    return set(map(_hashable_json, values))
 
 
-def _as_list(value: object) -> list[Any]:
+def _list_or_empty(value: object) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _without_directives(value: JsonValue) -> JsonValue:
+def _strip_patch_directives(value: JsonValue) -> JsonValue:
     if isinstance(value, dict):
         return {
-            name: _without_directives(item)
+            name: _strip_patch_directives(item)
             for name, item in value.items()
             if not name.startswith("$") and item is not None
         }
-    return [_without_directives(item) for item in value] if isinstance(value, list) else value
+    return [_strip_patch_directives(item) for item in value] if isinstance(value, list) else value

@@ -41,7 +41,7 @@ from decube.parts.orchestrator.registry.storage.transactions import (
     ExtraOperations,
     revision_equals,
 )
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 from decube.store.types import Put
 
 if TYPE_CHECKING:
@@ -68,7 +68,7 @@ class QuotaEnforcer:
     def charge(
         self, kind: ResourceKind, item: Object, old: Object | None = None
     ) -> AbstractAsyncContextManager[ExtraOperations]:
-        """Return a context that yields the `status.used` updates for an object's transaction.
+        """Return a context manager that yields the writes adding an object to its quotas' usage.
 
         Raises a 403 `StatusError` if a quota would be exceeded.
         """
@@ -79,10 +79,10 @@ class QuotaEnforcer:
             or (old is not None and not _can_increase_usage(kind, item, old))
         ):
             return _NO_CHARGE
-        return self._charge(self._listers, kind, item, old)
+        return self._lock_and_charge_quotas(self._listers, kind, item, old)
 
     @asynccontextmanager
-    async def _charge(
+    async def _lock_and_charge_quotas(
         self, listers: Listers, kind: ResourceKind, item: Object, old: Object | None
     ) -> AsyncIterator[ExtraOperations]:
         namespace = item["metadata"].get("namespace", "")
@@ -97,10 +97,10 @@ class QuotaEnforcer:
                 for quota in await listers.all(RESOURCE_QUOTAS, namespace)
                 if not listers.is_unreadable(RESOURCE_QUOTAS, *key_of(quota))
             ]
-            weight = await weight_of(kind, item) if kind in (PODS, SERVICES) else 0
-            yield await offload(weight, self._quota_updates, kind, item, old, quotas)
+            weight = await cpu_cost_of(kind, item) if kind in (PODS, SERVICES) else 0
+            yield await offload(weight, self._quota_status_writes, kind, item, old, quotas)
 
-    def _quota_updates(
+    def _quota_status_writes(
         self, kind: ResourceKind, item: Object, old: Object | None, quotas: list[ResourceQuota]
     ) -> ExtraOperations:
         now = self._clock.now()
@@ -112,7 +112,7 @@ class QuotaEnforcer:
                 continue
             was_counted = old is not None and matches_scopes(quota, kind, old)
             needed = increase if was_counted else usage
-            if needed and (used := _new_usage(quota, kind, item, needed)):
+            if needed and (used := _add_usage_within_quota(quota, kind, item, needed)):
                 changed.append(
                     {**quota, "status": {**quota["status"], "used": format_resources(used)}}
                 )
@@ -130,16 +130,16 @@ def _can_increase_usage(kind: ResourceKind, item: Object, old: Object) -> bool:
     """Return whether an update can increase an object's quota usage."""
     if kind in (PERSISTENT_VOLUME_CLAIMS, SERVICES):
         return bool(item["spec"] != old["spec"])
-    return kind is PODS and _charged_fields(item["spec"]) != _charged_fields(old["spec"])
+    return kind is PODS and _pod_quota_fields(item["spec"]) != _pod_quota_fields(old["spec"])
 
 
-def _charged_fields(spec: PodSpec) -> tuple[ResourceList, ResourceList, bool]:
-    """Return the parts of a pod spec on which its usage and scopes depend."""
+def _pod_quota_fields(spec: PodSpec) -> tuple[ResourceList, ResourceList, bool]:
+    """Return the parts of a pod spec on which its quota usage and quota scopes depend."""
     requests, limits = pod_requests(spec), pod_limits(spec)
     return requests, limits, "activeDeadlineSeconds" in spec
 
 
-def _new_usage(
+def _add_usage_within_quota(
     quota: ResourceQuota, kind: ResourceKind, item: Object, usage: ResourceList
 ) -> ResourceList | None:
     """Return a quota's `status.used` plus an object's usage, or None if that changes nothing.
@@ -150,7 +150,7 @@ def _new_usage(
     hard, used = status.get("hard", {}), parse_resources(status.get("used"))
     names = matching_resources(kind, hard, usage)
     object_name, quota_name = name_of(item), name_of(quota)
-    if kind is PODS and (missing := _missing_constraints(item["spec"], names)):
+    if kind is PODS and (missing := _describe_missing_requests_and_limits(item["spec"], names)):
         raise forbidden(kind, object_name, f"failed quota: {quota_name}: must specify {missing}")
     if not used.keys() >= set(names):
         message = f"status unknown for quota: {quota_name}, resources: {','.join(names)}"
@@ -169,7 +169,7 @@ def _new_usage(
     return total
 
 
-def _missing_constraints(spec: PodSpec, names: list[str]) -> str:
+def _describe_missing_requests_and_limits(spec: PodSpec, names: list[str]) -> str:
     """Name the containers without a request or limit that the quota tracks, like `Constraints`."""
     if spec.get("resources"):
         return ""

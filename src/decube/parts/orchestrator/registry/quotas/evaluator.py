@@ -66,11 +66,11 @@ def usage_of(kind: ResourceKind, item: AnyObject, now: datetime) -> ResourceList
     counts = object_count_usage(kind)
     if kind is PODS:
         pod = cast("Pod", item)
-        return {} if is_record(pod) else counts | _pod_usage(pod, now)
+        return {} if is_record(pod) else counts | _pod_quota_usage(pod, now)
     if kind is SERVICES:
-        return counts | _service_usage(cast("Service", item)["spec"])
+        return counts | _service_quota_usage(cast("Service", item)["spec"])
     if kind is PERSISTENT_VOLUME_CLAIMS:
-        return counts | _claim_usage(cast("PersistentVolumeClaim", item)["spec"])
+        return counts | _pvc_quota_usage(cast("PersistentVolumeClaim", item)["spec"])
     return counts
 
 
@@ -87,7 +87,7 @@ def matching_resources(kind: ResourceKind, hard: dict[str, str], usage: Resource
     )
 
 
-def _claim_usage(spec: PersistentVolumeClaimSpec) -> ResourceList:
+def _pvc_quota_usage(spec: PersistentVolumeClaimSpec) -> ResourceList:
     size = parse_resources(spec.get("resources", {}).get("requests")).get("storage", _ZERO)
     usage = {"persistentvolumeclaims": _ONE, "requests.storage": size}
     if class_name := spec.get("storageClassName"):
@@ -96,7 +96,7 @@ def _claim_usage(spec: PersistentVolumeClaimSpec) -> ResourceList:
     return usage
 
 
-def _service_usage(spec: ServiceSpec) -> ResourceList:
+def _service_quota_usage(spec: ServiceSpec) -> ResourceList:
     service_type, ports = spec.get("type"), spec.get("ports", [])
     if spec.get("allocateLoadBalancerNodePorts") is False:
         ports = [port for port in ports if port.get("nodePort")]
@@ -107,7 +107,7 @@ def _service_usage(spec: ServiceSpec) -> ResourceList:
     }
 
 
-def _pod_usage(pod: Pod, now: datetime) -> ResourceList:
+def _pod_quota_usage(pod: Pod, now: datetime) -> ResourceList:
     metadata, spec = pod["metadata"], pod["spec"]
     if is_terminal(pod):
         return {}
@@ -133,21 +133,21 @@ def matches_scopes(quota: ResourceQuota, kind: ResourceKind, item: AnyObject) ->
         {"scopeName": name, "operator": "Exists"} for name in spec.get("scopes", ())
     ]
     requirements += spec.get("scopeSelector", {}).get("matchExpressions", ())
-    return all(_matches_scope(requirement, kind, item) for requirement in requirements)
+    return all(_matches_quota_scope(requirement, kind, item) for requirement in requirements)
 
 
-def _matches_scope(
+def _matches_quota_scope(
     requirement: ScopedResourceSelectorRequirement, kind: ResourceKind, item: AnyObject
 ) -> bool:
     scope = requirement["scopeName"]
     if kind is PERSISTENT_VOLUME_CLAIMS and scope == "VolumeAttributesClass":
         claim = cast("PersistentVolumeClaim", item)
-        return _matches_name(requirement, claim["spec"].get("volumeAttributesClassName", ""))
+        return _matches_class_name(requirement, claim["spec"].get("volumeAttributesClassName", ""))
     if kind is not PODS:
         return False
     spec = cast("Pod", item)["spec"]
     if scope == "PriorityClass":
-        return _matches_name(requirement, spec.get("priorityClassName", ""))
+        return _matches_class_name(requirement, spec.get("priorityClassName", ""))
     if scope == "CrossNamespacePodAffinity":
         return any(
             term.get("namespaces") or "namespaceSelector" in term
@@ -162,7 +162,7 @@ def _matches_scope(
     }.get(scope, False)
 
 
-def _matches_name(requirement: ScopedResourceSelectorRequirement, name: str) -> bool:
+def _matches_class_name(requirement: ScopedResourceSelectorRequirement, name: str) -> bool:
     values = requirement.get("values", ())
     match requirement["operator"]:
         case "In":

@@ -1,1 +1,1 @@
-"""Objects as rows of the store: encoding, transactions, lists, selectors and encryption."""
+"""How objects are kept in the key-value store: encoding, transactions, lists and encryption."""

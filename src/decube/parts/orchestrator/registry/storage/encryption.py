@@ -43,30 +43,30 @@ class EncryptingStore(DelegatingStore):
         self._encryption = encryption
 
     async def range(self, request: RangeRequest) -> RangeResult:
-        """Read keys; see `Store.range`."""
+        """Read a range of keys from the store, decrypting the Secrets among them."""
         result = await self._store.range(request)
-        return self._decrypt_range(result)
+        return self._decrypt_range_result(result)
 
     async def txn(self, request: Txn) -> TxnResult:
-        """Evaluate a transaction; see `Store.txn`."""
+        """Run a store transaction, encrypting written Secrets and decrypting those it reads."""
         if not any(map(_may_touch_secrets, (*request.success, *request.failure))):
             return await self._store.txn(request)
-        return self._decrypt_txn(await self._store.txn(self._encrypt_txn(request)))
+        return self._decrypt_txn_result(await self._store.txn(self._encrypt_txn(request)))
 
     @asynccontextmanager
     async def watch(self, request: WatchRequest) -> AsyncIterator[Watch]:
-        """Open a watch; see `Store.watch`."""
+        """Watch a range of keys in the store, decrypting the Secrets in the events."""
         async with self._store.watch(request) as batches:
             yield _DecryptingWatch(batches, self)
 
     def _encrypt_txn(self, request: Txn) -> Txn:
         return msgspec.structs.replace(
             request,
-            success=tuple(map(self._encrypt, request.success)),
-            failure=tuple(map(self._encrypt, request.failure)),
+            success=tuple(map(self._encrypt_operation, request.success)),
+            failure=tuple(map(self._encrypt_operation, request.failure)),
         )
 
-    def _encrypt(self, operation: Operation) -> Operation:
+    def _encrypt_operation(self, operation: Operation) -> Operation:
         if isinstance(operation, Txn):
             return self._encrypt_txn(operation)
         if not isinstance(operation, Put) or not operation.key.startswith(_SECRETS_PREFIX):
@@ -76,23 +76,23 @@ class EncryptingStore(DelegatingStore):
             operation, value=_ENVELOPE_START + ciphertext + _ENVELOPE_END
         )
 
-    def _decrypt_txn(self, result: TxnResult) -> TxnResult:
-        results = tuple(map(self._decrypt_result, result.results))
+    def _decrypt_txn_result(self, result: TxnResult) -> TxnResult:
+        results = tuple(map(self._decrypt_operation_result, result.results))
         return msgspec.structs.replace(result, results=results)
 
-    def _decrypt_result(self, result: OperationResult) -> OperationResult:
+    def _decrypt_operation_result(self, result: OperationResult) -> OperationResult:
         if isinstance(result, TxnResult):
-            return self._decrypt_txn(result)
-        return self._decrypt_range(result) if isinstance(result, RangeResult) else result
+            return self._decrypt_txn_result(result)
+        return self._decrypt_range_result(result) if isinstance(result, RangeResult) else result
 
-    def _decrypt_range(self, result: RangeResult) -> RangeResult:
+    def _decrypt_range_result(self, result: RangeResult) -> RangeResult:
         # The rows are sorted, so the first and last key tell whether any is a Secret.
-        if not result.kvs or not _may_have_secrets(result.kvs[0].key, result.kvs[-1].key):
+        if not result.kvs or not _key_range_overlaps_secrets(result.kvs[0].key, result.kvs[-1].key):
             return result
         return msgspec.structs.replace(result, kvs=tuple(map(self.decrypt, result.kvs)))
 
     def decrypt(self, row: KeyValue) -> KeyValue:
-        """Return a row with its plaintext value.
+        """Return a stored key-value pair with its value decrypted, if it is an encrypted Secret.
 
         A value that cannot be decrypted is left as it is, so only this row becomes unreadable.
         """
@@ -117,7 +117,7 @@ def _may_touch_secrets(operation: Operation) -> bool:
             return True
 
 
-def _may_have_secrets(first: bytes, last: bytes) -> bool:
+def _key_range_overlaps_secrets(first: bytes, last: bytes) -> bool:
     return first[: len(_SECRETS_PREFIX)] <= _SECRETS_PREFIX <= last[: len(_SECRETS_PREFIX)]
 
 

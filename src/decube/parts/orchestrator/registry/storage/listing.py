@@ -1,4 +1,4 @@
-"""Serves LIST requests: reads the matching rows at one revision, in chunks, without decoding."""
+"""Serves LIST requests: reads the matching objects at one revision, in chunks, as raw JSON."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ class ListParameters(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ListResult(NamedTuple):
-    """The complete result of a list, with its revision and the unreadable rows it skipped."""
+    """The result of a LIST: the stored objects, the revision, and the undecodable ones skipped."""
 
     rows: list[KeyValue]
     revision: int
@@ -54,7 +54,7 @@ class ListResult(NamedTuple):
 
 
 class ListIterator:
-    """An iterator over the chunks of a list, all from the same revision.
+    """Reads the objects of a LIST request in chunks, all from the same store revision.
 
     Once it `is_complete`, `token` and `remaining` are `metadata.continue` and `remainingItemCount`.
     `unreadable` maps the key of each skipped row to the reason.
@@ -95,22 +95,22 @@ class ListIterator:
             self._keys = KeyRange(last + b"\0", self._keys.end)
 
     async def next(self) -> list[KeyValue]:
-        """Return the next chunk, of about `CHUNK_BYTES`. Raises `StatusError`."""
+        """Return the next stored objects of the list, about `CHUNK_BYTES`. Raises `StatusError`."""
         rows: list[KeyValue] = []
         size = 0
         while size < CHUNK_BYTES and not self.is_complete:
-            result = await self._read()
-            selected = self._select(result)
+            result = await self._read_next_range()
+            selected = self._select_matching_objects(result)
             rows += selected
             size += sum(len(row.value) for row in selected)
         return rows
 
-    def _select(self, result: RangeResult) -> list[KeyValue]:
-        """Return the rows that match the selectors, and advance the list's position."""
+    def _select_matching_objects(self, result: RangeResult) -> list[KeyValue]:
+        """Return the stored objects that match the selectors, and advance the list's position."""
         selection, limit = self._query.selection, self._query.limit
         rows = []
         for index, row in enumerate(result.kvs):
-            if not self._is_readable(row):
+            if not self._check_object_readable(row):
                 continue
             if selection.is_everything or selection.matches(row, view_of(row)):
                 rows.append(row)
@@ -130,13 +130,13 @@ class ListIterator:
         return rows
 
     def unreadable_in_scope(self) -> dict[bytes, str]:
-        """Return the unreadable rows so far, plus the later ones that the watch cache knows of."""
+        """Return the list's undecodable objects: those skipped, and later ones the cache knows."""
         cached = {} if self._cache is None or self.is_complete else self._cache.unreadable
         start, end = self._keys.key, self._keys.end
         following = {key: reason for key, reason in cached.items() if start <= key < end}
         return self.unreadable | following
 
-    def _is_readable(self, row: KeyValue) -> bool:
+    def _check_object_readable(self, row: KeyValue) -> bool:
         entry = None if self._cache is None else self._cache.get(row.key)
         if entry is not None and entry.row.mod_revision == row.mod_revision:
             return True
@@ -146,8 +146,8 @@ class ListIterator:
             self.unreadable[row.key] = reason
         return not reason
 
-    async def _read(self) -> RangeResult:
-        """Read the next rows. The first read pins the revision of the list."""
+    async def _read_next_range(self) -> RangeResult:
+        """Read the next objects from the store. The first read pins the list's revision."""
         keys_max = self._keys_max
         if self._query.limit and self._query.selection.is_everything:
             keys_max = min(keys_max, self._query.limit - self._selected)
@@ -160,13 +160,13 @@ class ListIterator:
         try:
             result = await self._store.range(request)
         except Compacted as error:
-            raise self._expired() from error
+            raise self._expired_revision_error() from error
         self.revision = self.revision or result.revision
         self._keys_max = next_page_keys(result.kvs, CHUNK_BYTES)
         return result
 
-    def _expired(self) -> StatusError:
-        """Return the 410 error for a compacted revision, with a token to skip to the present."""
+    def _expired_revision_error(self) -> StatusError:
+        """Return the 410 error for a compacted revision, with a `continue` token for the latest."""
         if self._continue_from is None:
             return StatusError("Expired", _REVISION_EXPIRED)
         error = StatusError("Expired", _CONTINUE_EXPIRED)
@@ -176,7 +176,7 @@ class ListIterator:
 
 
 async def read_page(store: Store, kind: ResourceKind, query: ListParameters) -> ListResult:
-    """Read all chunks of a list. Raises `StatusError`."""
+    """Read the objects of a LIST request into memory, up to its `limit`. Raises `StatusError`."""
     listing = ListIterator(store, kind, query)
     rows: list[KeyValue] = []
     while not listing.is_complete:

@@ -42,7 +42,7 @@ _normalize_timestamp = SCALAR_READERS["micro-time"]
 
 
 class _Heartbeat(NamedTuple):
-    """The latest in-memory renewal of the Lease at `revision`.
+    """The latest renewal of a node's Lease, which is kept in memory instead of being stored.
 
     `since_s` and `last_s` are the monotonic times of the first and of the latest such renewal.
     """
@@ -71,23 +71,23 @@ class NodeLeaseStore(DelegatingStore):
         """Keep an update in memory if it only renews a node Lease. Return whether it was kept."""
         if not row.key.startswith(_KEY_PREFIX) or options.is_dry_run or options.is_applied:
             return False
-        if not _is_renewal(new, old, options.manager):
+        if not _is_only_lease_renewal(new, old, options.manager):
             return False
-        return self._keep_in_memory(row.key, row.mod_revision, new["spec"]["renewTime"])
+        return self._record_heartbeat_in_memory(row.key, row.mod_revision, new["spec"]["renewTime"])
 
     async def renew_again(self, key: bytes, revision: int, renew_time: str) -> KeyValue | None:
-        """Renew a Lease in memory and return its row; None if the renewal must be stored."""
+        """Renew a node's Lease in memory and return it; None if the renewal must be stored."""
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         if not result.kvs or result.kvs[0].mod_revision != revision:
             return None
         return (
             self._with_renew_time(result.kvs[0])
-            if self._keep_in_memory(key, revision, renew_time)
+            if self._record_heartbeat_in_memory(key, revision, renew_time)
             else None
         )
 
     def revision_renewed_at(self, key: bytes, renew_time: str) -> int:
-        """Return the revision of a Lease if its in-memory `renewTime` is this one, else 0."""
+        """Return a Lease's revision if it was last renewed in memory at `renew_time`, else 0."""
         heartbeat = self._heartbeats.get(key)
         return (
             heartbeat.revision
@@ -95,7 +95,7 @@ class NodeLeaseStore(DelegatingStore):
             else 0
         )
 
-    def _keep_in_memory(self, key: bytes, revision: int, renew_time: str) -> bool:
+    def _record_heartbeat_in_memory(self, key: bytes, revision: int, renew_time: str) -> bool:
         """Record a heartbeat. Return False if it must be stored so that the leader sees it."""
         now_s, last = self._clock.monotonic_s(), self._heartbeats.get(key)
         is_first = last is None or last.revision != revision
@@ -111,7 +111,7 @@ class NodeLeaseStore(DelegatingStore):
         return True
 
     async def range(self, request: RangeRequest) -> RangeResult:
-        """Read keys; see `Store.range`."""
+        """Read a range of keys from the store, giving node Leases their in-memory `renewTime`."""
         result = await self._store.range(request)
         # The rows are sorted, so the first and last key tell whether any is a node Lease.
         if (
@@ -122,7 +122,7 @@ class NodeLeaseStore(DelegatingStore):
         return msgspec.structs.replace(result, kvs=tuple(map(self._with_renew_time, result.kvs)))
 
     def _with_renew_time(self, row: KeyValue) -> KeyValue:
-        """Return a row with the `renewTime` of its last in-memory renewal."""
+        """Return a stored node Lease with the `renewTime` of its last in-memory renewal."""
         heartbeat = self._heartbeats.get(row.key)
         if heartbeat is None or heartbeat.revision != row.mod_revision:
             return row
@@ -132,7 +132,7 @@ class NodeLeaseStore(DelegatingStore):
         return msgspec.structs.replace(row, value=value)
 
 
-def _is_renewal(new: Object, old: Object, manager: str) -> bool:
+def _is_only_lease_renewal(new: Object, old: Object, manager: str) -> bool:
     """Return whether only `spec.renewTime` changed, and the field manager already owns it."""
     spec, old_spec = new["spec"], old["spec"]
     if not spec.get("renewTime") or not old_spec.get("renewTime"):
@@ -153,14 +153,14 @@ def _is_renewal(new: Object, old: Object, manager: str) -> bool:
 
 
 class RenewalRequest(NamedTuple):
-    """The `renewTime` in a request body, and a digest of the rest of the request."""
+    """A node's Lease update, reduced to its `renewTime` and a hash of the rest of the request."""
 
     renew_time: str
     digest: bytes
 
 
 class RenewalCache:
-    """The fast path for heartbeats: remembers each Lease's revision and last request digest."""
+    """Recognizes repeated node Lease renewals by a hash of the request, to skip decoding them."""
 
     def __init__(self, leases: NodeLeaseStore) -> None:
         self._leases = leases
@@ -178,14 +178,14 @@ class RenewalCache:
         return None if row is None else decode(LEASES, row.value, row.mod_revision)
 
     def remember(self, key: bytes, request: RenewalRequest) -> None:
-        """Remember a request that took the normal path, if it turned out to be only a renewal."""
+        """Remember the hash of a Lease update that only renewed it, to recognize the next one."""
         if revision := self._leases.revision_renewed_at(key, request.renew_time):
             if len(self._previous) >= _NODES_MAX:
                 self._previous.clear()
             self._previous[key] = (revision, request.digest)
 
 
-def parse_renewal(
+def parse_lease_renewal(
     content: bytes, content_type: str, options: WriteOptions
 ) -> RenewalRequest | None:
     """Extract `renewTime` from a JSON body without decoding it; None for unusual formatting."""

@@ -1,4 +1,4 @@
-"""Converts records, the pods that DeCube's REST API stores without containers. They never run.
+"""Converts records (pods without containers, from DeCube's own REST API) to and from Pods.
 
 Records stay in the REST API's format, and the Kubernetes API presents them as Pods:
 
@@ -28,7 +28,7 @@ _UPDATE_TIMESTAMP: Final = "updateTimestamp"
 
 
 def normalize_pod(pod: Object) -> None:
-    """Convert a decoded pod in place to a valid Kubernetes Pod, if it is a record."""
+    """Fill in the fields that a Kubernetes Pod needs, if a stored pod has no containers."""
     spec, metadata = pod.setdefault("spec", {}), pod["metadata"]
     metadata.pop(_UPDATE_TIMESTAMP, None)
     if spec.get("containers"):
@@ -38,11 +38,11 @@ def normalize_pod(pod: Object) -> None:
     metadata.setdefault("uid", "")
     metadata.setdefault("creationTimestamp", None)
     status = pod.setdefault("status", {})
-    status["phase"] = _served_phase(status)
+    status["phase"] = _kubernetes_pod_phase(status)
 
 
 def encode_record(record: Object, old_value: bytes, now: str) -> bytes:
-    """Encode an updated record in the REST API's format. An empty `now` keeps its timestamp."""
+    """Encode an updated pod without containers in the format of DeCube's own REST API."""
     old = msgspec.json.decode(old_value)
     metadata, spec, status = ({**record[name]} for name in ("metadata", "spec", "status"))
     metadata = {name: value for name, value in metadata.items() if value}
@@ -51,14 +51,14 @@ def encode_record(record: Object, old_value: bytes, now: str) -> bytes:
         metadata[_UPDATE_TIMESTAMP] = updated
     spec.pop("containers", None)
     old_status = old.get("status", {})
-    if status.get("phase") == _served_phase(old_status):
+    if status.get("phase") == _kubernetes_pod_phase(old_status):
         status.pop("phase")
         if "phase" in old_status:
             status["phase"] = old_status["phase"]
     return msgspec.json.encode({"metadata": metadata, "spec": spec, "status": status})
 
 
-def _served_phase(status: dict[str, Any]) -> str:
+def _kubernetes_pod_phase(status: dict[str, Any]) -> str:
     phase = status.get("phase")
     return phase if phase in PHASES else "Unknown"
 

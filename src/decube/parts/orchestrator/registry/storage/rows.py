@@ -1,4 +1,4 @@
-"""Encodes objects as the JSON values of store rows, and decodes them.
+"""Encodes objects as JSON for the key-value store and decodes them. A row is one stored object.
 
 The `resourceVersion` is not stored: it is the row's revision. A response is the stored JSON with
 that field spliced in, so listing thousands of objects decodes none of them.
@@ -36,14 +36,14 @@ _DECODER: Final = msgspec.json.Decoder()
 
 
 @lru_cache(_KINDS_MAX)
-def _json_prefix(kind: ResourceKind) -> bytes:
+def _stored_json_prefix(kind: ResourceKind) -> bytes:
     """Return the bytes with which every stored object of a kind begins."""
     names = _ENCODER.encode({"kind": kind.kind, "apiVersion": kind.api_version})
     return names[:-1] + b',"metadata":{'
 
 
 def encode(kind: ResourceKind, item: AnyObject, old: Object | None = None) -> bytes:
-    """Encode an object for storage. `old` supplies the fields that the kind's version lacks."""
+    """Encode an object as JSON in its storage version. `old` supplies fields that `item` lacks."""
     item = cast("Object", item)
     if kind.group == versions.EVENTS_GROUP:
         kind, item = EVENTS, versions.event_to_core(item)
@@ -58,11 +58,11 @@ def encode(kind: ResourceKind, item: AnyObject, old: Object | None = None) -> by
         if name not in ("kind", "apiVersion", "metadata")
     }
     tail = b"," + _ENCODER.encode(rest)[1:] if rest else b"}"
-    return _json_prefix(kind) + _ENCODER.encode(metadata)[1:] + tail
+    return _stored_json_prefix(kind) + _ENCODER.encode(metadata)[1:] + tail
 
 
 def encode_update(kind: ResourceKind, item: Object, row: KeyValue, now: str = "") -> bytes:
-    """Encode the new version of the object that is stored in `row`."""
+    """Encode an updated object as JSON for storage; `row` is its currently stored version."""
     if kind.key_prefix == records.POD_KEY_PREFIX and is_record(cast("Pod", item)):
         return records.encode_record(item, row.value, now)
     if versions.is_v1_autoscaler(kind):
@@ -70,7 +70,7 @@ def encode_update(kind: ResourceKind, item: Object, row: KeyValue, now: str = ""
     return encode(kind, item)
 
 
-def limit_size(value: bytes) -> bytes:
+def check_size(value: bytes) -> bytes:
     """Return an encoded object unchanged. Raises `StatusError` if it exceeds the size limit."""
     if len(value) > _BYTES_MAX:
         raise StatusError(
@@ -82,13 +82,13 @@ def limit_size(value: bytes) -> bytes:
 
 def is_in_version(kind: ResourceKind, value: bytes) -> bool:
     """Return whether an encoded object has the `apiVersion` of a kind."""
-    return value.startswith(_json_prefix(kind))
+    return value.startswith(_stored_json_prefix(kind))
 
 
 def response_json(kind: ResourceKind, value: bytes, revision: int) -> bytes:
     """Return a stored object as JSON with its `resourceVersion`, usually without decoding it."""
-    prefix = _json_prefix(kind)
-    if value.startswith(prefix) and not _has_defaults(kind):
+    prefix = _stored_json_prefix(kind)
+    if value.startswith(prefix) and not _has_schema_defaults(kind):
         return b'%b"resourceVersion":"%d",%b' % (prefix, revision, value[len(prefix) :])
     return _ENCODER.encode(decode(kind, value, revision))
 
@@ -105,7 +105,7 @@ def decode(
         item = versions.event_from_core(item)
     if versions.is_v1_autoscaler(kind):
         item = versions.autoscaler_to_v1(item)
-    if kind.custom is not None and _has_defaults(kind):
+    if kind.custom is not None and _has_schema_defaults(kind):
         item = compiled_schema(kind.custom).prune_and_default(item, UnknownFields())
     item["kind"], item["apiVersion"] = kind.kind, kind.api_version
     item["metadata"]["resourceVersion"] = str(revision)
@@ -114,20 +114,20 @@ def decode(
     return cast("ObjectT", item)
 
 
-def _has_defaults(kind: ResourceKind) -> bool:
+def _has_schema_defaults(kind: ResourceKind) -> bool:
     """Return whether a kind's schema has defaults, which must be applied on each read."""
     return kind.custom is not None and compiled_schema(kind.custom).root.has_defaults
 
 
 async def read_row(store: Store, kind: ResourceKind, namespace: str, name: str) -> KeyValue:
-    """Read the row of an object. Raises `StatusError` if it is missing or unreadable."""
+    """Read an object's key-value pair. Raises `StatusError` if it is missing or undecodable."""
     return require_readable(kind, await read_unchecked_row(store, kind, namespace, name))
 
 
 async def read_unchecked_row(
     store: Store, kind: ResourceKind, namespace: str, name: str
 ) -> KeyValue:
-    """Read the row of an object, even if it is unreadable. Raises `StatusError` if missing."""
+    """Read an object's key-value pair, even if undecodable. Raises `StatusError` if missing."""
     result = await store.range(RangeRequest(range=KeyRange(kind.key(namespace, name))))
     if not result.kvs:
         raise not_found(kind, name)

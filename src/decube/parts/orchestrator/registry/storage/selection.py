@@ -95,7 +95,7 @@ class _Spec(msgspec.Struct, frozen=True, gc=False, rename="camel"):
 
 
 class ObjectView(msgspec.Struct, frozen=True, gc=False):
-    """The decoded fields that the watch cache keeps for selectors and indexes."""
+    """The few fields of an object that the watch cache decodes for selectors and indexes."""
 
     metadata: _Meta = _Meta()
     spec: _Spec = _Spec()
@@ -120,7 +120,7 @@ class ObjectView(msgspec.Struct, frozen=True, gc=False):
 
 
 class _MetadataOnly(msgspec.Struct):
-    """The fallback for custom resources, whose `spec` can have any type."""
+    """An object of which only `metadata` is decoded: a custom resource's `spec` can be anything."""
 
     metadata: _Meta = _Meta()
 
@@ -130,7 +130,7 @@ _CUSTOM_DECODER: Final = msgspec.json.Decoder(_MetadataOnly)
 
 
 def view_of(row: KeyValue) -> ObjectView:
-    """Decode the `ObjectView` of a row. Raises `Corrupt`."""
+    """Decode the fields of a stored object that selectors and indexes need. Raises `Corrupt`."""
     try:
         try:
             return _DECODER.decode(row.value)
@@ -143,7 +143,7 @@ def view_of(row: KeyValue) -> ObjectView:
 
 
 def index_by_namespace(view: ObjectView) -> Iterator[str]:
-    """Yield the namespace, unless the object is cluster-scoped."""
+    """Yield an object's namespace as its index key; nothing if it is cluster-scoped."""
     if view.metadata.namespace:
         yield view.metadata.namespace
 
@@ -155,7 +155,7 @@ def index_by_node(view: ObjectView) -> Iterator[str]:
 
 
 def index_by_owner(view: ObjectView) -> Iterator[str]:
-    """Yield the uid of each owner."""
+    """Yield the uid in each of an object's `ownerReferences`, as its index keys."""
     for owner in view.metadata.owner_references:
         yield owner.uid
 
@@ -178,15 +178,15 @@ class SelectionPredicate(msgspec.Struct, frozen=True):
 
     @property
     def is_everything(self) -> bool:
-        """Whether both selectors are empty."""
+        """Whether the label and field selectors are both empty, and so match every object."""
         return self.labels.is_everything and not self.fields
 
     def value_of(self, field: str) -> str:
-        """Return the value that a field must equal, or "", like `RequiresExactMatch`."""
+        """Return the value that the field selector requires of a field, or "" if there is none."""
         return next((value for name, value, equal in self.fields if equal and name == field), "")
 
     def matches(self, row: KeyValue, view: ObjectView) -> bool:
-        """Return whether an object matches both selectors."""
+        """Return whether an object matches the label selector and the field selector."""
         if not self.labels.matches(view.labels):
             return False
         if not self.fields:
@@ -199,21 +199,21 @@ class SelectionPredicate(msgspec.Struct, frozen=True):
         for field, value, equal in self.fields:
             actual = values.get(field)
             if actual is None:
-                item = self._decode(row) if item is None else item
-                actual = values[field] = self._field_value(item, field)
+                item = self._decode_stored_object(row) if item is None else item
+                actual = values[field] = self._selectable_field_value(item, field)
             if (actual == value) is not equal:
                 return False
         return True
 
-    def _field_value(self, item: JsonValue, field: str) -> str:
+    def _selectable_field_value(self, item: JsonValue, field: str) -> str:
         if self.kind.custom is not None:
-            return _string_at(item, field)
+            return _string_at_field_path(item, field)
         if field == "source":
             return _event_source(item)
         field = _FIELD_ALIASES.get(field, field)
-        return _string_at(item, field) or _ZERO_VALUES.get(field, "")
+        return _string_at_field_path(item, field) or _ZERO_VALUES.get(field, "")
 
-    def _decode(self, row: KeyValue) -> JsonValue:
+    def _decode_stored_object(self, row: KeyValue) -> JsonValue:
         item = msgspec.json.decode(row.value)
         if self.kind.key_prefix == records.POD_KEY_PREFIX:
             records.normalize_pod(item)
@@ -253,7 +253,7 @@ def _parse_field_selector(kind: ResourceKind, selector: str) -> Iterator[tuple[s
         yield field, value, match["operator"] != "!="
 
 
-def _string_at(item: JsonValue, field: str) -> str:
+def _string_at_field_path(item: JsonValue, field: str) -> str:
     for name in field.split("."):
         item = item.get(name) if isinstance(item, dict) else None
     if item is None:

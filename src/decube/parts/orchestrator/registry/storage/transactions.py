@@ -41,7 +41,7 @@ class ExtraOperations(NamedTuple):
     writes: tuple[Operation, ...] = ()
 
     def plus(self, other: ExtraOperations) -> ExtraOperations:
-        """Return the conditions and writes of both."""
+        """Return these transaction conditions and writes combined with those of `other`."""
         return ExtraOperations(self.compares + other.compares, self.writes + other.writes)
 
 
@@ -56,7 +56,7 @@ async def compare_and_swap(
     *,
     frees_space: bool = False,
 ) -> int | KeyValue | None:
-    """Write a row if it is unchanged and return the new revision, else return its current state.
+    """Write a key if it is unchanged and return the new revision, else its current key-value pair.
 
     None means that it was deleted. With `frees_space`, a store over its quota accepts the write
     too.
@@ -66,16 +66,16 @@ async def compare_and_swap(
     writes = (write, *extra.writes)
     request = Txn(compares=compares, success=writes, failure=(read,), beyond_quota=frees_space)
     result = await store.txn(request)
-    return result.revision if result.succeeded else row_read_by(result.results)
+    return result.revision if result.succeeded else key_value_of_failed_txn(result.results)
 
 
 def revision_equals(key: bytes, revision: int) -> Compare:
-    """Return the condition that a key has a `mod_revision`; 0 means that it does not exist."""
+    """Return the transaction condition that a key was last modified at `revision` (0: absent)."""
     return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
 
 
-def row_read_by(results: tuple[object, ...]) -> KeyValue | None:
-    """Return the row from the single read of a failed transaction, None if it does not exist."""
+def key_value_of_failed_txn(results: tuple[object, ...]) -> KeyValue | None:
+    """Return the key-value pair that a failed transaction read, None if the key does not exist."""
     (read,) = results
     return read.kvs[0] if isinstance(read, RangeResult) and read.kvs else None
 
@@ -119,7 +119,7 @@ class NamespaceLifecycle:
         return (revision_equals(key, self._active_revisions[name]),)
 
     def forget(self, name: str) -> None:
-        """Drop the cached revision of a namespace after its condition failed."""
+        """Forget that a namespace is active, so that the next create reads it from the store."""
         self._active_revisions.pop(name, None)
 
 
@@ -133,7 +133,7 @@ class EventLeases:
         self._granted_s = 0.0
 
     async def lease_for(self, kind: ResourceKind) -> LeaseId:
-        """Return the store lease for a new or updated object: none, except for Events."""
+        """Return the etcd-style lease that expires an Event, or `NO_LEASE` for other kinds."""
         if kind.resource != EVENTS.resource or kind.group not in ("", "events.k8s.io"):
             return NO_LEASE
         now_s = self._clock.monotonic_s()

@@ -1,4 +1,4 @@
-"""Detects unreadable rows: values that are not a valid object of their kind.
+"""Detects unreadable objects: stored values that are not a valid object of their kind.
 
 Another client of the store wrote them, or they are Secrets under an unknown encryption key. Every
 row is checked as it enters the orchestrator, so controllers, admission and clients only see
@@ -44,7 +44,7 @@ class _RecordSpec(msgspec.Struct, rename="camel"):
 
 
 class _Record(msgspec.Struct):
-    """A pod of DeCube's REST API, whose `status` is free-form."""
+    """A pod without containers, as DeCube's own REST API stores it. Its `status` is free-form."""
 
     metadata: _RecordMetadata
     spec: _RecordSpec = msgspec.field(default_factory=_RecordSpec)
@@ -55,20 +55,20 @@ _RECORD_DECODER: Final = msgspec.json.Decoder(_Record)
 
 
 def require_intact(row: KeyValue) -> None:
-    """Raise `Corrupt` if a row is unreadable."""
+    """Raise `Corrupt` if a stored value is not a valid object of its kind."""
     if reason := unreadable_reason(row):
         raise Corrupt(f"{escaped(row.key)} is unreadable: {reason}", reason=reason)
 
 
 def require_readable(kind: ResourceKind, row: KeyValue) -> KeyValue:
-    """Return a row unchanged. Raises a 500 `StatusError` if it is unreadable."""
+    """Return a stored object unchanged. Raises a 500 `StatusError` if it cannot be decoded."""
     if reason := unreadable_reason(row):
         raise StatusError("InternalError", unreadable_message(kind, row.key, reason))
     return row
 
 
 def unreadable_message(kind: ResourceKind, key: bytes, reason: str) -> str:
-    """Return the error message for an unreadable row, with its remedy."""
+    """Return the error message for a stored object that cannot be decoded, with the remedy."""
     return f"{object_name(kind, key)} is unreadable ({reason}): {REMEDY}"
 
 
@@ -78,27 +78,27 @@ def object_name(kind: ResourceKind, key: bytes) -> str:
 
 
 def unreadable_reason(row: KeyValue) -> str:
-    """Return why a row is unreadable, or "" if it is readable. No stored value is quoted."""
+    """Return why a stored value is not a valid object, or "" if it is. Never quotes the value."""
     if row.value.startswith(_ENCRYPTED_PREFIX):
         return "it cannot be decrypted with the keys of this cluster"
     try:
         if not row.value.isascii():
             row.value.decode()  # the decoder does not check the fields that it skips
-        return _structure_error(row)
+        return _describe_malformed_object(row)
     except msgspec.ValidationError as error:
         return _PATTERN_MISMATCH.sub("malformed value", str(error))[:_REASON_LENGTH_MAX]
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return "it is not JSON"
 
 
-def _structure_error(row: KeyValue) -> str:
+def _describe_malformed_object(row: KeyValue) -> str:
     is_pod = row.key.startswith(_POD_KEY_PREFIX)
     *prefix_segments, path = row.key.split(b"/", 3 if is_pod else 5)
     if is_pod and not row.value.startswith(records.POD_JSON_PREFIX):
         record = _RECORD_DECODER.decode(row.value)
         if not record.spec.containers:
-            return _name_error(record.metadata, path)
-    item = _decoder(_stored_kinds().get(b"/".join(prefix_segments))).decode(row.value)
+            return _describe_name_key_mismatch(record.metadata, path)
+    item = _decoder_for_kind(_kinds_by_prefix().get(b"/".join(prefix_segments))).decode(row.value)
     metadata = item.metadata
     if metadata is None:
         return "it has no metadata"
@@ -106,23 +106,23 @@ def _structure_error(row: KeyValue) -> str:
         return "it has no containers"
     if metadata.deletionTimestamp and metadata.deletionGracePeriodSeconds is None:
         return "it has a deletionTimestamp without deletionGracePeriodSeconds"
-    return _name_error(metadata, path) or ("" if metadata.uid else "it has no uid")
+    return _describe_name_key_mismatch(metadata, path) or ("" if metadata.uid else "it has no uid")
 
 
-def _name_error(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
+def _describe_name_key_mismatch(metadata: Any, path: bytes) -> str:  # noqa: ANN401 - a generated type
     name = f"{metadata.namespace}/{metadata.name}" if metadata.namespace else metadata.name
     return "" if name and name.encode() == path else "its name or namespace differs from its key"
 
 
 @cache
-def _stored_kinds() -> dict[bytes, ResourceKind]:
+def _kinds_by_prefix() -> dict[bytes, ResourceKind]:
     """Return the storage version of each built-in kind, by key prefix."""
     return {kind.key_prefix.encode().rstrip(b"/"): kind for kind in reversed(built_in_kinds())}
 
 
 @cache
-def _decoder(kind: ResourceKind | None) -> msgspec.json.Decoder[Any]:
-    """Return a type-checking decoder. For custom kinds (None) it checks only `metadata`."""
+def _decoder_for_kind(kind: ResourceKind | None) -> msgspec.json.Decoder[Any]:
+    """Return a JSON decoder that checks a kind's field types; only `metadata` for custom kinds."""
     if kind is None:
         custom = msgspec.defstruct("Custom", [("metadata", stored_type(META), None)])
         return msgspec.json.Decoder(custom)

@@ -30,7 +30,7 @@ _KINDS_MAX: Final = 1024
 
 
 def store_for(store: Store, kind: ResourceKind, converter: Converter | None) -> Store:
-    """Return the store through which to read and write a kind, converting if it needs that."""
+    """Return the store for a kind, wrapped to convert versions if it has a conversion webhook."""
     if converter is None or kind.custom is None or kind.custom.conversion is None:
         return store
     return VersionedStore(store, kind, converter)
@@ -41,7 +41,7 @@ def needs_migration(store: Store) -> bool:
     return isinstance(store, VersionedStore) and store.needs_migration
 
 
-async def as_written(store: Store, item: Object) -> Object:
+async def as_read_back(store: Store, item: Object) -> Object:
     """Return a written object as a read would return it, after conversion. Raises `StatusError`."""
     if not isinstance(store, VersionedStore):
         return item
@@ -51,7 +51,7 @@ async def as_written(store: Store, item: Object) -> Object:
 async def rows_in_version(
     kind: ResourceKind, rows: Sequence[KeyValue], converter: Converter
 ) -> Sequence[KeyValue]:
-    """Convert rows to the version of a kind. Raises `StatusError`."""
+    """Convert stored custom resources to the API version of `kind`. Raises `StatusError`."""
     if kind.custom is None or kind.custom.conversion is None:
         return rows
     unconverted = [
@@ -69,14 +69,14 @@ async def rows_in_version(
 
 
 @lru_cache(_KINDS_MAX)
-def _storage_kind(kind: ResourceKind) -> ResourceKind:
+def _kind_in_storage_version(kind: ResourceKind) -> ResourceKind:
     """Return a kind in its storage version, which need not be served."""
     conversion = None if kind.custom is None else kind.custom.conversion
     return replace(kind, version=conversion.storage_version) if conversion else kind
 
 
 class VersionedStore(DelegatingStore):
-    """Converts the objects of one kind for one request. Other keys pass through."""
+    """A store wrapper that converts one custom kind between its requested and storage versions."""
 
     def __init__(self, store: Store, kind: ResourceKind, converter: Converter) -> None:
         super().__init__(store)
@@ -88,11 +88,11 @@ class VersionedStore(DelegatingStore):
         """Whether a row was read that is not in the storage version."""
 
     async def range(self, request: RangeRequest) -> RangeResult:
-        """Read keys; see `Store.range`."""
+        """Read a range of keys, converting the custom resources to the requested version."""
         return await self._to_served_version(await self._store.range(request))
 
     async def txn(self, request: Txn) -> TxnResult:
-        """Evaluate a transaction; see `Store.txn`."""
+        """Run a store transaction, writing the storage version and reading the requested one."""
         success = tuple(
             [await self._to_storage_version(operation) for operation in request.success]
         )
@@ -108,7 +108,7 @@ class VersionedStore(DelegatingStore):
     async def _to_storage_version(self, operation: Operation) -> Operation:
         if not isinstance(operation, Put) or not operation.key.startswith(self._key_prefix):
             return operation
-        kind = _storage_kind(self._kind)
+        kind = _kind_in_storage_version(self._kind)
         item = msgspec.json.decode(operation.value)
         (item,) = await self._converter.convert(self._kind, [item], kind.api_version)
         self._written = item
@@ -125,7 +125,7 @@ class VersionedStore(DelegatingStore):
         rows_of_kind = [
             row for row in result.kvs if row.key.startswith(self._key_prefix) and row.value
         ]
-        storage_kind = _storage_kind(self._kind)
+        storage_kind = _kind_in_storage_version(self._kind)
         self.needs_migration = self.needs_migration or not all(
             is_in_version(storage_kind, row.value) for row in rows_of_kind
         )

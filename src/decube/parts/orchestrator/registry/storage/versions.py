@@ -137,7 +137,7 @@ def _is_cpu_utilization(metric: Object) -> bool:
 
 
 def _metric_to_v1(metric: Object, side: str) -> Object:
-    """Convert a metric's spec (`side` is "target") or status ("current") to the `v1` names."""
+    """Convert an HPA metric's spec (`side` is "target") or status ("current") to `v1` fields."""
     metric_type = metric["type"]
     field = f"{metric_type[:1].lower()}{metric_type[1:]}"
     if field not in metric:

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.model.resource_lists import (
     pod_limits,
     pod_requests,
 )
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -79,8 +79,8 @@ async def _limit_ranges(item: AnyObject, listers: Listers | None) -> list[LimitR
 async def _weight(pod: Pod, limit_range: LimitRange) -> int:
     """Return the offload weight of comparing every container with every limit."""
     containers = len(pod["spec"]["containers"] or ()) + len(pod["spec"].get("initContainers", ()))
-    limits = await weight_of(LIMIT_RANGES, {"spec": limit_range["spec"]})
-    return await weight_of(PODS, pod) + containers * limits // 10
+    limits = await cpu_cost_of(LIMIT_RANGES, {"spec": limit_range["spec"]})
+    return await cpu_cost_of(PODS, pod) + containers * limits // 10
 
 
 def _first_violations(violations: Iterator[str]) -> list[str]:

@@ -23,7 +23,7 @@ from decube.parts.orchestrator.model.kinds import NAMESPACES, PODS
 from decube.parts.orchestrator.model.metadata import Object, labels_of, name_of
 from decube.parts.orchestrator.model.pods import all_containers
 from decube.parts.orchestrator.registry.storage.rows import decode
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
@@ -96,7 +96,7 @@ async def validate_pod_security(attributes: AdmissionAttributes, listers: Lister
     if is_pod and attributes.old is not None and _images(item) == _images(attributes.old):
         return
     labels = labels_of(decode(NAMESPACES, row.value, 0))
-    await offload(await weight_of(attributes.kind, item), _evaluate_pod, attributes, item, labels)
+    await offload(await cpu_cost_of(attributes.kind, item), _evaluate_pod, attributes, item, labels)
 
 
 def _evaluate_pod(attributes: AdmissionAttributes, item: Object, labels: Mapping[str, str]) -> None:

@@ -41,7 +41,7 @@ from decube.parts.orchestrator.registry.admission.webhooks.admission_review impo
 )
 from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
 from decube.parts.orchestrator.registry.webhooks.client import WebhookFailed
-from decube.parts.orchestrator.registry.weights import weight_of
+from decube.parts.orchestrator.registry.weights import cpu_cost_of
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import (
@@ -180,7 +180,7 @@ class WebhookDispatcher:
             message = "attempted to modify the object, which is not supported for this operation"
             raise internal_error(f'admission webhook "{webhook.name}" {message}')
         try:
-            weight = await weight_of(attributes.kind, converted.new) + len(operations)
+            weight = await cpu_cost_of(attributes.kind, converted.new) + len(operations)
             patched = await offload(weight, apply_json_patch, converted.new, operations)
             patched = await convert_object(patched, attributes.kind, self._listers.converter)
             mutated = await offload(weight, self._defaulter, attributes, patched)

@@ -24,13 +24,13 @@ from decube.parts.orchestrator.registry.patches.managed.entries import (
     Managers,
     index_entries,
     manager_id,
-    release_fields,
+    release_field_ownership,
     sorted_entries,
 )
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
-    as_json,
     difference,
+    encode_json_like_go,
     intersection,
     recursive_difference,
     union,
@@ -87,7 +87,7 @@ def apply_configuration(
 
     Raises `ApplyConflict` and `InvalidConfiguration`.
     """
-    shape, managers = object_type.shape, _live_managers(live, object_type, writer)
+    shape, managers = object_type.shape, _field_managers_of(live, object_type, writer)
     mentioned = recursive_difference(configured_fields(config, shape), writer.ignored)
     owned_fields = without_unmanaged(mentioned)
     entry = writer.entry(APPLY, owned_fields)
@@ -100,11 +100,11 @@ def apply_configuration(
             [mentioned, *(manager_entry["fieldsV1"] for manager_entry in managers.values())]
         )
         if difference(last["fieldsV1"], owned):
-            item = _pruned(item, last["fieldsV1"], owned, shape)
+            item = _prune_fields(item, last["fieldsV1"], owned, shape)
     diff = compare(strip_unmanaged(live), strip_unmanaged(item), shape).without(writer.ignored)
     if not is_forced:
-        _check_conflicts(managers, diff.written, entry)
-    release_fields(managers, diff, name)
+        _check_field_conflicts(managers, diff.written, entry)
+    release_field_ownership(managers, diff, name)
     if not owned_fields:
         del managers[name]
     elif item == live:
@@ -114,7 +114,7 @@ def apply_configuration(
 
 
 def configured_fields(config: Object, shape: MergeShape) -> FieldSet:
-    """Return the field set of a configuration. Raises `InvalidConfiguration`."""
+    """Return the fields that an applied configuration sets. Raises `InvalidConfiguration`."""
     collector = FieldCollector()
     fields = collector.read(config, shape)
     if errors := collector.errors:
@@ -124,8 +124,8 @@ def configured_fields(config: Object, shape: MergeShape) -> FieldSet:
     return fields
 
 
-def _live_managers(live: Object, object_type: ObjectType, writer: FieldWriter) -> Managers:
-    """Return an object's managers. An untracked object gets `before-first-apply` for all fields."""
+def _field_managers_of(live: Object, object_type: ObjectType, writer: FieldWriter) -> Managers:
+    """Return an object's field managers; without any, `before-first-apply` owns all fields."""
     managers = index_entries(live["metadata"].get("managedFields"))
     if not managers and live["metadata"].get("uid"):
         first = msgspec.structs.replace(writer, manager=_BEFORE_FIRST_APPLY)
@@ -135,7 +135,7 @@ def _live_managers(live: Object, object_type: ObjectType, writer: FieldWriter) -
     return managers
 
 
-def _check_conflicts(managers: Managers, written: FieldSet, applier: ManagedEntry) -> None:
+def _check_field_conflicts(managers: Managers, written: FieldSet, applier: ManagedEntry) -> None:
     conflicts = [
         (entry, fields)
         for entry in managers.values()
@@ -145,7 +145,7 @@ def _check_conflicts(managers: Managers, written: FieldSet, applier: ManagedEntr
         raise ApplyConflict(conflicts)
 
 
-def _pruned(item: Object, last: FieldSet, owned: FieldSet, shape: MergeShape) -> Object:
+def _prune_fields(item: Object, last: FieldSet, owned: FieldSet, shape: MergeShape) -> Object:
     """Remove the fields that the manager no longer applies, unless another manager owns them."""
     last, present = (
         with_parent_structs(last, shape),
@@ -233,4 +233,4 @@ def _encode_last_applied(config: Object) -> str:
         metadata["annotations"] = {
             name: value for name, value in annotations.items() if name != LAST_APPLIED_ANNOTATION
         }
-    return f"{as_json({**config, 'metadata': metadata})}\n"
+    return f"{encode_json_like_go({**config, 'metadata': metadata})}\n"

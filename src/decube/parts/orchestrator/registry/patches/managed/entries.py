@@ -13,8 +13,8 @@ import msgspec
 
 from decube.parts.orchestrator.registry.patches.managed.field_sets import (
     FieldSet,
-    canonicalize,
     difference,
+    normalize_fields_v1,
     recursive_difference,
     union,
     union_all,
@@ -86,7 +86,7 @@ def index_entries(entries: list[ManagedEntry] | None) -> Managers:
 def parse_client_entries(entries: list[ManagedEntry]) -> Managers:
     """Index and normalize `managedFields` that a client set itself. Raises `ValueError`."""
     return {
-        name: {**entry, "fieldsV1": canonicalize(entry["fieldsV1"])}
+        name: {**entry, "fieldsV1": normalize_fields_v1(entry["fieldsV1"])}
         for name, entry in index_entries(entries).items()
     }
 
@@ -144,20 +144,20 @@ def record_create(item: Object, object_type: ObjectType, writer: FieldWriter) ->
     """Set `managedFields` of a new object."""
     metadata = item["metadata"]
     metadata.pop("managedFields", None)
-    if fields := _created_fields(strip_unmanaged(item), object_type, writer.ignored):
+    if fields := _field_set_of_new_object(strip_unmanaged(item), object_type, writer.ignored):
         metadata["managedFields"] = [writer.entry(UPDATE, fields)]
 
 
-def _created_fields(item: Object, object_type: ObjectType, ignored: FieldSet) -> FieldSet:
-    """Return the field set of a new object."""
+def _field_set_of_new_object(item: Object, object_type: ObjectType, ignored: FieldSet) -> FieldSet:
+    """Return the fields that the creator of a new object owns in `managedFields`."""
     is_generated = "generateName" in item["metadata"]
     fields: FieldSet = {}
     for name, value in item.items():
-        fields |= _section_fields(name, value, object_type, is_generated=is_generated)
+        fields |= _top_level_field_set(name, value, object_type, is_generated=is_generated)
     return recursive_difference(fields, ignored)
 
 
-def _section_fields(
+def _top_level_field_set(
     name: str, value: JsonValue, object_type: ObjectType, *, is_generated: bool
 ) -> FieldSet:
     """Return the field set of one top-level field, such as `spec`, of a new object.
@@ -184,7 +184,7 @@ def record_update(item: Object, old: Object, object_type: ObjectType, writer: Fi
     client_entries = metadata.pop("managedFields", None)
     managers = None
     if client_entries != old_entries and not writer.subresource:
-        managers = _client_managers(client_entries)
+        managers = _client_supplied_managers(client_entries)
     if managers is None and not old_entries:
         return
     diff = compare(strip_unmanaged(old), strip_unmanaged(item), object_type.shape).without(
@@ -195,13 +195,13 @@ def record_update(item: Object, old: Object, object_type: ObjectType, writer: Fi
         return
     managers = index_entries(old_entries) if managers is None else managers
     if managers:
-        _take_ownership(managers, diff, writer)
+        _take_field_ownership(managers, diff, writer)
         cap_update_entries(managers)
     if managers:
         metadata["managedFields"] = sorted_entries(managers)
 
 
-def _client_managers(client_entries: list[ManagedEntry] | None) -> Managers | None:
+def _client_supplied_managers(client_entries: list[ManagedEntry] | None) -> Managers | None:
     """Return the `managedFields` that a client set itself; None if it set none or malformed ones.
 
     An empty list, or a list with one empty entry, clears them.
@@ -214,10 +214,10 @@ def _client_managers(client_entries: list[ManagedEntry] | None) -> Managers | No
         return None
 
 
-def _take_ownership(managers: Managers, diff: FieldDiff, writer: FieldWriter) -> None:
+def _take_field_ownership(managers: Managers, diff: FieldDiff, writer: FieldWriter) -> None:
     """Make the writer of an update the owner of the fields that it changed."""
     written = diff.written
-    release_fields(managers, diff)
+    release_field_ownership(managers, diff)
     if written:
         entry = writer.entry(UPDATE, written)
         name = manager_id(entry)
@@ -226,8 +226,8 @@ def _take_ownership(managers: Managers, diff: FieldDiff, writer: FieldWriter) ->
         managers[name] = entry
 
 
-def release_fields(managers: Managers, diff: FieldDiff, kept: JsonValue = None) -> None:
-    """Remove the changed fields from every manager except `kept`."""
+def release_field_ownership(managers: Managers, diff: FieldDiff, kept: JsonValue = None) -> None:
+    """Remove the changed fields from the `managedFields` entry of every manager except `kept`."""
     written = diff.written
     for name, entry in list(managers.items()):
         if name == kept:

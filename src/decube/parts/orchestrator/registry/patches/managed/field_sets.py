@@ -34,7 +34,7 @@ _ESCAPED: Final = str.maketrans({mark: f"\\u{ord(mark):04x}" for mark in "<>&\u2
 
 
 def union(left: FieldSet, right: FieldSet) -> FieldSet:
-    """Return the paths that are in either set."""
+    """Return the field paths that are in either of two `FieldsV1` sets."""
     result = dict(left)
     for step, node in right.items():
         left_node = result.get(step)
@@ -46,7 +46,7 @@ def union(left: FieldSet, right: FieldSet) -> FieldSet:
 
 
 def union_all(sets: Iterable[FieldSet]) -> FieldSet:
-    """Return the union of many sets in linear time."""
+    """Return the union of many `FieldsV1` sets, in linear time."""
     nodes_at: dict[str, list[FieldSet]] = {}
     for fields in sets:
         for step, node in fields.items():
@@ -74,7 +74,7 @@ def difference(left: FieldSet, right: FieldSet) -> FieldSet:
 
 
 def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
-    """Return the paths that are in both sets."""
+    """Return the field paths that are in both of two `FieldsV1` sets."""
     result = {}
     for step, node in left.items():
         right_node = right.get(step)
@@ -88,7 +88,7 @@ def intersection(left: FieldSet, right: FieldSet) -> FieldSet:
 
 
 def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
-    """Return a set without the paths in `roots` and all their descendants."""
+    """Return a `FieldsV1` set without the paths in `roots` and all their descendants."""
     result = {}
     for step, node in fields.items():
         root = roots.get(step)
@@ -100,7 +100,7 @@ def recursive_difference(fields: FieldSet, roots: FieldSet) -> FieldSet:
 
 
 def is_member(node: FieldSet) -> bool:
-    """Return whether a node's own path is in the set."""
+    """Return whether a `FieldsV1` subtree contains its own field, not just fields below it."""
     return not node or SELF in node
 
 
@@ -108,18 +108,18 @@ def _normalize_leaf(node: FieldSet) -> FieldSet:
     return MEMBER if node == _EXPLICIT_MEMBER else node
 
 
-def as_json(value: object) -> str:
+def encode_json_like_go(value: object) -> str:
     """Encode a value as Go's `encoding/json` does: with sorted keys and HTML escapes."""
     text = msgspec.json.encode(value, order="sorted").decode()
     return text.translate(_ESCAPED) if _TO_ESCAPE.search(text) else text
 
 
-def step_of(prefix: str, value: object) -> str:
-    """Return the path element for a list item: `k:` with its keys, or `v:` with its value."""
-    return f"{prefix}:{as_json(value)}"
+def list_item_path_element(prefix: str, value: object) -> str:
+    """Return the `FieldsV1` key for a list item: `k:` with its keys, or `v:` with its value."""
+    return f"{prefix}:{encode_json_like_go(value)}"
 
 
-def canonicalize(fields: FieldSet, depth: int = 0) -> FieldSet:
+def normalize_fields_v1(fields: FieldSet, depth: int = 0) -> FieldSet:
     """Normalize a `fieldsV1` that a client sent. Raises `ValueError` if it is malformed."""
     if depth > _DEPTH_MAX:
         raise ValueError("the set is nested too deeply")
@@ -127,34 +127,34 @@ def canonicalize(fields: FieldSet, depth: int = 0) -> FieldSet:
     for step, node in fields.items():
         if not isinstance(node, dict):
             raise ValueError(f"{step} has no set")  # noqa: TRY004 - callers catch one type of error
-        result[step if step == SELF else _canonical_step(step)] = _normalize_leaf(
-            canonicalize(node, depth + 1)
+        result[step if step == SELF else _normalize_path_element(step)] = _normalize_leaf(
+            normalize_fields_v1(node, depth + 1)
         )
     return result
 
 
-def _canonical_step(step: str) -> str:
+def _normalize_path_element(step: str) -> str:
     prefix, colon, text = step.partition(":")
     if prefix == "f" and colon:
         return step
     value = decode_json(text.encode())[0] if prefix in ("k", "v", "i") else None
     if value is None or (prefix == "k") is not isinstance(value, dict):
         raise ValueError(f"{step} is not a step to a field")
-    return step_of(prefix, value)
+    return list_item_path_element(prefix, value)
 
 
 def format_paths(fields: FieldSet, prefix: str = "") -> Iterator[str]:
     """Yield the paths of a set as messages print them: `.spec.containers[name="a"].image`."""
     prefix = abridged(prefix)
-    steps = sorted((step for step in fields if step != SELF), key=_sort_key)
+    steps = sorted((step for step in fields if step != SELF), key=_path_element_sort_key)
     for step in steps:
         if is_member(fields[step]):
-            yield f"{prefix}{_format_step(step)}"
+            yield f"{prefix}{_format_path_element(step)}"
     for step in steps:
-        yield from format_paths(fields[step], f"{prefix}{_format_step(step)}")
+        yield from format_paths(fields[step], f"{prefix}{_format_path_element(step)}")
 
 
-def _sort_key(step: str) -> tuple[str, list[tuple[str, bool, Any]]]:
+def _path_element_sort_key(step: str) -> tuple[str, list[tuple[str, bool, Any]]]:
     """Return the sort key of a path element: fields by name, list items by their keys."""
     prefix, _, text = step.partition(":")
     if prefix == "f":
@@ -167,7 +167,7 @@ def _sort_key(step: str) -> tuple[str, list[tuple[str, bool, Any]]]:
     ]
 
 
-def _format_step(step: str) -> str:
+def _format_path_element(step: str) -> str:
     prefix, _, text = step.partition(":")
     if prefix == "f":
         return f".{text}"

@@ -1,4 +1,4 @@
-"""The merge topology of types, like `schema.Atom` in structured-merge-diff.
+"""How server-side apply merges each type, like `schema.Atom` in structured-merge-diff.
 
 Struct fields, map entries and the items of associative lists can each have their own field manager.
 A scalar, and any value that the schema declares atomic, is owned as a whole.
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from decube.parts.orchestrator.model.schema.types import fields_of, is_atomic
 from decube.parts.orchestrator.model.schema.values import ZERO_VALUES
-from decube.parts.orchestrator.registry.patches.managed.field_sets import step_of
+from decube.parts.orchestrator.registry.patches.managed.field_sets import list_item_path_element
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping
@@ -28,7 +28,7 @@ _KEY_DEFAULTS: Final = {"protocol": "TCP"}
 
 
 class MergeShape:
-    """How server-side apply divides a value among field managers.
+    """A type's merge schema for server-side apply: owned as a whole, or by field, key or item.
 
     `items` is the shape of a map's values or a list's items. `keys` maps the key fields of an
     associative list to their defaults; it is empty for a set of scalars, and None for other values.
@@ -49,18 +49,18 @@ class MergeShape:
 
     @cached_property
     def fields(self) -> Mapping[str, MergeShape]:
-        """The shapes of a struct's fields, built lazily because types can be recursive."""
+        """The merge schema of each field, built lazily because types can be recursive."""
         return self._make_fields()
 
     @cached_property
     def steps(self) -> Mapping[str, str]:
-        """The path element `f:NAME` of each field."""
+        """The `FieldsV1` key of each field, `f:NAME`, by field name."""
         return {name: f"f:{name}" for name in self.fields}
 
     def step(self, item: JsonValue) -> str:
-        """Return the path element that identifies an item of this list."""
+        """Return the `FieldsV1` key (`k:...` or `v:...`) that identifies an item of this list."""
         if not self.keys or not isinstance(item, dict):
-            return step_of("v", item)
+            return list_item_path_element("v", item)
         names = tuple(self.keys)
         values = [item.get(name, default) for name, default in self.keys.items()]
         for value in values:
@@ -68,15 +68,15 @@ class MergeShape:
             if isinstance(value, dict | list) or (
                 type(value) is str and len(value) > _CACHED_KEY_LENGTH_MAX
             ):
-                return _keyed_step.__wrapped__(names, *values)
-        return _keyed_step(names, *values)
+                return _path_element_for_keys.__wrapped__(names, *values)
+        return _path_element_for_keys(names, *values)
 
 
 @lru_cache(_STEPS_MAX, typed=True)
-def _keyed_step(names: tuple[str, ...], *values: object) -> str:
-    """Return the `k:` element for key values. It is cached: most objects repeat the same keys."""
+def _path_element_for_keys(names: tuple[str, ...], *values: object) -> str:
+    """Return the `FieldsV1` key `k:{...}` of a list item. Cached: most objects repeat the keys."""
     keys = zip(names, values, strict=True)
-    return step_of("k", {name: value for name, value in keys if value is not None})
+    return list_item_path_element("k", {name: value for name, value in keys if value is not None})
 
 
 ATOMIC: Final = MergeShape(is_atomic=True)
@@ -87,12 +87,12 @@ SCHEMALESS.items = SCHEMALESS
 
 @cache
 def shape_of(type_name: str, list_keys: str = "") -> MergeShape:
-    """Return the shape of a built-in type, for a field with these `list_keys`."""
+    """Return how server-side apply merges a built-in type, in a field with these `list_keys`."""
     if type_name.startswith("[]"):
         if list_keys in ("", _ATOMIC):
             return ATOMIC
         struct = type_name[2:]
-        keys = {} if list_keys == _SET else _key_defaults(struct, list_keys.split(","))
+        keys = {} if list_keys == _SET else _list_key_defaults(struct, list_keys.split(","))
         return MergeShape(items=shape_of(struct), keys=keys)
     if list_keys == _ATOMIC or (list_keys != _GRANULAR and is_atomic(type_name)):
         return ATOMIC
@@ -108,7 +108,7 @@ def shape_of(type_name: str, list_keys: str = "") -> MergeShape:
     )
 
 
-def _key_defaults(struct: str, names: list[str]) -> dict[str, Any]:
+def _list_key_defaults(struct: str, names: list[str]) -> dict[str, Any]:
     """Return a list's key fields in sorted order, each with its value in an item that omits it."""
     fields = fields_of(struct)
     return {

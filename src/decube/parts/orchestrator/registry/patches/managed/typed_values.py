@@ -56,12 +56,12 @@ class FieldDiff(NamedTuple):
         return union(self.modified, self.added) if self.modified else self.added
 
     def without(self, ignored: FieldSet) -> FieldDiff:
-        """Return the difference without the `ignored` fields and their descendants."""
+        """Return this diff without the `ignored` fields and their descendants."""
         return FieldDiff(*(recursive_difference(fields, ignored) for fields in self))
 
 
 class ObjectType:
-    """The shape of a kind, and its zero value with the fields that are never omitted.
+    """A kind's merge schema for server-side apply, and its empty object (Go's zero value).
 
     `sections` caches the field sets of top-level fields of new objects, by a digest of their value.
     """
@@ -93,23 +93,23 @@ def compare(old_map: Object, new_map: Object, shape: MergeShape) -> FieldDiff:
     diff = FieldDiff({}, {}, {})
     for name, value in new_map.items():
         if name not in old_map:
-            diff.added[f"f:{name}"] = all_fields(value, _child(shape, name))
+            diff.added[f"f:{name}"] = all_fields(value, _merge_shape_of_field(shape, name))
         elif (old := old_map[name]) != value:
-            _compare_values(old, value, _child(shape, name), diff, f"f:{name}")
+            _compare_values(old, value, _merge_shape_of_field(shape, name), diff, f"f:{name}")
     for name, value in old_map.items():
         if name not in new_map:
-            diff.removed[f"f:{name}"] = all_fields(value, _child(shape, name))
+            diff.removed[f"f:{name}"] = all_fields(value, _merge_shape_of_field(shape, name))
     return diff
 
 
-def _child(shape: MergeShape, name: str) -> MergeShape:
+def _merge_shape_of_field(shape: MergeShape, name: str) -> MergeShape:
     return shape.fields.get(name) or shape.items or SCHEMALESS
 
 
 def _compare_values(
     old: JsonValue, new: JsonValue, shape: MergeShape, diff: FieldDiff, step: str
 ) -> None:
-    """Add the differences between two unequal values. `null` counts as an empty map or list."""
+    """Add the fields that differ in two values to `diff`. `null` counts as an empty map or list."""
     types = {type(value) for value in (old, new) if value is not None}
     if shape.is_atomic or types not in ({dict}, {list}) or not (old or new):
         diff.modified[step] = MEMBER
@@ -129,7 +129,7 @@ def _compare_values(
 def _compare_lists(old: list[Any], new: list[Any], shape: MergeShape) -> FieldDiff:
     """Compare associative lists item by item. Items with a duplicate key are treated as one."""
     diff, items = FieldDiff({}, {}, {}), shape.items or SCHEMALESS
-    old_by_key, new_by_key = _by_step(old, shape), _by_step(new, shape)
+    old_by_key, new_by_key = _group_items_by_key(old, shape), _group_items_by_key(new, shape)
     for step in old_by_key | new_by_key:
         old_items, new_items = old_by_key.get(step, []), new_by_key.get(step, [])
         if old_items == new_items:
@@ -150,7 +150,7 @@ def _compare_lists(old: list[Any], new: list[Any], shape: MergeShape) -> FieldDi
     return diff
 
 
-def _by_step(items: Iterable[Any], shape: MergeShape) -> dict[str, list[Any]]:
+def _group_items_by_key(items: Iterable[Any], shape: MergeShape) -> dict[str, list[Any]]:
     by_step: dict[str, list[Any]] = {}
     for item in items:
         by_step.setdefault(shape.step(item), []).append(item)
@@ -158,7 +158,7 @@ def _by_step(items: Iterable[Any], shape: MergeShape) -> dict[str, list[Any]]:
 
 
 def all_fields(value: JsonValue, shape: MergeShape) -> FieldSet:
-    """Return the field set of a value with all its descendants."""
+    """Return the paths of a value and of everything nested in it, as a `FieldsV1` set."""
     if not value or shape.is_atomic:
         return MEMBER
     node = {SELF: MEMBER}
@@ -179,7 +179,7 @@ def all_fields(value: JsonValue, shape: MergeShape) -> FieldSet:
 
 
 class FieldCollector:
-    """Collects the field set of a configuration, like `ToFieldSet`, and its schema `errors`.
+    """Collects the fields that an applied configuration sets, and its schema `errors`.
 
     A struct is a member only if it is empty. Map entries and list items always are.
     """
@@ -188,15 +188,15 @@ class FieldCollector:
         self.errors: list[str] = []
 
     def read(self, value: JsonValue, shape: MergeShape, path: str = "") -> FieldSet:
-        """Return the field set of a value."""
+        """Return the paths of the fields that a value sets, as a `FieldsV1` set."""
         if shape.is_atomic or not value:
             return {}
         path = abridged(path)
         if isinstance(value, dict):
-            return self._read_map(value, shape, path)
-        return self._read_list(value, shape, path) if isinstance(value, list) else {}
+            return self._collect_map_fields(value, shape, path)
+        return self._collect_list_fields(value, shape, path) if isinstance(value, list) else {}
 
-    def _read_map(self, value: dict[str, Any], shape: MergeShape, path: str) -> FieldSet:
+    def _collect_map_fields(self, value: dict[str, Any], shape: MergeShape, path: str) -> FieldSet:
         fields: FieldSet = {}
         for name, item in value.items():
             field, child_path = shape.fields.get(name), f"{path}.{name}"
@@ -207,11 +207,11 @@ class FieldCollector:
             child_fields = self.read(item, child, child_path)
             if child_fields:
                 fields[f"f:{name}"] = child_fields if field else {SELF: MEMBER, **child_fields}
-            elif field is None or not _is_granular(item, child):
+            elif field is None or not _has_separately_owned_children(item, child):
                 fields[f"f:{name}"] = MEMBER
         return fields
 
-    def _read_list(self, value: list[Any], shape: MergeShape, path: str) -> FieldSet:
+    def _collect_list_fields(self, value: list[Any], shape: MergeShape, path: str) -> FieldSet:
         fields: FieldSet = {}
         for item in value if shape.keys is not None else ():
             step = shape.step(item)
@@ -225,8 +225,8 @@ class FieldCollector:
         return fields
 
 
-def _is_granular(value: JsonValue, shape: MergeShape) -> bool:
-    """Return whether a field set contains a value's children instead of the value itself."""
+def _has_separately_owned_children(value: JsonValue, shape: MergeShape) -> bool:
+    """Return whether field managers own a value's fields or items instead of the whole value."""
     if shape.is_atomic:
         return False
     return (
@@ -235,12 +235,12 @@ def _is_granular(value: JsonValue, shape: MergeShape) -> bool:
 
 
 def fields_in(value: JsonValue, shape: MergeShape) -> FieldSet:
-    """Return the field set of a value, ignoring schema errors."""
+    """Return the fields that a value sets, as a `FieldsV1` set, ignoring schema errors."""
     return FieldCollector().read(value, shape)
 
 
 def with_parent_structs(fields: FieldSet, shape: MergeShape) -> FieldSet:
-    """Add each struct that has a member field to a set, like `EnsureNamedFieldsAreMembers`."""
+    """Return a `FieldsV1` set plus the parent fields, like `EnsureNamedFieldsAreMembers`."""
     result: FieldSet = {}
     for step, node in fields.items():
         if step == SELF:
