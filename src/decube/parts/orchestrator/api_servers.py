@@ -36,22 +36,22 @@ class ApiServers:
         self._addresses: tuple[ServerAddress, ...] = ()
 
     def all(self) -> tuple[ServerAddress, ...]:
-        """Return the addresses of all servers."""
+        """Return the addresses of all API servers."""
         if self.own is None or self.own in self._addresses:
             return self._addresses
         return self.own, *self._addresses
 
     async def run(self) -> None:
-        """Announce this server until cancelled."""
+        """Keep this API server's address published in the store until cancelled."""
         while True:
             if self.own is not None:
                 try:
-                    await self._announce(self.own)
+                    await self._renew_lease_and_read_addresses(self.own)
                 except DecubeError as error:
                     _log.debug("other servers cannot be found now", error=error.message)
             await self._clock.sleep(_RENEWAL_S)
 
-    async def _announce(self, own: ServerAddress) -> None:
+    async def _renew_lease_and_read_addresses(self, own: ServerAddress) -> None:
         """Renew this server's lease, and read the addresses of all servers."""
         try:
             if self._lease != NO_LEASE:

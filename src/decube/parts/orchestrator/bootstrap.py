@@ -81,7 +81,7 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 async def create_system_objects(registry: Registry, store: Store) -> None:
-    """Create the objects that the API needs to be ready, and namespaces for flat API pods."""
+    """Create the system namespaces, PriorityClasses, default ServiceCIDR and DNS Service."""
     secret = Put(KUBERNETES_SECRET_KEY, RandomIds().token().encode())
     await store.txn(Txn(compares=(revision_equals(secret.key, 0),), success=(secret,)))
     for priority_class in SYSTEM_PRIORITY_CLASSES:
@@ -106,7 +106,7 @@ async def bootstrap_cluster(registry: Registry, store: Store, clock: Clock) -> N
 
 
 async def _create_compatibility_objects(registry: Registry) -> None:
-    """Create the roles and APIServices that charts and tools expect. Startup does not wait."""
+    """Create the built-in roles and APIServices that Helm charts and other tools expect."""
     await _ensure(registry, CLUSTER_ROLES, _AUTH_DELEGATOR)
     await _ensure(registry, ROLES, _AUTHENTICATION_READER)
     missing = []

@@ -33,7 +33,7 @@ class ConnectionDetails(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class ConnectionDetailsPart(Part):
-    """The server part that serves this route."""
+    """The server component that tells clients the address and CA of the Kubernetes API."""
 
     def __init__(self, servers: ApiServers, ca_pem: str, kubeconfig: Path) -> None:
         self._servers = servers
@@ -41,7 +41,7 @@ class ConnectionDetailsPart(Part):
         self._kubeconfig = kubeconfig
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
-        """Return the route."""
+        """Return the REST route that serves the address and CA of the Kubernetes API."""
         return RestRoutes(self)
 
     @get(KUBERNETES, PUBLIC_ROUTE)

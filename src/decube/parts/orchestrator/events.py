@@ -105,13 +105,13 @@ class EventRecorder:
     async def run(self) -> None:
         """Write queued events until cancelled."""
         while True:
-            batch = await self._next_batch()
+            batch = await self._wait_for_event_batch()
             try:
-                await self._write(batch)
+                await self._write_event_batch(batch)
             except (StatusError, DecubeError) as error:
                 _log.debug("events were not written", count=len(batch), error=str(error))
 
-    async def _next_batch(self) -> list[tuple[EventRecord, datetime]]:
+    async def _wait_for_event_batch(self) -> list[tuple[EventRecord, datetime]]:
         """Wait for an event, and briefly for more unless the batch is full."""
         batch, size_max = [await self._queue.get()], self._sink.batch_size_max
         if len(batch) + self._queue.qsize() < size_max:
@@ -121,12 +121,12 @@ class EventRecorder:
             batch.append(self._queue.get_nowait())
         return batch
 
-    async def _write(self, batch: list[tuple[EventRecord, datetime]]) -> None:
+    async def _write_event_batch(self, batch: list[tuple[EventRecord, datetime]]) -> None:
         last_times = dict(batch)
         new: dict[EventRecord, Event] = {}
         for record, count in Counter(record for record, _ in batch).items():
             timestamp = rfc3339(last_times[record])
-            if not await self._aggregate(record, count, timestamp):
+            if not await self._bump_event_count(record, count, timestamp):
                 new[record] = _new_event(record, count, timestamp)
         if not new:
             return
@@ -138,8 +138,8 @@ class EventRecorder:
             if len(self._written) > _WRITTEN_MAX:
                 self._written.popitem(last=False)
 
-    async def _aggregate(self, record: EventRecord, count: int, timestamp: str) -> bool:
-        """Add repetitions to the existing Event. Return False if a new Event is needed."""
+    async def _bump_event_count(self, record: EventRecord, count: int, timestamp: str) -> bool:
+        """Increase the `count` of an existing Event. Return False if a new Event is needed."""
         written = self._written.get(record)
         if written is None:
             return False
@@ -153,7 +153,7 @@ class EventRecorder:
 
 
 def _new_event(record: EventRecord, count: int, timestamp: str) -> Event:
-    """Return an Event without name and source. Cluster-scoped objects have theirs in `default`."""
+    """Build an Event without name or source; in `default` if its object is cluster-scoped."""
     involved = record.involved_object
     reference: ObjectReference = {"kind": involved.kind}
     if involved.namespace:

@@ -56,7 +56,7 @@ class OrchestratorHealth(Collector):
         return "; ".join(problems)
 
     def collect(self) -> Iterator[Metric]:
-        """Return the metrics of unreadable rows and of the controllers."""
+        """Return Prometheus metrics about unreadable stored objects and about the controllers."""
         unreadable = GaugeMetricFamily(
             "decube_orchestrator_unreadable_objects",
             "Stored Kubernetes objects that cannot be read",
@@ -70,7 +70,7 @@ class OrchestratorHealth(Collector):
 
 
 class Readiness:
-    """Becomes ready once RBAC is loaded and the leader has created the system objects.
+    """Tracks API readiness: RBAC is loaded and the leader has created the system objects.
 
     Pods need the default ServiceAccount, and their programs the Service `kubernetes`. `server`
     provides the store's health, which the probes also report.
@@ -103,11 +103,11 @@ class Readiness:
     async def run(self) -> None:
         """Poll until the API is ready."""
         await self._wait_for_roles()
-        while not await self._has_objects():
+        while not await self._system_objects_exist():
             await self._clock.sleep(_POLL_S)
         self._ready.set()
 
-    async def _has_objects(self) -> bool:
+    async def _system_objects_exist(self) -> bool:
         try:
             for key in _REQUIRED_KEYS:
                 request = RangeRequest(range=KeyRange(key), count_only=True)

@@ -112,7 +112,7 @@ class OrchestratorPart(Part):
         self.servers = ApiServers(store, self._clock)
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
-        """Mount the Kubernetes API for the web UI, and add Mube's routes. Neither is in OpenAPI."""
+        """Return the REST routes that serve the Kubernetes API to the web UI, and the Mube API."""
         mounts = {"/kubernetes": cast("ASGIApp", self.api)}
         if self._node_inventory is None:
             return RestRoutes(mounts=mounts)
@@ -142,11 +142,11 @@ class OrchestratorPart(Part):
 
         They write through `store`, which rejects their writes once another server is the leader.
         """
-        registry = self._leader_registry(store)
+        registry = self._build_leader_registry(store)
         async with self._controllers_lock:
             self._is_leading = True
             try:
-                await self._lead(registry, store)
+                await self._bootstrap_and_run_controllers(registry, store)
             finally:
                 self._is_leading = False
 
@@ -162,7 +162,7 @@ class OrchestratorPart(Part):
             ]
             await self._supervisor.run(
                 controller_tasks(
-                    needed, self._leader_registry(store), self._watch_caches, self._clock
+                    needed, self._build_leader_registry(store), self._watch_caches, self._clock
                 )
             )
 
@@ -177,11 +177,11 @@ class OrchestratorPart(Part):
         )
         return new_controllers(self._watch_caches, config)
 
-    def _leader_registry(self, store: Store) -> Registry:
+    def _build_leader_registry(self, store: Store) -> Registry:
         encrypted = EncryptingStore(store, self._encryption)
         return Registry(encrypted, self._clock, RandomIds(), self._leases, listers=self._listers)
 
-    async def _lead(self, registry: Registry, store: Store) -> None:
+    async def _bootstrap_and_run_controllers(self, registry: Registry, store: Store) -> None:
         # Before the controllers, so that readiness implies all system objects exist.
         # The task "bootstrap" retries and reports a failure.
         with suppress(Exception):

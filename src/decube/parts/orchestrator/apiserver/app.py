@@ -55,7 +55,7 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class KubernetesApi:
-    """The ASGI application. `drain` ends all watches; `streams.run` ends the revoked ones."""
+    """The Kubernetes API as an ASGI application. Ends watches on shutdown or loss of access."""
 
     def __init__(self, router: Router, auditor: Auditor, drain: Drain) -> None:
         self._router = router
@@ -70,9 +70,9 @@ class KubernetesApi:
         request = ApiRequest(scope, receive)
         audit = self._auditor.begin(request, started_s)
         try:
-            response = await self._handle(request, audit)
+            response = await self._route_and_map_errors(request, audit)
             if isinstance(response, Response):
-                await _send_response(response, audit.respond(response), scope, send)
+                await _send_response(response, audit.record_response(response), scope, send)
                 if request.target is not None:
                     self.metrics.count(request.target, response.status, started_s)
                 return
@@ -82,10 +82,10 @@ class KubernetesApi:
             revocation = self.streams.add(self._router.access.permit_of(request))
             request.cleanup.callback(revocation.cancel)
             if isinstance(response, ChunkedResponse) and response.is_endless:
-                await self._send_watch(request, response.content, revocation, audit.stream(send))
+                await self._send_watch(request, response.content, revocation, audit.wrap_send(send))
             else:
-                observed = audit.stream(send, is_long_running=isinstance(response, RawResponse))
-                await _send_streamed(response, revocation, scope, observed)
+                observed = audit.wrap_send(send, is_long_running=isinstance(response, RawResponse))
+                await _send_streamed_response(response, revocation, scope, observed)
             if revocation.done():
                 audit.reason = revocation.result().message
             if is_disconnected(cast("LitestarScope", scope)):
@@ -94,7 +94,7 @@ class KubernetesApi:
             request.end()
             audit.end()
 
-    async def _handle(
+    async def _route_and_map_errors(
         self, request: ApiRequest, audit: RequestAudit
     ) -> Response | ChunkedResponse | RawResponse:
         try:
@@ -102,7 +102,7 @@ class KubernetesApi:
         except StatusError as error:
             failure = error
         except DecubeError as error:
-            failure = _status_error_of(error)
+            failure = _to_status_error(error)
         except Exception:  # noqa: BLE001 - the root of all requests
             _log.exception("a request failed", path=request.path)
             failure = StatusError("InternalError", "the server could not serve the request")
@@ -124,7 +124,7 @@ class KubernetesApi:
         except Exception:  # noqa: BLE001 - the status has been sent
             _log.exception("a watch failed", path=request.path)
         is_revoked_watch = revocation.done() and request.target is not None
-        last = error_event(_revocation_error(revocation.result())) if is_revoked_watch else b""
+        last = error_event(_access_revoked_error(revocation.result())) if is_revoked_watch else b""
         await send({"type": _BODY, "body": last})
 
 
@@ -135,7 +135,7 @@ async def _send_response(response: Response, headers: Headers, scope: Scope, sen
         await send({"type": _BODY, "body": body})
 
 
-async def _send_streamed(
+async def _send_streamed_response(
     response: ChunkedResponse | RawResponse, revocation: Revocation, scope: Scope, send: Send
 ) -> None:
     """Send a chunked or raw response. Abort the connection if it fails or access is revoked."""
@@ -171,7 +171,7 @@ async def _send_chunks(chunks: AsyncGenerator[bytes], scope: Scope, send: Send) 
     return True
 
 
-def _status_error_of(error: DecubeError) -> StatusError:
+def _to_status_error(error: DecubeError) -> StatusError:
     """Convert an error of the store to a `StatusError`."""
     if isinstance(error, Invalid):
         return StatusError("BadRequest", error.message)
@@ -186,10 +186,10 @@ def _status_error_of(error: DecubeError) -> StatusError:
     )
 
 
-def _revocation_error(reason: DecubeError) -> StatusError:
+def _access_revoked_error(reason: DecubeError) -> StatusError:
     """Return the error that ends a watch whose access was revoked."""
     if isinstance(reason, Unauthenticated):
         return StatusError("Unauthorized", reason.message)
     if isinstance(reason, Denied):
         return StatusError("Forbidden", reason.message)
-    return _status_error_of(reason)
+    return _to_status_error(reason)

@@ -13,7 +13,7 @@ from decube.access.permissions import Attributes, Permission, Verb
 from decube.access.users import ANONYMOUS
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.apiserver.auth.access_control import selected_name
+from decube.parts.orchestrator.apiserver.auth.access_control import name_from_field_selector
 from decube.parts.orchestrator.apiserver.http.request_info import RequestInfo, request_info
 from decube.serving.rest.errors import REQUEST_ID_KEY
 from decube.serving.rest.transport.connection import address_of
@@ -62,38 +62,38 @@ class RequestAudit:
         self._status, self._body = _INTERNAL, b""
         self.reason = ""
 
-    def respond(self, response: Response) -> Headers:
+    def record_response(self, response: Response) -> Headers:
         """Record a complete response, and return its headers with `Audit-Id` added."""
         if self._log is None:
             return response.headers
         self._status, self._body = response.status, response.body
         return [*response.headers, (b"audit-id", self._id.encode())]
 
-    def stream(self, send: Send, *, is_long_running: bool = True) -> Send:
-        """Wrap `send` to record the status, which for a pod connection comes from the agent."""
+    def wrap_send(self, send: Send, *, is_long_running: bool = True) -> Send:
+        """Wrap the ASGI `send` to record a streamed response's status code and add `Audit-Id`."""
         if self._log is None:
             return send
 
-        def observe(message: dict[str, Any]) -> Awaitable[None]:
+        def send_and_record_status(message: dict[str, Any]) -> Awaitable[None]:
             if message["type"] == "http.response.start":
                 self._status = message["status"]
                 message["headers"] = [*message["headers"], (b"audit-id", self._id.encode())]
                 if is_long_running:
-                    self._record("response-started")
+                    self._write_audit_event("response-started")
             return send(message)
 
-        return observe
+        return send_and_record_status
 
     def end(self) -> None:
-        """Log the stage `response-complete`."""
-        self._record("response-complete")
+        """Write the request's audit event for the stage `response-complete`."""
+        self._write_audit_event("response-complete")
 
-    def _record(self, stage: Stage) -> None:
+    def _write_audit_event(self, stage: Stage) -> None:
         log, request = self._log, self._request
         if log is None:
             return
         info = request_info(request.method, request.path, request.query)
-        attributes = _attributes_of(request, info)
+        attributes = _request_attributes(request, info)
         user = request.impersonator or request.user or ANONYMOUS
         is_allowed = self._status not in (_UNAUTHORIZED, _FORBIDDEN)
         # Bodies of non-resource URLs can hold credentials, which the audit policy cannot exclude.
@@ -123,11 +123,11 @@ class RequestAudit:
         )
 
 
-def _attributes_of(request: ApiRequest, info: RequestInfo) -> Attributes:
+def _request_attributes(request: ApiRequest, info: RequestInfo) -> Attributes:
     """Return the verb, resource and name of a request, whether or not it was allowed."""
     options = request.write_options
     name = info.name or request.object_name or (options.created_name if options else "")
-    name = (name or selected_name(info.verb, request.query))[:_NAME_LENGTH_MAX]
+    name = (name or name_from_field_selector(info.verb, request.query))[:_NAME_LENGTH_MAX]
     resource = f"{info.resource}/{info.subresource}" if info.subresource else info.resource
     permission = Permission(cast("Verb", info.verb), resource, info.group)
     return Attributes(permission, info.namespace, name, "" if resource else request.path)

@@ -1,4 +1,4 @@
-"""Applies the flat API's writes to pods with containers, as equivalent Kubernetes requests.
+"""Applies pod writes from DeCube's own REST API as the equivalent Kubernetes requests.
 
     labels, annotations   update pods
     node_name             create pods/binding
@@ -45,7 +45,7 @@ _ERRORS: Final[Mapping[Reason, type[DecubeError]]] = {
 
 
 class FlatPodWriter:
-    """The `PodWriter` of the pods part. Its methods raise `DecubeError`."""
+    """Updates and deletes Kubernetes pods for DeCube's own REST API. Raises `DecubeError`."""
 
     def __init__(
         self, access: AccessControl, registry: Registry, watch_caches: WatchCaches
@@ -55,7 +55,7 @@ class FlatPodWriter:
         self._watch_caches = watch_caches
 
     def check_record_name(self, namespace: str, name: str) -> None:
-        """Reject a record that would take the name of a StatefulSet's pod, which is predictable."""
+        """Raise `Invalid` if a pod name is reserved for a StatefulSet, like `web-0` for `web`."""
         owner, _, ordinal = name.rpartition("-")
         if not (ordinal.isdecimal() and owner.isascii() and namespace.isascii()):
             return
@@ -64,12 +64,12 @@ class FlatPodWriter:
             raise Invalid(message, field="name")
 
     async def update(self, user: User, pod: PodReference, patch: PodPatch) -> None:
-        """Change the fields of a pod that differ from a patch."""
-        with _translated_errors():
+        """Apply a patch to a pod as Kubernetes requests, each authorized for the user."""
+        with _translate_status_errors():
             self._access.authorize(user, Target(PODS, "update", pod.namespace, pod.name))
             current = await self._registry.get(PODS, pod.namespace, pod.name)
-            check_preconditions(PODS, cast(Object, current), _preconditions_of(pod))
-            targets = _targets_of(current, pod, patch)
+            check_preconditions(PODS, cast(Object, current), _pod_preconditions(pod))
+            targets = _requests_for_patch(current, pod, patch)
             for target in targets:
                 self._access.authorize(user, target)
             for target in targets if len(targets) > 1 else ():
@@ -82,10 +82,10 @@ class FlatPodWriter:
         """Delete a pod with its grace period and finalizers. Return whether it existed."""
         target = Target(PODS, "delete", pod.namespace, pod.name)
         try:
-            with _translated_errors():
+            with _translate_status_errors():
                 self._access.authorize(user, target)
                 options = _write_options(user, target)
-                await self._registry.delete(PODS, *target.key, _preconditions_of(pod), options)
+                await self._registry.delete(PODS, *target.key, _pod_preconditions(pod), options)
         except NotFound:
             return False
         return True
@@ -100,7 +100,7 @@ class FlatPodWriter:
                 "metadata": {
                     "namespace": pod.namespace,
                     "name": pod.name,
-                    **_preconditions_of(pod).preconditions,
+                    **_pod_preconditions(pod).preconditions,
                 },
                 "target": {"apiVersion": "v1", "kind": "Node", "name": patch.node_name},
             }
@@ -108,21 +108,21 @@ class FlatPodWriter:
             await self._registry.bind(target.key, cast(Binding, binding), options)
             return
 
-        def change(stored: Object) -> Object:
-            check_preconditions(PODS, stored, _preconditions_of(pod))
+        def apply_pod_patch(stored: Object) -> Object:
+            check_preconditions(PODS, stored, _pod_preconditions(pod))
             if target.subresource == "status":
                 return {**stored, "status": {**stored["status"], "phase": patch.phase}}
-            return {**stored, "metadata": stored["metadata"] | _metadata_of(patch)}
+            return {**stored, "metadata": stored["metadata"] | _metadata_from_patch(patch)}
 
-        await self._registry.update(target.kind, target.key, change, options)
+        await self._registry.update(target.kind, target.key, apply_pod_patch, options)
 
 
-def _targets_of(current: Pod, pod: PodReference, patch: PodPatch) -> list[Target]:
+def _requests_for_patch(current: Pod, pod: PodReference, patch: PodPatch) -> list[Target]:
     """Return the Kubernetes requests that a patch translates to. Raises `Invalid`."""
     update = Target(PODS, "update", pod.namespace, pod.name)
     targets = []
     metadata: Mapping[str, object] = current["metadata"]
-    if any(metadata.get(key, {}) != value for key, value in _metadata_of(patch).items()):
+    if any(metadata.get(key, {}) != value for key, value in _metadata_from_patch(patch).items()):
         targets.append(update)
     node = current["spec"].get("nodeName", "")
     if patch.node_name not in (None, node):
@@ -138,12 +138,12 @@ def _targets_of(current: Pod, pod: PodReference, patch: PodPatch) -> list[Target
     return targets
 
 
-def _metadata_of(patch: PodPatch) -> Object:
+def _metadata_from_patch(patch: PodPatch) -> Object:
     maps = {"labels": patch.labels, "annotations": patch.annotations}
     return {key: dict(value) for key, value in maps.items() if value is not None}
 
 
-def _preconditions_of(pod: PodReference) -> DeleteOptions:
+def _pod_preconditions(pod: PodReference) -> DeleteOptions:
     preconditions = {"uid": pod.uid, "resourceVersion": pod.resource_version}
     return DeleteOptions(
         preconditions={key: value for key, value in preconditions.items() if value}
@@ -157,8 +157,8 @@ def _write_options(user: User, target: Target, *, is_dry_run: bool = False) -> W
 
 
 @contextmanager
-def _translated_errors() -> Iterator[None]:
-    """Convert a `StatusError` to the matching `DecubeError` of the flat API."""
+def _translate_status_errors() -> Iterator[None]:
+    """Convert a Kubernetes `StatusError` to the matching error of DeCube's own REST API."""
     try:
         yield
     except StatusError as error:

@@ -21,7 +21,7 @@ _BUCKETS_S: Final = (0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.6, 0.8, 1.0, 2.0, 5.0,
 
 
 class RequestMetrics:
-    """Counts and times resource requests. Labelled children are cached: `labels()` is slow."""
+    """Prometheus metrics for the number and duration of Kubernetes API requests."""
 
     def __init__(self, clock: Clock) -> None:
         self._monotonic_s = clock.monotonic_s
@@ -53,38 +53,38 @@ class RequestMetrics:
             registry.register(metric)
 
     def count(self, target: Target, status: int, started_s: float) -> None:
-        """Record a request whose response has been sent."""
-        labels = _labels(target)
-        self._increment(labels, status)
-        self._observe_duration(labels, started_s)
+        """Record the status code and duration of a finished API request in the metrics."""
+        labels = _request_metric_labels(target)
+        self._increment_request_counter(labels, status)
+        self._observe_request_duration(labels, started_s)
 
     @contextmanager
     def running(self, target: Target, status: int, started_s: float) -> Iterator[None]:
-        """Record a request whose response is streamed while the block runs."""
-        labels = _labels(target)
-        self._increment(labels, status)
+        """Record a streamed API request, such as a watch, in the metrics during a `with` block."""
+        labels = _request_metric_labels(target)
+        self._increment_request_counter(labels, status)
         if target.verb == "watch":
             with self._watches.labels(*labels).track_inprogress():
                 yield
             return
         yield
-        self._observe_duration(labels, started_s)
+        self._observe_request_duration(labels, started_s)
 
-    def _increment(self, labels: tuple[str, ...], status: int) -> None:
+    def _increment_request_counter(self, labels: tuple[str, ...], status: int) -> None:
         counter = self._counters.get((labels, status))
         if counter is None:
             counter = self._requests.labels(*labels, str(status))
             self._counters[labels, status] = counter
         counter.inc()
 
-    def _observe_duration(self, labels: tuple[str, ...], started_s: float) -> None:
+    def _observe_request_duration(self, labels: tuple[str, ...], started_s: float) -> None:
         timer = self._timers.get(labels)
         if timer is None:
             timer = self._timers[labels] = self._durations.labels(*labels)
         timer.observe(self._monotonic_s() - started_s)
 
 
-def _labels(target: Target) -> tuple[str, ...]:
+def _request_metric_labels(target: Target) -> tuple[str, ...]:
     kind = target.kind
     scope = "resource" if target.name else "namespace" if target.namespace else "cluster"
     verb = _VERBS.get(target.verb, target.verb.upper())

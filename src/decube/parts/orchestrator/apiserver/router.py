@@ -21,14 +21,14 @@ from decube.parts.orchestrator.apiserver.handlers.resource_metrics import (
     ResourceMetricsHandler,
     is_metrics_request,
 )
-from decube.parts.orchestrator.apiserver.handlers.reviews import ReviewHandler, is_review
+from decube.parts.orchestrator.apiserver.handlers.reviews import ReviewHandler, is_auth_review
 from decube.parts.orchestrator.apiserver.handlers.scale import ScaleHandler
 from decube.parts.orchestrator.apiserver.handlers.token_requests import TokenRequestHandler
 from decube.parts.orchestrator.apiserver.handlers.writes import WriteHandler
 from decube.parts.orchestrator.apiserver.http.content import decode_body, negotiate_representation
 from decube.parts.orchestrator.apiserver.http.limits import DEFAULT_LIMITS, InFlightLimits
 from decube.parts.orchestrator.apiserver.http.options import parse_write_options
-from decube.parts.orchestrator.apiserver.http.request_info import Target, target_of
+from decube.parts.orchestrator.apiserver.http.request_info import Target, resolve_target
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     RawResponse,
@@ -131,31 +131,31 @@ class Router:
 
     async def route(self, request: ApiRequest) -> Response | ChunkedResponse | RawResponse:
         """Authenticate, authorize and handle a request. Raises `StatusError`."""
-        if public := self._route_public(request):
+        if public := self._serve_version_or_health(request):
             return public
         if request.path.startswith(JOIN_PATH):
             return await self._route_node_request(request)
         user = await self.access.authenticate_request(request)
-        target = target_of(self._catalogue, request.method, request.path, request.query)
+        target = resolve_target(self._catalogue, request.method, request.path, request.query)
         if target is None:
             # The cache may not have a CustomResourceDefinition that was just created.
             await self._definitions.wait_until(await self._registry.revision())
-            target = target_of(self._catalogue, request.method, request.path, request.query)
+            target = resolve_target(self._catalogue, request.method, request.path, request.query)
         if target is None:
             self.access.authorize_non_resource(user, request)
-            return self._route_non_resource(request)
+            return self._serve_non_resource_url(request)
         request.target = target
         self.access.authorize_request(user, target, request.query)
         if target.subresource in STREAMING_SUBRESOURCES:
             return await self._pod_streams.handle(target, request)
         if is_metrics_request(target):
             return await self._metrics.handle(target, request)
-        if not is_review(target):
+        if not is_auth_review(target):
             await self._watch_caches.wait_until_synced(target.kind)
         if target.verb in ("get", "list", "watch"):
-            response = await self._read(target, request)
+            response = await self._route_read(target, request)
         else:
-            response = await self._write(target, request, user)
+            response = await self._read_body_and_route_write(target, request, user)
         custom = target.kind.custom
         warning = (
             _DEPRECATION_WARNINGS.get(target.kind.group_resource, "")
@@ -189,16 +189,16 @@ class Router:
             options.authorize_grant = partial(self.access.authorize_secret_write, user)
         return options
 
-    async def _write(
+    async def _read_body_and_route_write(
         self, target: Target, request: ApiRequest, user: User
     ) -> Response | ChunkedResponse:
         content = request.content = await request.body()
         if len(content) < _HUGE_BODY_BYTES:
-            return await self._write_body(target, request, user, content)
+            return await self._route_write_request(target, request, user, content)
         async with self._huge_writes:
-            return await self._write_body(target, request, user, content)
+            return await self._route_write_request(target, request, user, content)
 
-    async def _write_body(
+    async def _route_write_request(
         self, target: Target, request: ApiRequest, user: User, content: bytes
     ) -> Response | ChunkedResponse:
         content_type = request.header(b"content-type")
@@ -217,7 +217,7 @@ class Router:
             if isinstance(response, Response):
                 with_warnings(response, options.warnings)
             return response
-        if not (is_review(target) or target.subresource == "token"):
+        if not (is_auth_review(target) or target.subresource == "token"):
             return await self._writes.handle(target, request, options)
         if negotiate_representation(request.header(b"accept")) == "Table":
             raise StatusError(
@@ -230,7 +230,7 @@ class Router:
             result = await self._reviews.handle(target, user, sent, options)
         return with_warnings(json_response(result, _CREATED), options.warnings)
 
-    async def _read(self, target: Target, request: ApiRequest) -> Response | ChunkedResponse:
+    async def _route_read(self, target: Target, request: ApiRequest) -> Response | ChunkedResponse:
         if target.subresource == "scale":
             return await self._scale.get(target, request.header(b"accept"))
         if target.verb == "watch":
@@ -239,10 +239,10 @@ class Router:
             return await self._reads.list(target, request)
         return await self._reads.get(target, request.query, request.header(b"accept"))
 
-    def _route_non_resource(self, request: ApiRequest) -> Response:
+    def _serve_non_resource_url(self, request: ApiRequest) -> Response:
         """Serve discovery, OpenAPI and the OpenID documents of the service account issuer."""
         if request.path == KEYS_PATH:
-            keys = json_response(self._token_key.key_set())
+            keys = json_response(self._token_key.public_jwks())
             return Response(200, keys.body, b"application/jwk-set+json")
         if request.path == "/.well-known/openid-configuration":
             return json_response(openid_configuration(request.address))
@@ -254,8 +254,8 @@ class Router:
             raise path_not_found()
         return response
 
-    def _route_public(self, request: ApiRequest) -> Response | None:
-        """Serve `/version` and the health probes, which need no authentication; else None."""
+    def _serve_version_or_health(self, request: ApiRequest) -> Response | None:
+        """Serve `/version` and the health probes without authentication; None for other paths."""
         if request.path.rstrip("/") == "/version":
             return json_response(VERSION)
         if request.path.startswith(PROBE_PATHS):

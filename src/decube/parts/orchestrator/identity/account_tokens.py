@@ -50,12 +50,12 @@ class TokenIdentity(NamedTuple):
     audiences: tuple[str, ...]
 
 
-class _Meta(msgspec.Struct):
+class _MetadataWithUid(msgspec.Struct):
     uid: str = ""
 
 
 class _ObjectWithUid(msgspec.Struct):
-    metadata: _Meta = msgspec.field(default_factory=_Meta)
+    metadata: _MetadataWithUid = msgspec.field(default_factory=_MetadataWithUid)
 
 
 _DECODER: Final = msgspec.json.Decoder(_ObjectWithUid)
@@ -109,17 +109,17 @@ class ServiceAccountAuthenticator:
         return token
 
     async def _user_of_bound_token(self, claims: dict[str, Any], expires_s: float) -> User:
-        """Return the token's user, if its account and its bound object still exist."""
+        """Return a service account token's user, if its account and bound object still exist."""
         private_claims = claims["kubernetes.io"]
         namespace, account = private_claims["namespace"], private_claims["serviceaccount"]
-        await self._require_object(SERVICE_ACCOUNTS, namespace, account, claims["iat"])
+        await self._require_bound_object_exists(SERVICE_ACCOUNTS, namespace, account, claims["iat"])
         extra = {"credential-id": f"JTI={claims['jti']}"}
         for name, kind in BINDABLE_KINDS.items():
             if (bound := private_claims.get(name)) is None:
                 continue
             # In a pod-bound token, the node claim is only informational.
             if name != "node" or "pod" not in private_claims:
-                await self._require_object(
+                await self._require_bound_object_exists(
                     kind, namespace if kind.is_namespaced else "", bound, claims["iat"]
                 )
             if name != "secret":
@@ -151,14 +151,14 @@ class ServiceAccountAuthenticator:
         # A legacy token has no `iat` claim.
         metadata = secret["metadata"]
         issued_s = datetime.fromisoformat(metadata["creationTimestamp"]).timestamp()
-        await self._require_object(SECRETS, namespace, metadata, issued_s)
+        await self._require_bound_object_exists(SECRETS, namespace, metadata, issued_s)
         uid = claims[f"{_LEGACY_PREFIX}service-account.uid"]
         account = {"name": claims[f"{_LEGACY_PREFIX}service-account.name"], "uid": uid}
-        await self._require_object(SERVICE_ACCOUNTS, namespace, account, issued_s)
+        await self._require_bound_object_exists(SERVICE_ACCOUNTS, namespace, account, issued_s)
         groups = groups_of_account(namespace)
         return User(name=claims["sub"], uid=uid, groups=groups, method="jwt", credential=name)
 
-    async def _require_object(
+    async def _require_bound_object_exists(
         self, kind: ResourceKind, namespace: str, reference: Mapping[str, Any], issued_s: float
     ) -> None:
         row = await self._listers.row(kind, namespace, reference["name"])

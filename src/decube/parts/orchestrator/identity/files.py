@@ -35,7 +35,7 @@ _VALIDITY: Final = timedelta(days=365)
 
 
 class ClusterIdentity(NamedTuple):
-    """The identity secret that all servers of a store share, and the CA certificate in PEM."""
+    """The secret from which all servers derive the cluster's keys, and the CA certificate."""
 
     secret: str
     ca_pem: str
@@ -52,11 +52,11 @@ class IdentityFiles:
         self.kubeconfig = self._directory / "kubeconfig"
 
     def identity(self) -> ClusterIdentity:
-        """Return the cluster's secret and CA certificate."""
+        """Return the cluster's CA certificate and the secret from which its keys are derived."""
         return ClusterIdentity(self.secret, derive_ca(self.secret).certificate.decode())
 
     def write_tls(self, hosts: Sequence[str], now: datetime) -> ListenerTls:
-        """Issue and write the serving certificate for `hosts`, and return the listener's settings.
+        """Issue and write the serving certificate for `hosts`, and return the TLS settings.
 
         The listener accepts client certificates that the CA has signed.
         """
@@ -89,5 +89,5 @@ class IdentityFiles:
 
 @cache
 def derive_ca(secret: str) -> PemKeyPair:
-    """Derive the cluster's CA from the identity secret. Cached, because it is expensive."""
+    """Derive the cluster's CA from the secret that its servers share. The result is cached."""
     return derive_root_ca(_CA_NAME, secret)

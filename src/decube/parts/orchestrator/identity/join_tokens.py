@@ -55,7 +55,7 @@ class JoinTokens:
 
     async def create(self, node: str, ttl_s: int) -> Object:
         """Create a token for the named node or, with an empty name, for any new node."""
-        await self._remove_expired()
+        await self._delete_expired_tokens()
         token_id, secret = secrets.token_hex(5), secrets.token_urlsafe(24)
         expires = rfc3339(self._clock.now() + timedelta(seconds=ttl_s))
         fields = {"hash": _hash_secret(secret), "expires": expires, "node": node}
@@ -95,7 +95,7 @@ class JoinTokens:
             message = f'node "{node}" exists: delete it first, or give this machine another name'
             raise StatusError("AlreadyExists", message)
 
-    async def _remove_expired(self) -> None:
+    async def _delete_expired_tokens(self) -> None:
         for secret in await self._listers.all(SECRETS, _NAMESPACE):
             stored = _decode_token(secret)
             if stored is not None and stored.expires <= self._clock.now():

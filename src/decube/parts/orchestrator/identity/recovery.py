@@ -46,11 +46,11 @@ PODS: Final = f"{ROOT}pods/".encode()
 SYSTEM_NAMESPACE: Final = _NAMESPACES + b"kube-system"
 """Exists in each store on which the orchestrator ran. Its uid identifies the cluster."""
 SUMMARIZED: Final = (_NAMESPACES, _NODES, _SECRETS, _ACCOUNTS, PODS)
-"""The prefixes of the rows that the plan reads only as a `summary`."""
+"""The prefixes of the rows that the plan reads only as a `summarize_stored_object`."""
 PREFIXES: Final = (REVOCATIONS, _POD_RANGES, *SUMMARIZED)
 
 
-class _Metadata(msgspec.Struct):
+class _MetadataWithUid(msgspec.Struct):
     uid: str = ""
 
 
@@ -63,15 +63,15 @@ class _SecretData(msgspec.Struct):
 
 
 class _StoredObject(msgspec.Struct):
-    metadata: _Metadata = msgspec.field(default_factory=_Metadata)
+    metadata: _MetadataWithUid = msgspec.field(default_factory=_MetadataWithUid)
     spec: _PodSpec | None = None
     type: str = ""
     data: _SecretData | None = None
     encrypted: str = ""
 
 
-class _Summary(msgspec.Struct, array_like=True):
-    """The fields of a row that the plan needs. A changed `identity` revokes the bound tokens."""
+class _ObjectSummary(msgspec.Struct, array_like=True):
+    """The fields of a stored object that decide whether its tokens survive a backup restore."""
 
     identity: str
     node: str = ""
@@ -80,11 +80,11 @@ class _Summary(msgspec.Struct, array_like=True):
 
 
 _OBJECTS: Final = msgspec.json.Decoder(_StoredObject)
-_SUMMARIES: Final = msgspec.json.Decoder(_Summary)
+_SUMMARIES: Final = msgspec.json.Decoder(_ObjectSummary)
 
 
-def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
-    """Reduce a row to a `_Summary`. An unreadable row gets the hash of its value as identity."""
+def summarize_stored_object(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
+    """Encode an object's UID, node and token hash, to compare it before and after a restore."""
     try:
         stored = _OBJECTS.decode(value)
         if stored.encrypted and encryption is not None:
@@ -96,11 +96,11 @@ def summary(key: bytes, value: bytes, encryption: Encryption | None) -> bytes:
         identity += hashlib.sha256(stored.data.token.encode()).hexdigest()
     node = stored.spec.node_name if stored.spec is not None else ""
     identity = identity or hashlib.sha256(value).hexdigest()
-    return msgspec.json.encode(_Summary(identity, node, is_token, bool(stored.metadata.uid)))
+    return msgspec.json.encode(_ObjectSummary(identity, node, is_token, bool(stored.metadata.uid)))
 
 
-def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Plan the writes that keep revoked credentials revoked and remove orphaned bindings."""
+def plan_kubernetes_recovery(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Plan writes so a restore keeps revoked credentials revoked and drops orphaned bindings."""
     restored, later = rollback.restored, rollback.later or {}
     # In another cluster, or an emptied store, an absent object was never revoked.
     is_related = SYSTEM_NAMESPACE in later and later[SYSTEM_NAMESPACE] == restored.get(
@@ -113,10 +113,10 @@ def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
             message = "is deleted: `decube nodes token create` creates a new one"
             plan.report("join-token", key_suffix(key, _JOIN_TOKENS), "revoked", message)
     if is_related:
-        _plan_nodes(restored, later, plan)
+        _plan_removal_of_deleted_nodes(restored, later, plan)
         _plan_revocations(rollback, later, plan)
     if rollback.is_complete:
-        _plan_bindings(restored, later, plan)
+        _plan_orphaned_rbac_removal(restored, later, plan)
         return
     for prefix, kind in ((_NODES, "node"), (_SECRETS, "secret")):
         for key, value in rows_with_prefix(prefix, restored).items():
@@ -133,7 +133,7 @@ def plan_kubernetes(rollback: Rollback, plan: RecoveryPlan) -> None:
 def revoke_account_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Plan the revocation of all service account tokens."""
     for key in rows_with_prefix(_ACCOUNTS, rollback.restored):
-        _revoke(key, rollback, plan)
+        _revoke_tokens_of_object(key, rollback, plan)
     plan.consequences = [
         consequence
         for consequence in plan.consequences
@@ -142,7 +142,7 @@ def revoke_account_tokens(rollback: Rollback, plan: RecoveryPlan) -> None:
 
 
 def _plan_earlier_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Keep the revocation records of earlier restores for the objects that still exist."""
+    """Keep the token revocations of earlier backup restores for objects that still exist."""
     records = rows_with_prefix(REVOCATIONS, rollback.restored) | rows_with_prefix(
         REVOCATIONS, rollback.later
     )
@@ -151,7 +151,7 @@ def _plan_earlier_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
         plan.writes[key] = value if exists else None
 
 
-def _plan_nodes(
+def _plan_removal_of_deleted_nodes(
     restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
     deleted = {
@@ -178,7 +178,7 @@ def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: Re
             is_same = key in later and _SUMMARIES.decode(later[key]).identity == restored.identity
             if is_same or key in plan.writes:
                 continue
-            _revoke(key, rollback, plan)
+            _revoke_tokens_of_object(key, rollback, plan)
             if prefix == _ACCOUNTS:
                 message = "is back, but its earlier tokens stay revoked"
                 plan.report("serviceaccount", key_suffix(key, prefix), "revoked", message)
@@ -187,16 +187,16 @@ def _plan_revocations(rollback: Rollback, later: Mapping[bytes, bytes], plan: Re
                 plan.report("secret", key_suffix(key, prefix), "revoked", message)
 
 
-def _revoke(key: bytes, rollback: Rollback, plan: RecoveryPlan) -> None:
+def _revoke_tokens_of_object(key: bytes, rollback: Rollback, plan: RecoveryPlan) -> None:
     # The `iat` claim has a resolution of one second.
     plan.not_before_s = math.floor(rollback.now.timestamp()) + 1
     plan.writes[revocation_key(key)] = b"%d" % plan.not_before_s
 
 
-def _plan_bindings(
+def _plan_orphaned_rbac_removal(
     restored: Mapping[bytes, bytes], later: Mapping[bytes, bytes], plan: RecoveryPlan
 ) -> None:
-    """Remove the roles, bindings and subjects of namespaces that are gone or replaced."""
+    """Plan removing RBAC roles, bindings and subjects of deleted or recreated namespaces."""
     removed = {
         key_suffix(key, _NAMESPACES)
         for key, value in rows_with_prefix(_NAMESPACES, later).items()
@@ -212,15 +212,15 @@ def _plan_bindings(
             continue
         binding = decode_object(value)
         subjects = binding["subjects"] if isinstance(binding.get("subjects"), list) else []
-        kept = [subject for subject in subjects if _namespace_of(subject) not in removed]
+        kept = [subject for subject in subjects if _namespace_of_subject(subject) not in removed]
         if kept != subjects:
             plan.writes[key] = msgspec.json.encode({**binding, "subjects": kept})
             message = "loses the service accounts of namespaces that the snapshot lacks"
             plan.report(kind, name, "revoked", message)
 
 
-def _namespace_of(subject: object) -> str:
-    """Return the namespace of the service accounts that a subject names, or ""."""
+def _namespace_of_subject(subject: object) -> str:
+    """Return the namespace of the service accounts that an RBAC subject names, or ""."""
     match subject:
         case {"kind": "ServiceAccount", "namespace": str(namespace)}:
             return namespace

@@ -41,7 +41,7 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class CertificateRenewal(Collector):
-    """Keeps a server's own certificates valid. The listener uses `serving`."""
+    """Renews the API server's serving certificate and admin kubeconfig before they expire."""
 
     def __init__(self, files: IdentityFiles, names: Sequence[str], clock: Clock) -> None:
         """Issue the API's certificate, also for `names`. Raises `OSError` and `Invalid`."""
@@ -51,7 +51,7 @@ class CertificateRenewal(Collector):
         self._address = ""
         self._administrator: CertificateInfo | None = None
         self._ca = certificate_info(read_certificates(files.identity().ca_pem.encode())[0])
-        self._hosts, now = self._desired_hosts(), clock.now()
+        self._hosts, now = self._serving_certificate_hosts(), clock.now()
         self.serving = ServerCertificate(files.write_tls(self._hosts, now), now)
 
     def write_kubeconfig(self, address: str) -> None:
@@ -60,14 +60,14 @@ class CertificateRenewal(Collector):
         self._administrator = self._files.write_kubeconfig(address, self._clock.now())
 
     async def run(self) -> None:
-        """Renew until cancelled. Raises `OSError`, after which the supervisor restarts it."""
+        """Renew the serving and admin certificates when due, until cancelled. Raises `OSError`."""
         while True:
             await self._clock.sleep(_CHECK_S)
             await asyncio.to_thread(self.renew_if_due)
 
     def renew_if_due(self) -> None:
         """Reissue a certificate that expires soon, is not valid yet, or lacks a host. Blocks."""
-        hosts, now = self._desired_hosts(), self._clock.now()
+        hosts, now = self._serving_certificate_hosts(), self._clock.now()
         if self.serving.material.leaf.needs_renewal(now) or not set(hosts) <= set(self._hosts):
             self._files.write_tls(hosts, now)
             self.serving.reload(now)
@@ -92,7 +92,7 @@ class CertificateRenewal(Collector):
             family.add_metric(["administrator"], self._administrator.not_after.timestamp())
         yield family
 
-    def _desired_hosts(self) -> tuple[str, ...]:
+    def _serving_certificate_hosts(self) -> tuple[str, ...]:
         hosts = (*_LOOPBACK, *_SERVICE_HOSTS, *self._names, *own_host_names(), *own_addresses())
         # Certificates have only ASCII names, and a machine can have any.
         return tuple(dict.fromkeys(host for host in hosts if host and host.isascii()))

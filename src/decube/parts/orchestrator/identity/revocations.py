@@ -1,4 +1,4 @@
-"""Tokens that stay revoked although a restore has brought their object back.
+"""Keeps service account tokens revoked when restoring a backup brings their object back.
 
 Deleting a service account, pod, Secret or node revokes the tokens that are bound to it. A restore
 brings the object back with its uid, and records that the tokens issued until then stay revoked:
@@ -33,12 +33,12 @@ class _CachedRevocation(NamedTuple):
 
 
 def revocation_key(key: bytes) -> bytes:
-    """Return the key of the revocation record for the object stored at `key`."""
+    """Return the store key that records when the tokens bound to an object were revoked."""
     return REVOCATIONS + key.removeprefix(ROOT.encode())
 
 
 class Revocations:
-    """Reads revocation records, and caches the result for each version of an object.
+    """Looks up and caches whether a backup restore revoked the tokens bound to an object.
 
     A restore reloads all objects, but its records reach a standby slightly later. So a cached
     result expires after a second at first, and lasts longer while its object is unchanged: open

@@ -52,7 +52,7 @@ class NodeCertificateSigner:
         return fingerprint_of(self._ca.certificate)
 
     def sign(self, node: str, request: str, now: datetime) -> str:
-        """Sign the key of a CSR as a node, ignoring the CSR's subject. Raises `StatusError`."""
+        """Issue a node's client certificate for the key of a CSR. Raises `StatusError`."""
         try:
             csr = read_csr(request.encode())
         except ValueError as error:
@@ -63,7 +63,7 @@ class NodeCertificateSigner:
         validity = Validity(now, _NODE_VALIDITY, WRONG_TIME_ZONE)
         return sign_public_key(self._ca, leaf, validity, csr.public_key()).decode()
 
-    def is_same_node(self, node: str, request: str, previous: str) -> bool:
+    def csr_has_same_key(self, node: str, request: str, previous: str) -> bool:
         """Return whether a CSR has the same key as `previous`, an earlier certificate of a node."""
         try:
             certificate = read_certificates(previous.encode())[0]
@@ -92,7 +92,7 @@ class UserCertificateSigner:
 
     def sign(self, spec: CertificateSigningRequestSpec, now: datetime) -> str:
         """Sign a CSR, and return the value for `status.certificate`. Raises `Invalid`."""
-        _validate_usages(spec.get("usages") or ())
+        _validate_key_usages(spec.get("usages") or ())
         csr = parse_client_csr(spec["request"])
         names = csr.subject.get_attributes_for_oid(NameOID.COMMON_NAME)
         if not names:
@@ -107,7 +107,7 @@ class UserCertificateSigner:
         return base64.b64encode(signed).decode()
 
 
-def _validate_usages(usages: Sequence[str]) -> None:
+def _validate_key_usages(usages: Sequence[str]) -> None:
     for usage in usages:
         if usage not in _USAGES:
             raise Invalid(f"invalid usage for client certificate: {usage}")

@@ -1,4 +1,4 @@
-"""The key that signs service account tokens, derived from the identity secret.
+"""The key that signs service account tokens, derived from the secret that all servers share.
 
 All servers with the same secret accept each other's tokens. Third parties verify them with the
 published JWKS, as for any OpenID issuer.
@@ -50,7 +50,7 @@ class TokenKey:
         """Return whether a token has a valid signature by this key."""
         return token.key_id == self._id and token.is_signed_by(self._key)
 
-    def key_set(self) -> dict[str, Any]:
+    def public_jwks(self) -> dict[str, Any]:
         """Return the public key as a JWKS."""
         return {"keys": [self._key.as_dict(private=False)]}
 

@@ -22,7 +22,7 @@ _PORT_MAX: Final = 65_535
 
 
 class RegisteredNode(msgspec.Struct, frozen=True):
-    """A node that may send heartbeats."""
+    """A node in the configuration file of the Mube-compatible API, allowed to send heartbeats."""
 
     name: str = ""
     ip: str = ""
@@ -42,7 +42,7 @@ class NodeInventory(msgspec.Struct, frozen=True):
 
 
 def read_node_inventory(environment: Mapping[str, str]) -> NodeInventory | None:
-    """Return Mube's settings; None if the environment names no file. Raises `Invalid`."""
+    """Read the node list for the Mube-compatible API; None if unconfigured. Raises `Invalid`."""
     path = environment.get(FILE, "")
     if not path:
         return None
@@ -53,13 +53,13 @@ def read_node_inventory(environment: Mapping[str, str]) -> NodeInventory | None:
     if not config.nodes:
         raise Invalid(f"{path} has no nodes")
     for index, node in enumerate(config.nodes):
-        if problem := _node_error(node):
+        if problem := _validate_node_entry(node):
             raise Invalid(f"{path}: nodes[{index}].{problem}")
-    return NodeInventory({node.name: node for node in config.nodes}, _timeout_s(environment))
+    return NodeInventory({node.name: node for node in config.nodes}, _node_timeout_s(environment))
 
 
-def _node_error(node: RegisteredNode) -> str:
-    """Return the error message for a node's entry, "" if it is valid."""
+def _validate_node_entry(node: RegisteredNode) -> str:
+    """Validate a node in the configuration file. Return the error message, or "" if valid."""
     if problem := formats.subdomain(node.name):
         return f"name: {problem}"
     if not node.ip:
@@ -67,8 +67,8 @@ def _node_error(node: RegisteredNode) -> str:
     return "" if 1 <= node.port <= _PORT_MAX else f"port: {node.port} is not in 1..{_PORT_MAX}"
 
 
-def _timeout_s(environment: Mapping[str, str]) -> float:
-    """Return the not-ready timeout. As in Mube, an invalid value is ignored."""
+def _node_timeout_s(environment: Mapping[str, str]) -> float:
+    """Return the seconds without a heartbeat until a node is NotReady; the default if invalid."""
     try:
         timeout_s = parse_duration(environment.get(TIMEOUT, "")).seconds
     except ValueError:

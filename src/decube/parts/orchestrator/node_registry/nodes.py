@@ -47,10 +47,10 @@ class MubeNodeStatus(msgspec.Struct, frozen=True, rename="camel"):
     last_heartbeat: str = NEVER
 
 
-def state_of(
+def heartbeat_state(
     last_heartbeat: datetime | None, registered: datetime, now: datetime, timeout_s: float
 ) -> str:
-    """Return Ready or NotReady; or Unknown while the first heartbeat is not overdue yet."""
+    """Return a node's state by its last heartbeat: Ready, NotReady, or Unknown at first."""
     timeout = timedelta(seconds=timeout_s)
     if last_heartbeat is None:
         return "Unknown" if now - registered <= timeout else "NotReady"
@@ -64,7 +64,7 @@ def last_heartbeat_of(node: Node) -> str:
 
 
 def node_status(node: Node, registered: RegisteredNode, state: str) -> MubeNodeStatus:
-    """Convert a Node to Mube's form. The address always comes from the configured list."""
+    """Convert a Node to its form in the Mube-compatible API, with its configured address."""
     status = node.get("status", {})
     info = status.get("nodeInfo", {})
     pods = str(status.get("capacity", {}).get("pods", "0"))
@@ -81,7 +81,7 @@ def node_status(node: Node, registered: RegisteredNode, state: str) -> MubeNodeS
 
 
 def new_node(registered: RegisteredNode) -> Object:
-    """Return a new, tainted Node for a registered node."""
+    """Build the initial, tainted Node object for a node listed in the configuration file."""
     labels = {LABEL_HOSTNAME: registered.name}
     return {
         "metadata": {"name": registered.name, "labels": labels},

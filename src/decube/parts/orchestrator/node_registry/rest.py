@@ -15,10 +15,10 @@ from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.node_registry.nodes import (
     Heartbeat,
     MubeNodeStatus,
+    heartbeat_state,
     last_heartbeat_of,
     new_node,
     node_status,
-    state_of,
     with_heartbeat,
 )
 from decube.parts.orchestrator.registry.options import WriteOptions
@@ -51,7 +51,7 @@ class MubeRoutes:
     @get("/healthz", PUBLIC_ROUTE, documented=False, ignores_query=True)
     async def health(self) -> ASGIApp:
         """Report that the server is up."""
-        return _json(_OK, {"status": "ok"})
+        return _json_response(_OK, {"status": "ok"})
 
     @get("/api/v1/nodes", needs("list", "nodes", group=""), documented=False, ignores_query=True)
     async def list_nodes(self) -> ASGIApp:
@@ -60,7 +60,7 @@ class MubeRoutes:
         items = [
             self._status_of(await self._get_or_empty(NODES, "", node.name), node) for node in nodes
         ]
-        return _json(_OK, {"items": items})
+        return _json_response(_OK, {"items": items})
 
     @post(
         "/api/v1/nodes/heartbeat",
@@ -73,35 +73,35 @@ class MubeRoutes:
         try:
             sent = msgspec.json.decode(body, type=Heartbeat)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            return _json(_BAD_REQUEST, {"error": str(error)})
+            return _json_response(_BAD_REQUEST, {"error": str(error)})
         registered = self._inventory.nodes.get(sent.name)
         if registered is None:
             message = f'node "{sent.name}" is not registered in apiserver config'
-            return _json(_FORBIDDEN, {"error": message})
+            return _json_response(_FORBIDDEN, {"error": message})
         set_object(scope, sent.name)
         try:
             node = await self._write_heartbeat(user_of(scope), registered, sent)
         except StatusError as error:
-            return _json(error.code, {"error": error.message})
-        return _json(_ACCEPTED, self._status_of(node, registered))
+            return _json_response(error.code, {"error": error.message})
+        return _json_response(_ACCEPTED, self._status_of(node, registered))
 
     async def _write_heartbeat(
         self, user: User, registered: RegisteredNode, sent: Heartbeat
     ) -> Node:
-        """Write the Node through admission, as this user. Raises `StatusError`."""
+        """Update a Node's status from a heartbeat, as the given user. Raises `StatusError`."""
         if await self._get_or_empty(LEASES, NODE_LEASE_NAMESPACE, sent.name):
             # A heartbeat would keep a dead node ready, and replace its address and capacity.
             message = f'node "{sent.name}" has an agent, which reports its status'
             raise StatusError("Conflict", message)
         if not await self._get_or_empty(NODES, "", sent.name):
-            await self._create(user, registered)
+            await self._create_node_if_missing(user, registered)
         change = partial(
             with_heartbeat, registered=registered, heartbeat=sent, now=self._clock.now()
         )
         options = WriteOptions(user=user, manager=_MANAGER, subresource="status")
         return await self._registry.update(NODES, ("", sent.name), change, options)
 
-    async def _create(self, user: User, registered: RegisteredNode) -> None:
+    async def _create_node_if_missing(self, user: User, registered: RegisteredNode) -> None:
         try:
             options = WriteOptions(user=user, manager=_MANAGER)
             await self._registry.create(NODES, new_node(registered), options)
@@ -125,9 +125,9 @@ class MubeRoutes:
         last_heartbeat = datetime.fromisoformat(timestamp) if timestamp else None
         now, timeout_s = self._clock.now(), self._inventory.timeout_s
         return node_status(
-            node, registered, state_of(last_heartbeat, self._started, now, timeout_s)
+            node, registered, heartbeat_state(last_heartbeat, self._started, now, timeout_s)
         )
 
 
-def _json(status: int, content: object) -> Response:
+def _json_response(status: int, content: object) -> Response:
     return Response(status, msgspec.json.encode(content))

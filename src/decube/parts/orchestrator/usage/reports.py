@@ -103,7 +103,7 @@ class UsageCache:
         self._checked_s = clock.monotonic_s()
 
     def receive(self, reports: UsageReports) -> None:
-        """Store reports, replacing the nodes' previous ones. Raises `Exhausted`."""
+        """Store nodes' usage reports, replacing their previous ones. Raises `Exhausted`."""
         now_s, now = self._clock.monotonic_s(), self._clock.now()
         if now_s - self._checked_s > _REPORT_TTL_S:
             self._checked_s = now_s
@@ -116,14 +116,14 @@ class UsageCache:
             pods = {(pod.namespace, pod.name): pod for pod in node.pods}
             self._nodes[node.name] = _CachedReport(now_s, now, node, pods)
 
-    def of_node(self, name: str) -> UsageSample | None:
+    def node_usage(self, name: str) -> UsageSample | None:
         """Return the usage of a node, None without a recent report."""
         report = self._nodes.get(name)
         if report is None or not self._is_fresh(report):
             return None
         return UsageSample(report.time, report.node.window_seconds, (report.node,))
 
-    def of_pod(self, node: str, namespace: str, name: str) -> UsageSample | None:
+    def pod_usage(self, node: str, namespace: str, name: str) -> UsageSample | None:
         """Return the usage of a pod's containers, None without a recent report from its node."""
         report = self._nodes.get(node)
         pod = report.pods.get((namespace, name)) if report and self._is_fresh(report) else None

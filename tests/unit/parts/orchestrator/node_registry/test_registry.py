@@ -9,7 +9,7 @@ import pytest
 
 from decube.kit.errors import Invalid
 from decube.parts.orchestrator.node_registry.configuration import read_node_inventory
-from decube.parts.orchestrator.node_registry.nodes import state_of
+from decube.parts.orchestrator.node_registry.nodes import heartbeat_state
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -30,7 +30,7 @@ def test_the_state_depends_on_the_last_heartbeat(
     heard_s: int | None, now_s: int, state: str
 ) -> None:
     heard = None if heard_s is None else START + timedelta(seconds=heard_s)
-    assert state_of(heard, START, START + timedelta(seconds=now_s), 30) == state
+    assert heartbeat_state(heard, START, START + timedelta(seconds=now_s), 30) == state
 
 
 @pytest.mark.parametrize(

@@ -49,7 +49,7 @@ _NAME_SELECTOR: Final = re.compile(r"metadata\.name==?([^=]+)")
 
 
 class AccessControl:
-    """Applies the server's guard, service account tokens and the node authorizer to requests."""
+    """Authenticates requests, and authorizes them with RBAC and the node authorizer."""
 
     def __init__(
         self,
@@ -64,7 +64,7 @@ class AccessControl:
     async def authenticate_request(self, request: ApiRequest) -> User:
         """Set and return `request.user`, after any impersonation. Raises `StatusError`."""
         try:
-            user = await self._identify(_credential_of(request))
+            user = await self._authenticate_credential(_request_credential(request))
         except Unauthenticated as error:
             raise StatusError("Unauthorized", error.message) from error
         request.user = user
@@ -74,18 +74,18 @@ class AccessControl:
         return request.user
 
     def permit_of(self, request: ApiRequest) -> Permit:
-        """Return the callbacks that revalidate a watch or stream while it stays open."""
-        scope, credential = cast("Scope", request.scope), _credential_of(request)
+        """Return callbacks that repeat authentication and authorization while a stream is open."""
+        scope, credential = cast("Scope", request.scope), _request_credential(request)
         user = request.user or ANONYMOUS
-        registration = self._node_authorizer.registration_of(user)
+        registration = self._node_authorizer.node_create_revision(user)
 
         async def reauthenticate() -> object:
             await check_session(scope)
-            await self._identify(credential)
-            return self._guard.policy_version, self._node_authorizer.version_of(user)
+            await self._authenticate_credential(credential)
+            return self._guard.policy_version, self._node_authorizer.node_and_pods_hash(user)
 
         def reauthorize() -> None:
-            if registration and registration != self._node_authorizer.registration_of(user):
+            if registration and registration != self._node_authorizer.node_create_revision(user):
                 raise Denied(f'node "{node_of(user)}" was deleted')
             try:
                 if request.impersonator is not None:
@@ -97,7 +97,7 @@ class AccessControl:
 
         return Permit((credential, session_of(scope), user), reauthenticate, reauthorize)
 
-    async def _identify(self, credential: RequestCredentials | None) -> User:
+    async def _authenticate_credential(self, credential: RequestCredentials | None) -> User:
         """Return the user that a credential identifies. Raises `Unauthenticated`."""
         if credential is None:
             return OWNER
@@ -122,7 +122,7 @@ class AccessControl:
             return
         suffix = f"/{target.subresource}" if target.subresource else ""
         permission = Permission(cast("Verb", target.verb), f"{kind.resource}{suffix}", kind.group)
-        name = target.name or selected_name(target.verb, query)
+        name = target.name or name_from_field_selector(target.verb, query)
         # A Namespace counts as inside itself, so that its own Roles can grant access to it.
         namespace = target.name if kind.group_resource == "namespaces" else target.namespace
         action = Attributes(permission, namespace, name)
@@ -145,7 +145,7 @@ class AccessControl:
         raise forbidden(kind, name_of(csr), message)
 
     def authorize_node_credentials(self, user: User) -> None:
-        """Require cluster-admin, because a join token grants an identity. Raises `StatusError`."""
+        """Require cluster-admin for issuing the credentials of nodes. Raises `StatusError`."""
         try:
             self._guard.check(user, _EVERYTHING)
         except (Denied, Unauthenticated) as error:
@@ -170,8 +170,8 @@ class AccessControl:
             raise StatusError("Forbidden", message) from error
 
 
-def _credential_of(request: ApiRequest) -> RequestCredentials | None:
-    """Return the credential of a request; None for the owner's socket, which needs none."""
+def _request_credential(request: ApiRequest) -> RequestCredentials | None:
+    """Return a request's credential; None on the server owner's Unix socket, which needs none."""
     authorization, scope = request.header(b"authorization"), cast("Scope", request.scope)
     if is_owner(scope):
         return None
@@ -179,8 +179,8 @@ def _credential_of(request: ApiRequest) -> RequestCredentials | None:
     return RequestCredentials(authorization, certificate, address_of(scope))
 
 
-def selected_name(verb: str, query: Mapping[str, str] | None) -> str:
-    """Return the name that the field selector of a list or watch requires, or ""."""
+def name_from_field_selector(verb: str, query: Mapping[str, str] | None) -> str:
+    """Return the `metadata.name` that a list's or watch's field selector requires, or ""."""
     if not query or verb not in ("list", "watch"):
         return ""
     selector = query.get("fieldSelector", "")

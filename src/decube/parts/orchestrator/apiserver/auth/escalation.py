@@ -49,7 +49,7 @@ class EscalationCheck:
         self._listers = listers
 
     async def authorize(self, user: User, obj: Object, old: Object | None) -> None:
-        """Authorize writing a role or binding in place of `old`. Raises `StatusError`."""
+        """Reject writing a role or binding that grants more than the user has (`StatusError`)."""
         if old is not None and _without_garbage_collection_fields(
             obj
         ) == _without_garbage_collection_fields(old):
@@ -66,11 +66,11 @@ class EscalationCheck:
             cluster_roles = (
                 await self._listers.all(CLUSTER_ROLES) if AGGREGATION_RULE in role else ()
             )
-            granted = _parse_rules(aggregated_rules(role, cluster_roles))
+            granted = _parse_policy_rules(aggregated_rules(role, cluster_roles))
         elif held.allows(Attributes(Permission("escalate", kind.resource, GROUP), name=name)):
             return
         else:
-            granted = _parse_rules(obj.get("rules"))
+            granted = _parse_policy_rules(obj.get("rules"))
             is_aggregated = any(AGGREGATION_RULE in version for version in (obj, old or {}))
             if is_aggregated and not all(map(held.allows, actions(EVERYTHING))):
                 message = "must have cluster-admin privileges to use the aggregationRule"
@@ -82,7 +82,7 @@ class EscalationCheck:
         _reject_missing_permissions(kind, name, user, missing)
 
 
-def _parse_rules(rules: list[PolicyRule] | None) -> list[Rule]:
+def _parse_policy_rules(rules: list[PolicyRule] | None) -> list[Rule]:
     return msgspec.convert(rules or [], list[Rule])
 
 

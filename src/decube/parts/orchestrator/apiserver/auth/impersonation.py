@@ -50,7 +50,7 @@ def impersonated_user(guard: Guard, user: User, request: ApiRequest) -> User:
     else:
         actions.insert(0, _impersonation_attributes("users", name))
     for action in actions:
-        _authorize(guard, user, action)
+        _authorize_impersonation(guard, user, action)
     if name == ANONYMOUS.name or UNAUTHENTICATED in groups:
         groups = tuple(dict.fromkeys((*groups, UNAUTHENTICATED)))
     else:
@@ -64,7 +64,7 @@ def _impersonation_attributes(
     return Attributes(Permission("impersonate", resource, group), namespace, name)
 
 
-def _authorize(guard: Guard, user: User, action: Attributes) -> None:
+def _authorize_impersonation(guard: Guard, user: User, action: Attributes) -> None:
     try:
         guard.check(user, action)
     except (Denied, Unauthenticated) as error:

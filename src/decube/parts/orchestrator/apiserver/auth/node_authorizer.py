@@ -87,41 +87,41 @@ _CREATABLE: Final = frozenset(
 
 
 class NodeAuthorizer:
-    """Authorizes agents by the pods that the watch cache has for their node."""
+    """Authorizes a node agent (kubelet) for its own objects and those that its pods use."""
 
     def __init__(self, watch_caches: WatchCaches) -> None:
         self._watch_caches = watch_caches
 
     def allows(self, user: User, target: Target, query: Mapping[str, str]) -> bool:
-        """Return whether the user is an agent whose node entitles it to this request."""
+        """Return whether the user is a node agent that may make this request for its node."""
         if not (node := node_of(user)):
             return False
         if target.kind is PODS and (target.subresource or target.verb != "create"):
             return self._allows_pod_request(node, target, query)
         if target.kind is VOLUME_ATTACHMENTS:
-            return target.verb == "get" and self._is_own_attachment(node, target)
+            return target.verb == "get" and self._is_node_volume_attachment(node, target)
         if target.kind is PERSISTENT_VOLUMES:
             return _allows_volume_request(node, target, query)
         return (
             _is_allowed_for_all_nodes(target)
-            or _is_own_object(node, target)
+            or _is_node_own_object(node, target)
             or self._is_referenced_by_pod(node, target, query)
         )
 
-    def registration_of(self, user: User) -> int:
-        """Return the create revision of an agent's Node, 0 if there is none."""
+    def node_create_revision(self, user: User) -> int:
+        """Return the store revision at which an agent's Node was created, or 0 without a Node."""
         node = node_of(user)
         entry = self._watch_caches.of(NODES).cache.get(NODES.key("", node)) if node else None
         return 0 if entry is None else entry.row.create_revision
 
-    def version_of(self, user: User) -> int:
+    def node_and_pods_hash(self, user: User) -> int:
         """Return a hash of an agent's Node and pods, which changes whenever it may lose access."""
         if not (node := node_of(user)):
             return 0
         pods = self._watch_caches.of(PODS).cache.select("node", node)
-        return hash((self.registration_of(user), *[pod.row.create_revision for pod in pods]))
+        return hash((self.node_create_revision(user), *[pod.row.create_revision for pod in pods]))
 
-    def _is_own_attachment(self, node: str, target: Target) -> bool:
+    def _is_node_volume_attachment(self, node: str, target: Target) -> bool:
         entry = self._watch_caches.of(VOLUME_ATTACHMENTS).cache.get(
             VOLUME_ATTACHMENTS.key(*target.key)
         )
@@ -161,11 +161,11 @@ class NodeAuthorizer:
         reference = (resource, target.namespace, name)
         return any(
             reference in referenced_objects(pod)
-            or (resource == "secrets" and reference in self._csi_secrets(pod))
-            for pod in self._pods(node)
+            or (resource == "secrets" and reference in self._csi_secrets_of_pod(pod))
+            for pod in self._pods_on_node(node)
         )
 
-    def _csi_secrets(self, pod: Pod) -> Iterator[tuple[str, str, str]]:
+    def _csi_secrets_of_pod(self, pod: Pod) -> Iterator[tuple[str, str, str]]:
         """Yield the Secrets that CSI drivers need to mount a pod's PersistentVolumes."""
         for resource, namespace, name in referenced_objects(pod):
             if resource != "persistentvolumeclaims":
@@ -189,7 +189,7 @@ class NodeAuthorizer:
                     if reference := source.get(field):
                         yield "secrets", reference.get("namespace", ""), reference["name"]
 
-    def _pods(self, node: str) -> Iterator[Pod]:
+    def _pods_on_node(self, node: str) -> Iterator[Pod]:
         for entry in self._watch_caches.of(PODS).cache.select("node", node):
             yield msgspec.json.decode(entry.row.value)
 
@@ -211,7 +211,7 @@ def _allows_volume_request(node: str, target: Target, query: Mapping[str, str]) 
     return target.verb in ("get", "patch") and not target.subresource
 
 
-def _is_own_object(node: str, target: Target) -> bool:
+def _is_node_own_object(node: str, target: Target) -> bool:
     """Return whether a request is for the agent's own Node, CSINode or Lease."""
     if (
         target.kind.group_resource == "leases.coordination.k8s.io"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.handlers.reads import list_query, list_response
+from decube.parts.orchestrator.apiserver.handlers.reads import list_response, parse_list_query
 from decube.parts.orchestrator.apiserver.http.options import is_dry_run, validate_delete_options
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
@@ -90,7 +90,7 @@ class DeleteHandler:
         The response reads them again at the old revision: keeping thousands would need too much
         memory.
         """
-        kind, query = target.kind, list_query(target, request.query)
+        kind, query = target.kind, parse_list_query(target, request.query)
         listing = ListIterator(self._store, kind, query)
         while not listing.is_complete:
             keys = [row.key for row in await listing.next()]

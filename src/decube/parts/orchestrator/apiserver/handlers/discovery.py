@@ -32,7 +32,7 @@ class DiscoveryHandler:
         if root not in ("api", "apis") or len(segments) > _SEGMENTS_MAX:
             return None
         if not segments and _AGGREGATED in accept and "v=v2;" in f"{accept};":
-            return self._aggregated_response(is_core=root == "api")
+            return self._aggregated_discovery_response(is_core=root == "api")
         if root == "api":
             segments = ["", *segments]
         match segments:
@@ -46,21 +46,21 @@ class DiscoveryHandler:
                     }
                 )
             case []:
-                groups = [self._group(name) for name in self._catalogue.versions() if name]
+                groups = [self._describe_group(name) for name in self._catalogue.versions() if name]
                 return json_response({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
             case [group]:
-                return self._group_response(group)
+                return self._api_group_response(group)
         return self._resource_list_response(*segments) if len(segments) == _SEGMENTS_MAX else None
 
-    def _group_response(self, name: str) -> Response | None:
+    def _api_group_response(self, name: str) -> Response | None:
         if name not in self._catalogue.versions():
             return None
-        return json_response({"kind": "APIGroup", "apiVersion": "v1", **self._group(name)})
+        return json_response({"kind": "APIGroup", "apiVersion": "v1", **self._describe_group(name)})
 
-    def _kinds(self, group: str, version: str) -> list[ResourceKind]:
+    def _served_kinds(self, group: str, version: str) -> list[ResourceKind]:
         return [kind for kind in self._catalogue if (kind.group, kind.version) == (group, version)]
 
-    def _group(self, name: str) -> dict[str, Any]:
+    def _describe_group(self, name: str) -> dict[str, Any]:
         versions = [
             {"groupVersion": f"{name}/{version}", "version": version}
             for version in self._catalogue.versions()[name]
@@ -68,10 +68,10 @@ class DiscoveryHandler:
         return {"name": name, "versions": versions, "preferredVersion": versions[0]}
 
     def _resource_list_response(self, group: str, version: str) -> Response | None:
-        kinds = self._kinds(group, version)
+        kinds = self._served_kinds(group, version)
         if not kinds:
             return None
-        resources = [resource for kind in kinds for resource in _legacy_resources(kind)]
+        resources = [resource for kind in kinds for resource in _legacy_discovery_entries(kind)]
         return json_response(
             {
                 "kind": "APIResourceList",
@@ -81,7 +81,7 @@ class DiscoveryHandler:
             }
         )
 
-    def _aggregated_response(self, *, is_core: bool) -> Response:
+    def _aggregated_discovery_response(self, *, is_core: bool) -> Response:
         items = [
             {
                 "metadata": {"name": group} if group else {},
@@ -90,7 +90,7 @@ class DiscoveryHandler:
                         "version": version,
                         "freshness": "Current",
                         "resources": [
-                            _aggregated_resource(kind) for kind in self._kinds(group, version)
+                            _aggregated_entry(kind) for kind in self._served_kinds(group, version)
                         ],
                     }
                     for version in versions
@@ -110,7 +110,7 @@ class DiscoveryHandler:
         return Response(200, response.body, _AGGREGATED_CONTENT_TYPE)
 
 
-def _aggregated_resource(kind: ResourceKind) -> dict[str, Any]:
+def _aggregated_entry(kind: ResourceKind) -> dict[str, Any]:
     return {
         "resource": kind.resource,
         "responseKind": {"group": kind.group, "version": kind.version, "kind": kind.kind},
@@ -137,7 +137,7 @@ def _aggregated_resource(kind: ResourceKind) -> dict[str, Any]:
     }
 
 
-def _legacy_resources(kind: ResourceKind) -> Iterable[dict[str, Any]]:
+def _legacy_discovery_entries(kind: ResourceKind) -> Iterable[dict[str, Any]]:
     yield {
         "name": kind.resource,
         "singularName": kind.singular,

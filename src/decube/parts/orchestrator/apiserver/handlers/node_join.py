@@ -63,7 +63,7 @@ class NodeJoinHandler:
         self._tokens = JoinTokens(registry, listers, clock, certificates.ca_fingerprint)
 
     async def handle(self, request: ApiRequest) -> Response:
-        """Serve a request below `JOIN_PATH`. Raises `StatusError`."""
+        """Serve a request for a join token or a node's client certificate. Raises `StatusError`."""
         route = (request.method, request.path.removeprefix(JOIN_PATH))
         if route == ("GET", "authority"):
             return Response(200, self._certificates.ca_pem, b"application/x-pem-file")
@@ -71,7 +71,7 @@ class NodeJoinHandler:
             self._access.authorize_node_credentials(
                 await self._access.authenticate_request(request)
             )
-            body = _decode(await request.body(), _TokenRequest)
+            body = _decode_request_body(await request.body(), _TokenRequest)
             if not 1 <= body.ttl_seconds <= TTL_S_MAX:
                 raise bad_request(f"ttlSeconds must be from 1 to {TTL_S_MAX}")
             if body.node:
@@ -80,16 +80,16 @@ class NodeJoinHandler:
             request.object_name = bootstrap_user(created["token"]).credential
             return json_response(created, _CREATED)
         if route == ("POST", "node-certificates"):
-            return await self._issue_certificate(request)
+            return await self._issue_node_certificate(request)
         raise path_not_found()
 
-    async def _issue_certificate(self, request: ApiRequest) -> Response:
-        body = _decode(await request.body(), _CertificateRequest)
+    async def _issue_node_certificate(self, request: ApiRequest) -> Response:
+        body = _decode_request_body(await request.body(), _CertificateRequest)
         _validate_node_name(body.node)
         request.object_name = body.node
         scheme, _, token = request.header(b"authorization").partition(" ")
         if scheme.lower() == "bearer":
-            is_same = self._certificates.is_same_node(body.node, body.request, body.previous)
+            is_same = self._certificates.csr_has_same_key(body.node, body.request, body.previous)
             await self._tokens.verify(token.strip(), body.node, is_rejoining=is_same)
             request.user = bootstrap_user(token.strip())
         else:
@@ -104,7 +104,7 @@ class NodeJoinHandler:
         return json_response({"certificate": certificate}, _CREATED)
 
 
-def _decode(content: bytes, body_type: type[_T]) -> _T:
+def _decode_request_body(content: bytes, body_type: type[_T]) -> _T:
     try:
         return msgspec.json.decode(content, type=body_type)
     except msgspec.MsgspecError as error:

@@ -27,7 +27,7 @@ _OK, _FAILED = 200, 500
 
 
 def probe_response(path: str, excluded: str, readiness: Readiness) -> Response:
-    """Return the response to a health probe, ignoring the store alarm `excluded`."""
+    """Answer `/livez`, `/healthz` or `/readyz`, ignoring the etcd alarm named by `excluded`."""
     server, is_liveness = readiness.server, path.startswith(_LIVE)
     failure = warning = ""
     if server is not None:

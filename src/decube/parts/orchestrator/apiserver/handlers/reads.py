@@ -69,9 +69,9 @@ class ReadHandler:
         self._watches = InFlightLimiter("watches", limits.watches, limits.watches_per_user)
 
     async def get(self, target: Target, query: Query, accept: str) -> Response:
-        """Return one object in the negotiated representation. Raises `StatusError`."""
+        """Return one object in the format that `Accept` asks for. Raises `StatusError`."""
         kind, representation = target.kind, negotiate_representation(accept)
-        row = await read_row(self._store_of(target), kind, *target.key)
+        row = await read_row(self._store_for(target), kind, *target.key)
         # The defaults of a custom kind are applied at each read.
         weight = 0 if kind.custom is None else await cpu_cost_of(kind, row.value)
         if representation == "object":
@@ -84,13 +84,13 @@ class ReadHandler:
         version = {"resourceVersion": obj["metadata"]["resourceVersion"]}
         return json_response(self.table(target, query, [row], version))
 
-    def _store_of(self, target: Target) -> Store:
+    def _store_for(self, target: Target) -> Store:
         return store_for(self._store, target.kind, self.listers.converter)
 
     def table(
         self, target: Target, query: Query, rows: list[KeyValue], metadata: dict[str, Any]
     ) -> dict[str, Any]:
-        """Return stored rows as a `Table` with the given list metadata."""
+        """Return stored objects as a `Table` with the given list metadata."""
         include = query.get("includeObject", "")
         table = rows_to_table(target.kind, rows, include, self._clock.now())
         return {**table, "metadata": metadata}
@@ -101,12 +101,12 @@ class ReadHandler:
         request.cleanup.enter_context(self._lists.running(request.user_name))
         if revision := request.query.integer("resourceVersion"):
             await self._reject_future_revision(revision)
-        query = list_query(target, request.query)
-        listing = open_listing(self._store_of(target), self._watch_caches.of(target.kind), query)
+        query = parse_list_query(target, request.query)
+        listing = open_listing(self._store_for(target), self._watch_caches.of(target.kind), query)
         return await list_response(target.kind, listing, request, self._clock.now())
 
     async def _reject_future_revision(self, revision: int) -> None:
-        """Raise `StatusError` for a revision beyond the store's, so that the client relists."""
+        """Raise `StatusError` for a resourceVersion newer than the store's, to force a relist."""
         current = await self._store.range(RangeRequest(range=KeyRange(b"\0"), count_only=True))
         if revision > current.revision:
             message = "Too large resource version"
@@ -136,7 +136,7 @@ class ReadHandler:
         initial: AsyncGenerator[bytes] | None = None
         if not revision:
             listing = open_listing(
-                self._store_of(target), watch_cache, list_query(target, query, limit=0)
+                self._store_for(target), watch_cache, parse_list_query(target, query, limit=0)
             )
             rows = await listing.next()
             revision = listing.revision
@@ -147,7 +147,7 @@ class ReadHandler:
                 target.namespace, encoder.selection, revision
             )
         except StatusError as error:
-            return ChunkedResponse(_single_chunk(error_event(error)), is_endless=True)
+            return ChunkedResponse(_single_chunk_stream(error_event(error)), is_endless=True)
         request.cleanup.callback(
             watch_cache.unsubscribe, target.namespace, encoder.selection, subscription
         )
@@ -164,7 +164,7 @@ class ReadHandler:
                     yield error_event(StatusError("Expired", reason))
                     return
                 if not pending and query.flag("allowWatchBookmarks"):
-                    yield encoder.bookmark(watch_cache.revision)
+                    yield encoder.encode_bookmark(watch_cache.revision)
                 while pending and not encoder.has_failed:
                     yield await encoder.encode_next(pending)
 
@@ -172,7 +172,7 @@ class ReadHandler:
 
 
 class _WatchEncoder:
-    """Encodes watch events as JSON lines, in the negotiated representation."""
+    """Encodes watch events as JSON lines: full objects, `Table`s or `PartialObjectMetadata`."""
 
     def __init__(self, reads: ReadHandler, target: Target, request: ApiRequest) -> None:
         self._reads = reads
@@ -180,7 +180,7 @@ class _WatchEncoder:
         self._query = request.query
         self._representation = negotiate_representation(request.header(b"accept"))
         self._sends_columns = True
-        self.selection = _predicate_of(target, request.query)
+        self.selection = _parse_selection_predicate(target, request.query)
         custom = target.kind.custom
         self._is_converted = custom is not None and custom.conversion is not None
         self.has_failed = False
@@ -190,40 +190,40 @@ class _WatchEncoder:
         self, listing: ListIterator, rows: list[KeyValue]
     ) -> AsyncGenerator[bytes]:
         """Yield an `ADDED` event per existing object, in chunks. `rows` is the first page."""
-        yield b"".join([self._encode_row("ADDED", row) for row in rows])
+        yield b"".join([self._encode_object_event("ADDED", row) for row in rows])
         while not listing.is_complete:
             rows = await listing.next()
-            yield b"".join([self._encode_row("ADDED", row) for row in rows])
+            yield b"".join([self._encode_object_event("ADDED", row) for row in rows])
         if self._query.flag("sendInitialEvents"):
-            yield self.bookmark(listing.revision, is_initial_end=True)
+            yield self.encode_bookmark(listing.revision, is_initial_end=True)
 
     async def encode_next(self, pending: list[WatchEvent]) -> bytes:
-        """Pop and encode up to one chunk of events, so that an idle watch holds on to none."""
+        """Remove up to one response chunk of watch events from `pending`, and return their JSON."""
         if self._is_converted:
             try:
-                return await self._encode_converted(pending.pop(0))
+                return await self._encode_converted_event(pending.pop(0))
             except StatusError as error:
                 self.has_failed = True
                 return error_event(error)
         lines: list[bytes] = []
         count = size = 0
         while count < len(pending) and size < _CHUNK_BYTES:
-            lines.append(self._encode_event(pending[count]))
+            lines.append(self._encode_watch_event(pending[count]))
             size += len(lines[-1])
             count += 1
         del pending[:count]
         return b"".join(lines)
 
-    def _encode_event(self, event: WatchEvent) -> bytes:
+    def _encode_watch_event(self, event: WatchEvent) -> bytes:
         event_type = event.type_for(self.selection)
         if not event_type:
             return b""
         if self._representation == "object":
             return event.encode(event_type)
         entry = event.before if event.after is None else event.after
-        return b"" if entry is None else self._encode_row(event_type, entry.row)
+        return b"" if entry is None else self._encode_object_event(event_type, entry.row)
 
-    async def _encode_converted(self, event: WatchEvent) -> bytes:
+    async def _encode_converted_event(self, event: WatchEvent) -> bytes:
         """Encode an event after conversion to the requested version. Raises `StatusError`."""
         event_type = event.type_for(self.selection)
         entry = event.before if event.after is None else event.after
@@ -232,9 +232,9 @@ class _WatchEncoder:
         row = msgspec.structs.replace(entry.row, mod_revision=event.revision)
         converter = self._reads.listers.converter
         (row,) = await rows_in_version(self._target.kind, [row], converter)
-        return self._encode_row(event_type, row)
+        return self._encode_object_event(event_type, row)
 
-    def _encode_row(self, event_type: str, row: KeyValue) -> bytes:
+    def _encode_object_event(self, event_type: str, row: KeyValue) -> bytes:
         kind = self._target.kind
         if self._representation == "object":
             obj: Any = msgspec.Raw(response_json(kind, row.value, row.mod_revision))
@@ -248,7 +248,7 @@ class _WatchEncoder:
             self._sends_columns = False
         return msgspec.json.encode({"type": event_type, "object": obj}) + b"\n"
 
-    def bookmark(self, revision: int, *, is_initial_end: bool = False) -> bytes:
+    def encode_bookmark(self, revision: int, *, is_initial_end: bool = False) -> bytes:
         metadata: dict[str, Any] = {"resourceVersion": str(revision), "creationTimestamp": None}
         if is_initial_end:
             metadata["annotations"] = {"k8s.io/initial-events-end": "true"}
@@ -264,25 +264,25 @@ class _WatchEncoder:
         return msgspec.json.encode({"type": "BOOKMARK", "object": obj}) + b"\n"
 
 
-async def _single_chunk(line: bytes) -> AsyncGenerator[bytes]:
+async def _single_chunk_stream(line: bytes) -> AsyncGenerator[bytes]:
     yield line
 
 
-def _predicate_of(target: Target, query: Query) -> SelectionPredicate:
+def _parse_selection_predicate(target: Target, query: Query) -> SelectionPredicate:
     fields = query.get("fieldSelector", "")
     if target.name:
         fields = f"metadata.name={target.name}" + (f",{fields}" if fields else "")
     return parse_predicate(target.kind, query.get("labelSelector", ""), fields)
 
 
-def list_query(target: Target, query: Query, limit: int | None = None) -> ListParameters:
+def parse_list_query(target: Target, query: Query, limit: int | None = None) -> ListParameters:
     """Parse the selectors, paging and revision of a list request. Raises `StatusError`."""
     revision = LATEST
     if query.get("resourceVersionMatch") == "Exact":
         revision = query.integer("resourceVersion")  # type: ignore[assignment]
     return ListParameters(
         namespace=target.namespace,
-        selection=_predicate_of(target, query),
+        selection=_parse_selection_predicate(target, query),
         limit=query.integer("limit") if limit is None else limit,
         token=query.get("continue", ""),
         revision=revision,
@@ -292,19 +292,19 @@ def list_query(target: Target, query: Query, limit: int | None = None) -> ListPa
 async def list_response(
     kind: ResourceKind, listing: ListIterator, request: ApiRequest, now: datetime
 ) -> Response | ChunkedResponse:
-    """Return a list in the negotiated representation, chunked if large. Raises `StatusError`."""
+    """Return a list response in the format of `Accept`, chunked if large. Raises `StatusError`."""
     encoder = _ListEncoder(kind, request, now)
     rows = await listing.next()
     head, items = encoder.head(), await encoder.items(rows)
-    warnings = _unreadable_warnings(kind, listing.unreadable_in_scope())
+    warnings = _unreadable_object_warnings(kind, listing.unreadable_in_scope())
     if not listing.is_complete:
         return ChunkedResponse(_list_chunks(listing, encoder, head, items), warnings=warnings)
-    head["metadata"] = _list_metadata(listing)
-    body = b'%b,"%b":[%b]}' % (_encode_unclosed(head), encoder.items_field, items)
+    head["metadata"] = _build_list_meta(listing)
+    body = b'%b,"%b":[%b]}' % (_encode_without_closing_brace(head), encoder.items_field, items)
     return with_warnings(Response(200, body), warnings)
 
 
-def _unreadable_warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:
+def _unreadable_object_warnings(kind: ResourceKind, unreadable: dict[bytes, str]) -> list[str]:
     """Return warnings that name the unreadable objects that a list leaves out."""
     keys = sorted(unreadable)[:_UNREADABLE_WARNINGS_MAX]
     warnings = [unreadable_message(kind, key, unreadable[key]) for key in keys]
@@ -317,11 +317,11 @@ async def _list_chunks(
     listing: ListIterator, encoder: _ListEncoder, head: dict[str, Any], items: bytes
 ) -> AsyncGenerator[bytes]:
     """Yield a list in chunks. `metadata` comes last, since `continue` is only known at the end."""
-    yield b'%b,"%b":[%b' % (_encode_unclosed(head), encoder.items_field, items)
+    yield b'%b,"%b":[%b' % (_encode_without_closing_brace(head), encoder.items_field, items)
     while not listing.is_complete:
         if items := await encoder.items(await listing.next()):
             yield b"," + items
-    yield b'],"metadata":%b}' % msgspec.json.encode(_list_metadata(listing))
+    yield b'],"metadata":%b}' % msgspec.json.encode(_build_list_meta(listing))
 
 
 class _ListEncoder:
@@ -346,14 +346,14 @@ class _ListEncoder:
         return {"kind": self._kind.list_kind, "apiVersion": self._kind.api_version}
 
     async def items(self, rows: list[KeyValue]) -> bytes:
-        """Return the rows as comma-separated JSON items."""
+        """Encode stored objects as the comma-separated JSON items of a list response."""
         weight = 0
         if self._kind.custom is not None and rows:
             # The defaults of a custom kind are applied at each read.
             weight = await cpu_cost_of(self._kind, max((row.value for row in rows), key=len))
-        return await offload(weight, self._encode, rows)
+        return await offload(weight, self._encode_list_items, rows)
 
-    def _encode(self, rows: list[KeyValue]) -> bytes:
+    def _encode_list_items(self, rows: list[KeyValue]) -> bytes:
         kind = self._kind
         if self._representation == "Table":
             table = rows_to_table(kind, rows, self._include, self._now)
@@ -366,12 +366,12 @@ class _ListEncoder:
         return b",".join([response_json(kind, row.value, row.mod_revision) for row in rows])
 
 
-def _encode_unclosed(head: dict[str, Any]) -> bytes:
+def _encode_without_closing_brace(head: dict[str, Any]) -> bytes:
     """Encode an object as JSON without its closing brace."""
     return msgspec.json.encode(head)[:-1]
 
 
-def _list_metadata(listing: ListIterator) -> dict[str, Any]:
+def _build_list_meta(listing: ListIterator) -> dict[str, Any]:
     metadata: dict[str, Any] = {"resourceVersion": str(listing.revision)}
     if listing.token:
         metadata["continue"] = listing.token

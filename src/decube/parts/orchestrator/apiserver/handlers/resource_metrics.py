@@ -18,7 +18,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     success_status,
 )
 from decube.parts.orchestrator.apiserver.tables.columns import NAME, Column, field_cell
-from decube.parts.orchestrator.apiserver.tables.convertor import partial_object_metadata, table_of
+from decube.parts.orchestrator.apiserver.tables.convertor import as_table, partial_object_metadata
 from decube.parts.orchestrator.model.errors import StatusError, not_found
 from decube.parts.orchestrator.model.kinds import NODES, PODS
 from decube.parts.orchestrator.model.node_users import NODE_USER_PREFIX
@@ -59,16 +59,16 @@ class ResourceMetricsHandler:
         self._clock = clock
 
     async def handle(self, target: Target, request: ApiRequest) -> Response:
-        """Get or list metrics, or store a report. Raises `StatusError` or `DecubeError`."""
+        """Get or list node or pod metrics, or store a node's usage report. Raises API errors."""
         if target.verb == "create":
             reports = await _decode_reports(await request.body(), request.header(b"content-type"))
-            _reject_foreign_reports(reports, request.user_name)
+            _reject_reports_for_other_nodes(reports, request.user_name)
             self._usage.receive(reports)
             return json_response(success_status(), _CREATED)
         representation = negotiate_representation(request.header(b"accept"))
-        items = await self._select(target, request.query)
+        items = await self._select_metrics(target, request.query)
         if representation == "Table":
-            return json_response(_table(items, self._clock.now(), request.query))
+            return json_response(_metrics_table(items, self._clock.now(), request.query))
         head = {"kind": target.kind.list_kind, "apiVersion": target.kind.api_version}
         if representation == "PartialObjectMetadata":
             items = [partial_object_metadata(metrics) for metrics in items]
@@ -77,14 +77,14 @@ class ResourceMetricsHandler:
             return json_response(items[0])
         return json_response({**head, "metadata": {}, "items": items})
 
-    async def _select(self, target: Target, query: Query) -> list[Object]:
+    async def _select_metrics(self, target: Target, query: Query) -> list[Object]:
         """Return the metrics of the selected nodes or pods. Raises `StatusError`."""
         kind = PODS if target.kind.is_namespaced else NODES
         cache = self._watch_caches.of(kind).cache
         await cache.wait_until_loaded()
         if target.name:
             entry = cache.get(kind.key(*target.key))
-            metrics = None if entry is None else self._metrics_of(target, entry)
+            metrics = None if entry is None else self._metrics_for_object(target, entry)
             if metrics is None:
                 raise not_found(target.kind, target.name)
             return [metrics]
@@ -94,20 +94,20 @@ class ResourceMetricsHandler:
         namespace = target.namespace
         entries = cache.select("namespace", namespace) if namespace else cache.entries()
         items = [
-            self._metrics_of(target, entry)
+            self._metrics_for_object(target, entry)
             for entry in sorted(entries, key=lambda entry: entry.row.key)
             if selection.matches(entry.row, entry.view)
         ]
         return [metrics for metrics in items if metrics is not None]
 
-    def _metrics_of(self, target: Target, entry: Entry[ObjectView]) -> Object | None:
+    def _metrics_for_object(self, target: Target, entry: Entry[ObjectView]) -> Object | None:
         """Return the `NodeMetrics` or `PodMetrics` of an object, None without a recent report."""
         if target.kind.is_namespaced:
             key = PODS.parse_key(entry.row.key)
-            sample = self._usage.of_pod(entry.view.spec.node_name, *key)
+            sample = self._usage.pod_usage(entry.view.spec.node_name, *key)
         else:
             key = NODES.parse_key(entry.row.key)
-            sample = self._usage.of_node(key[1])
+            sample = self._usage.node_usage(key[1])
         if sample is None:
             return None
         namespace, name = key
@@ -145,27 +145,27 @@ def _format_usage(used: ContainerUsage | NodeUsage) -> dict[str, str]:
     return {"cpu": str(Quantity(used.cpu_nano_cores)), "memory": str(memory)}
 
 
-def _total_cell(resource: str) -> Cell:
+def _total_usage_cell(resource: str) -> Cell:
     """Return the table cell that sums one resource over containers, such as `250m` or `64Mi`."""
 
-    def read(metrics: Object, _: datetime) -> str:
+    def format_total_usage(metrics: Object, _: datetime) -> str:
         containers = metrics.get("containers", [metrics])
         used = [parse_quantity(container["usage"][resource]) for container in containers]
         total = Quantity(sum(quantity.nano for quantity in used))
         return f"{total.milli}m" if resource == "cpu" else f"{total.value // _MI}Mi"
 
-    return read
+    return format_total_usage
 
 
 _COLUMNS: Final = (
     NAME,
-    Column("cpu", _total_cell("cpu"), format="quantity"),
-    Column("memory", _total_cell("memory"), format="quantity"),
+    Column("cpu", _total_usage_cell("cpu"), format="quantity"),
+    Column("memory", _total_usage_cell("memory"), format="quantity"),
     Column("Window", field_cell("window"), format="duration"),
 )
 
 
-def _table(items: list[Object], now: datetime, query: Query) -> dict[str, Any]:
+def _metrics_table(items: list[Object], now: datetime, query: Query) -> dict[str, Any]:
     is_complete = query.get("includeObject") == "Object"
     rows = [
         {
@@ -174,10 +174,10 @@ def _table(items: list[Object], now: datetime, query: Query) -> dict[str, Any]:
         }
         for metrics in items
     ]
-    return table_of(_COLUMNS, rows)
+    return as_table(_COLUMNS, rows)
 
 
-def _reject_foreign_reports(reports: UsageReports, user: str) -> None:
+def _reject_reports_for_other_nodes(reports: UsageReports, user: str) -> None:
     """Raise `StatusError` if an agent reports the usage of another node."""
     node = user.removeprefix(NODE_USER_PREFIX)
     if node != user and any(report.name != node for report in reports.nodes):

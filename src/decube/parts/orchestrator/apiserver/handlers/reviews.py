@@ -29,7 +29,7 @@ _GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 _GROUPS_MAX: Final = 10_000
 
 
-def is_review(target: Target) -> bool:
+def is_auth_review(target: Target) -> bool:
     """Return whether a request is for the authentication or authorization API group."""
     return target.kind.group in _GROUPS
 
@@ -44,7 +44,7 @@ class ReviewHandler:
     async def handle(
         self, target: Target, user: User, sent: Object, options: WriteOptions
     ) -> Object:
-        """Return a review with its `status` filled in. Raises `StatusError`."""
+        """Return a token or access review with its `status` filled in. Raises `StatusError`."""
         review = await offload(
             await cpu_cost_of(target.kind, sent), decode_request_object, target.kind, sent, options
         )
@@ -52,7 +52,7 @@ class ReviewHandler:
             raise bad_request(f"a review can have at most {_GROUPS_MAX} groups")
         match target.kind.kind:
             case "SelfSubjectReview":
-                status: Any = {"userInfo": _user_info(user)}
+                status: Any = {"userInfo": _to_user_info(user)}
             case "TokenReview":
                 status = await self._review_token(review["spec"])
             case "SelfSubjectRulesReview":
@@ -61,9 +61,9 @@ class ReviewHandler:
                 status = self._review_access(target, user, review["spec"])
             case "LocalSubjectAccessReview":
                 _validate_local_review(target, review["spec"])
-                status = self._review_access(target, _subject(target, review), review["spec"])
+                status = self._review_access(target, _reviewed_user(target, review), review["spec"])
             case _:
-                status = self._review_access(target, _subject(target, review), review["spec"])
+                status = self._review_access(target, _reviewed_user(target, review), review["spec"])
         return {**review, "status": status}
 
     async def _review_token(self, spec: dict[str, Any]) -> dict[str, Any]:
@@ -82,7 +82,7 @@ class ReviewHandler:
                 identified = TokenIdentity(user, (ISSUER,))
         except DecubeError as error:
             return {"user": {}, "error": error.message}
-        user_info = _user_info(identified.user)
+        user_info = _to_user_info(identified.user)
         return {"authenticated": True, "user": user_info, "audiences": identified.audiences}
 
     def _review_rules(self, user: User, namespace: str) -> dict[str, Any]:
@@ -101,13 +101,13 @@ class ReviewHandler:
     def _review_access(self, target: Target, user: User, spec: dict[str, Any]) -> dict[str, Any]:
         """Return the status of an access review: whether the user is allowed, or why not."""
         try:
-            self._guard.check(user, _requested_attributes(target, spec))
+            self._guard.check(user, _access_review_attributes(target, spec))
         except (Denied, Unauthenticated) as error:
             return {"allowed": False, "reason": error.message}
         return {"allowed": True}
 
 
-def _requested_attributes(target: Target, spec: dict[str, Any]) -> Attributes:
+def _access_review_attributes(target: Target, spec: dict[str, Any]) -> Attributes:
     if path := spec.get("nonResourceAttributes"):
         return Attributes(Permission(path.get("verb", ""), ""), path=path.get("path", ""))
     attributes = spec.get("resourceAttributes")
@@ -140,7 +140,7 @@ def _validate_local_review(target: Target, spec: dict[str, Any]) -> None:
         raise invalid(target.kind, "", errors)
 
 
-def _subject(target: Target, review: Object) -> User:
+def _reviewed_user(target: Target, review: Object) -> User:
     """Return the user that a SubjectAccessReview asks about. Raises `StatusError`."""
     spec = review["spec"]
     if not spec.get("user") and not spec.get("groups"):
@@ -151,7 +151,7 @@ def _subject(target: Target, review: Object) -> User:
     return User(name=spec.get("user", ""), groups=groups, uid=spec.get("uid", ""), method="token")
 
 
-def _user_info(user: User) -> dict[str, Any]:
+def _to_user_info(user: User) -> dict[str, Any]:
     groups = user.groups if AUTHENTICATED in user.groups else (*user.groups, AUTHENTICATED)
     info = {
         "username": user.name,

@@ -8,11 +8,11 @@ from decube.parts.orchestrator.apiserver.http.content import (
     APPLY_PATCH,
     decode_body,
     negotiate_representation,
-    patch_weight,
+    patch_cost,
 )
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.apiserver.tables.columns import AGE, NAME, Column, field_cell
-from decube.parts.orchestrator.apiserver.tables.convertor import partial_object_metadata, table_of
+from decube.parts.orchestrator.apiserver.tables.convertor import as_table, partial_object_metadata
 from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrors
 from decube.parts.orchestrator.registry.apply import apply
@@ -51,7 +51,7 @@ class ScaleHandler:
             return json_response(scale)
         cells = [column.cell(scale, self._clock.now()) for column in _COLUMNS]
         return json_response(
-            table_of(_COLUMNS, [{"cells": cells, "object": partial_object_metadata(scale)}])
+            as_table(_COLUMNS, [{"cells": cells, "object": partial_object_metadata(scale)}])
         )
 
     async def update(
@@ -59,13 +59,13 @@ class ScaleHandler:
     ) -> Response:
         """Update or patch the `Scale` of an object. Raises `StatusError`."""
         body = await decode_body(content, content_type)
-        sent, options.patch_weight = body.value, patch_weight(body)
+        sent, options.patch_weight = body.value, patch_cost(body)
         if content_type.startswith(APPLY_PATCH):
-            return await self._apply(target, sent, options)
+            return await self._apply_scale(target, sent, options)
 
         custom = target.kind.custom
 
-        def change(obj: Object) -> Object:
+        def set_replicas_from_scale(obj: Object) -> Object:
             old_scale = scale_of(obj, custom)
             if target.verb == "update":
                 new_scale = sent
@@ -79,10 +79,10 @@ class ScaleHandler:
                 {**obj, "metadata": metadata}, _validated_replicas(target, new_scale), custom
             )
 
-        obj = await self._registry.update(target.kind, target.key, change, options)
+        obj = await self._registry.update(target.kind, target.key, set_replicas_from_scale, options)
         return json_response(scale_of(obj, custom))
 
-    async def _apply(self, target: Target, sent: Any, options: WriteOptions) -> Response:  # noqa: ANN401
+    async def _apply_scale(self, target: Target, sent: Any, options: WriteOptions) -> Response:  # noqa: ANN401
         """Server-side apply a `Scale`, by applying its replica count to the parent object."""
         replicas, kind = _validated_replicas(target, sent), target.kind
         if (sent.get("apiVersion"), sent.get("kind")) != ("autoscaling/v1", "Scale"):

@@ -68,14 +68,14 @@ class TokenRequestHandler:
         if account is None:
             raise not_found(target.kind, target.name)
         now = self._clock.now()
-        metadata, spec = _metadata(request["metadata"], account), request["spec"]
+        metadata, spec = _token_request_metadata(request["metadata"], account), request["spec"]
         spec["audiences"] = spec.get("audiences") or [ISSUER]
         if spec.get("expirationSeconds") is None:
             spec["expirationSeconds"] = _DEFAULT_EXPIRATION_S
         duration_s = spec["expirationSeconds"]
         _validate_token_request(request)
         bound = await self._bound_object_claims(target, spec.get("boundObjectRef") or {})
-        _restrict_node(target, options, bound)
+        _require_own_pod_token(target, options, bound)
         issued_s = int(now.timestamp())
         claims: dict[str, Any] = {
             "namespace": target.namespace,
@@ -148,7 +148,7 @@ class TokenRequestHandler:
         return bound
 
 
-def _restrict_node(target: Target, options: WriteOptions, bound: dict[str, Any]) -> None:
+def _require_own_pod_token(target: Target, options: WriteOptions, bound: dict[str, Any]) -> None:
     """Let an agent request only tokens that are bound to one of its pods. Raises `StatusError`."""
     node = "" if options.user is None else node_of(options.user)
     if node and ("pod" not in bound or bound.get("node", {}).get("name") != node):
@@ -160,8 +160,8 @@ def _name_and_uid(obj: Object) -> dict[str, str]:
     return {name: obj["metadata"][name] for name in ("name", "uid")}
 
 
-def _metadata(given: dict[str, Any], account: Object) -> dict[str, Any]:
-    """Return the request's metadata with the account's name and uid. Raises `StatusError`."""
+def _token_request_metadata(given: dict[str, Any], account: Object) -> dict[str, Any]:
+    """Return a TokenRequest's metadata with the ServiceAccount's name and UID, or raise."""
     expected = {name: account["metadata"][name] for name in ("name", "namespace", "uid")}
     for name in ("name", "namespace"):
         if given.get(name, expected[name]) != expected[name]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.parts.orchestrator.apiserver.http.content import APPLY_PATCH, decode_body, patch_weight
+from decube.parts.orchestrator.apiserver.http.content import APPLY_PATCH, decode_body, patch_cost
 from decube.parts.orchestrator.apiserver.http.options import validate_patch_options
 from decube.parts.orchestrator.apiserver.http.responses import (
     Response,
@@ -90,21 +90,21 @@ class WriteHandler:
         if target.verb == "patch":
             validate_patch_options(request.query, is_apply=is_apply)
         body = await decode_body(request.content, content_type)
-        options.patch_weight = patch_weight(body)
+        options.patch_weight = patch_cost(body)
         options.strict_errors += body.strict_errors
         if is_apply:
-            response = await self._apply(target, body.object(), options)
+            response = await self._apply_yaml(target, body.object(), options)
         elif target.verb == "create":
-            response = await self._create(target, body.object(), options)
+            response = await self._create_object(target, body.object(), options)
         elif target.verb == "update":
-            response = await self._update(target, body.object(), options)
+            response = await self._update_object(target, body.object(), options)
         else:
             change = _patch_function(target, body.value, content_type)
             obj = await self._registry.update(target.kind, target.key, change, options)
             response = json_response(obj)
         return with_warnings(response, options.warnings)
 
-    async def _create(self, target: Target, obj: Object, options: WriteOptions) -> Response:
+    async def _create_object(self, target: Target, obj: Object, options: WriteOptions) -> Response:
         kind = target.kind
         if target.subresource == "binding" or kind.resource == "bindings":
             # The legacy `bindings` resource names the pod only in the body.
@@ -122,12 +122,12 @@ class WriteHandler:
         options.created_name = name_of(created)
         return json_response(created, _CREATED)
 
-    async def _update(self, target: Target, obj: Object, options: WriteOptions) -> Response:
+    async def _update_object(self, target: Target, obj: Object, options: WriteOptions) -> Response:
         kind = target.kind
         ensure_name_and_namespace(kind, obj, *target.key)
         metadata = obj["metadata"]
 
-        def replace(_: Object) -> Object:
+        def new_object(_: Object) -> Object:
             if kind.custom is not None and not metadata.get("resourceVersion"):
                 errors = FieldErrors()
                 errors.invalid("metadata.resourceVersion", 0, "must be specified for an update")
@@ -135,7 +135,7 @@ class WriteHandler:
             return {**obj, "metadata": dict(metadata)}
 
         try:
-            return json_response(await self._registry.update(kind, target.key, replace, options))
+            return json_response(await self._registry.update(kind, target.key, new_object, options))
         except StatusError as error:
             is_missing = error.reason == "NotFound" and error.details.get("name") == target.name
             # A uid refers to a deleted object. The Lease of a deleted node must not come back.
@@ -147,9 +147,9 @@ class WriteHandler:
                 raise
         options.authorize_create()
         metadata.pop("resourceVersion", None)
-        return await self._create(target, obj, options)
+        return await self._create_object(target, obj, options)
 
-    async def _apply(self, target: Target, config: Object, options: WriteOptions) -> Response:
+    async def _apply_yaml(self, target: Target, config: Object, options: WriteOptions) -> Response:
         metadata = config.setdefault("metadata", {})
         if not isinstance(metadata, dict):
             raise bad_request("the metadata of a configuration is an object")

@@ -57,9 +57,9 @@ async def decode_body(content: bytes, content_type: str) -> RequestBody:
             weight = len(content) // _PROTOBUF_BYTES
             return RequestBody(await offload(weight, protobuf.decode, content), [])
         if media_type in (_YAML, APPLY_PATCH):
-            return await _read_yaml(content)
+            return await _decode_json_or_yaml_body(content)
         if media_type in _JSON or media_type.endswith("+json"):
-            return await _read_json(content)
+            return await _decode_json_body(content)
     except KeyError as error:
         raise bad_request(f"no kind {error.args[0]} is registered") from error
     except TooLarge as error:
@@ -73,8 +73,8 @@ async def decode_body(content: bytes, content_type: str) -> RequestBody:
     )
 
 
-def patch_weight(body: RequestBody) -> int:
-    """Estimate the work of applying a body as a patch. JSON Patch `copy` can multiply its size."""
+def patch_cost(body: RequestBody) -> int:
+    """Estimate the CPU cost of applying a patch, to decide whether it runs in a thread."""
     operations = body.value if isinstance(body.value, list) and body.weight < LARGE else ()
     has_copy = any(
         isinstance(operation, dict) and operation.get("op") == "copy" for operation in operations
@@ -82,13 +82,13 @@ def patch_weight(body: RequestBody) -> int:
     return body.weight + LARGE * has_copy
 
 
-async def _read_yaml(content: bytes) -> RequestBody:
+async def _decode_json_or_yaml_body(content: bytes) -> RequestBody:
     """Decode YAML. Most clients actually send JSON, which is tried first because it is faster."""
     # Fall back even if a JSON limit is exceeded: brackets in YAML strings may have counted.
     with suppress(ValueError):
         if (
             content.lstrip().startswith(b"{")
-            and not (body := await _read_json(content)).strict_errors
+            and not (body := await _decode_json_body(content)).strict_errors
         ):
             return body
     # Always offload: YAML aliases can expand a tiny document to a large one.
@@ -111,7 +111,7 @@ def _decode_yaml(content: bytes) -> RequestBody:
     return body
 
 
-async def _read_json(content: bytes) -> RequestBody:
+async def _decode_json_body(content: bytes) -> RequestBody:
     weight = weigh(content)
     value, duplicates = await offload(weight, decode_json, content)
     body = RequestBody(value, [f'duplicate field "{path}"' for path in duplicates])
@@ -120,7 +120,7 @@ async def _read_json(content: bytes) -> RequestBody:
 
 
 def negotiate_representation(accept: str) -> Representation:
-    """Return the first supported representation in an `Accept` header. Raises `StatusError`."""
+    """Choose from `Accept` between full objects, `Table` and metadata. Raises `StatusError`."""
     for media_range in accept.split(","):
         media_type, *parameters = (field.strip() for field in media_range.split(";"))
         if media_type.lower() not in _ACCEPTED_JSON:

@@ -45,7 +45,7 @@ def validate_patch_options(query: Query, *, is_apply: bool) -> None:
         if not character.isprintable():
             detail = f"invalid character U+{ord(character):04X} (at position {position})"
             errors.invalid("fieldManager", manager, detail)
-    _raise_if_invalid("PatchOptions", errors)
+    _raise_if_options_invalid("PatchOptions", errors)
 
 
 def validate_list_options(query: Query, *, is_watch: bool) -> None:
@@ -72,7 +72,7 @@ def validate_list_options(query: Query, *, is_watch: bool) -> None:
             errors.forbidden(_MATCH, f'{_MATCH} "exact" is forbidden for resourceVersion "0"')
     if match and query.get("continue"):
         errors.forbidden(_MATCH, f"{_MATCH} is forbidden when continue is provided")
-    _raise_if_invalid("ListOptions", errors)
+    _raise_if_options_invalid("ListOptions", errors)
 
 
 def validate_delete_options(options: DeleteOptions) -> None:
@@ -83,10 +83,10 @@ def validate_delete_options(options: DeleteOptions) -> None:
         errors.invalid("propagationPolicy", policy, detail)
     if policy and policy not in _PROPAGATION_POLICIES:
         errors.unsupported("propagationPolicy", policy, (*_PROPAGATION_POLICIES, "nil"))
-    _raise_if_invalid("DeleteOptions", errors)
+    _raise_if_options_invalid("DeleteOptions", errors)
 
 
-def _raise_if_invalid(kind: str, errors: FieldErrors) -> None:
+def _raise_if_options_invalid(kind: str, errors: FieldErrors) -> None:
     if errors:
         message = f'{kind}.meta.k8s.io "" is invalid: {errors}'
         causes = msgspec.to_builtins(list(errors))

@@ -51,7 +51,7 @@ class ApiRequest:
         return self._cleanup
 
     def end(self) -> None:
-        """Run the `cleanup` callbacks."""
+        """Run the request's cleanup callbacks, after its response has been sent."""
         if self._cleanup is not None:
             self._cleanup.close()
 

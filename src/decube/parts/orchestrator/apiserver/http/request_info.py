@@ -3,7 +3,7 @@
     /api/v1/namespaces/NAMESPACE/pods/NAME/log
     /apis/apps/v1/deployments
 
-`target_of` looks the resource up among the served kinds. `request_info` only parses the URL, for
+`resolve_target` finds the resource among the served kinds. `request_info` only parses the URL, for
 the audit log, which also covers requests that are rejected earlier or name an unknown resource.
 """
 
@@ -30,7 +30,7 @@ class Query(dict[str, str]):
     """The query parameters of a URL. Of repeated parameters, the last one counts."""
 
     def flag(self, name: str) -> bool:
-        """Return whether a parameter is set to true."""
+        """Return whether a URL query parameter is set to true."""
         return self.get(name, "").lower() not in _FALSE
 
     def integer(self, name: str) -> int:
@@ -75,8 +75,8 @@ def parse_query(query_string: bytes) -> Query:
     return Query(parse_qsl(query_string.decode("latin-1"), keep_blank_values=True))
 
 
-def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Target | None:
-    """Return the target of a request, or None if its path names no served resource.
+def resolve_target(catalogue: Catalogue, method: str, path: str, query: Query) -> Target | None:
+    """Return the resource, verb and object name of a request; None for an unknown resource.
 
     Raises `StatusError` for a method or subresource that the resource does not have.
     """
@@ -102,7 +102,7 @@ def target_of(catalogue: Catalogue, method: str, path: str, query: Query) -> Tar
     name, subresource = [*rest[1:], "", ""][:2]
     verb = _authorization_verb(kind, method, name, subresource, query)
     if verb == "deletecollection" and kind.is_namespaced and not namespace:
-        raise _method_not_allowed()
+        raise _method_not_allowed_error()
     return Target(kind, verb, namespace, name, subresource)
 
 
@@ -132,7 +132,7 @@ def request_info(method: str, path: str, query: Query) -> RequestInfo:
 
 
 def _is_namespaced(catalogue: Catalogue, group: str, version: str, resource: str) -> bool:
-    """Tell a resource, as in `namespaces/A/pods`, from a subresource: `namespaces/A/status`."""
+    """Return whether `namespaces/A/X` names a resource (`pods`), not a subresource (`status`)."""
     kind = catalogue.find(group, version, resource)
     return kind is not None and kind.is_namespaced
 
@@ -153,10 +153,10 @@ def _authorization_verb(
         raise path_not_found()
     is_misplaced = verb == "create" and name and not subresource
     if is_misplaced or verb not in (kind.verbs if served is None else served.verbs):
-        raise _method_not_allowed()
+        raise _method_not_allowed_error()
     return verb
 
 
-def _method_not_allowed() -> StatusError:
+def _method_not_allowed_error() -> StatusError:
     message = "the server does not allow this method on the requested resource"
     return StatusError("MethodNotAllowed", message)

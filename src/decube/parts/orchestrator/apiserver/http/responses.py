@@ -24,7 +24,7 @@ _WARNING_CHARACTERS_MAX: Final = 256
 
 
 class Response:
-    """A response whose body is complete."""
+    """An HTTP response whose whole body is in memory, as opposed to a streamed one."""
 
     __slots__ = ("body", "headers", "status")
 
@@ -41,7 +41,7 @@ class Response:
 
 
 class ChunkedResponse(NamedTuple):
-    """A response that is streamed in chunks. `is_endless` marks a watch, which shutdown ends."""
+    """An HTTP response that is streamed in chunks. `is_endless` is true for watches."""
 
     content: AsyncGenerator[bytes]
     is_endless: bool = False

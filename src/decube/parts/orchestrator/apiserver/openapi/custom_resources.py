@@ -48,8 +48,8 @@ _TYPE_META_DESCRIPTIONS: Final = {
 }
 
 
-def custom_hashes(catalogue: Catalogue) -> dict[str, str]:
-    """Return the hash of each document, by its path such as `apis/example.com/v1`."""
+def crd_openapi_hashes(catalogue: Catalogue) -> dict[str, str]:
+    """Return the hash of each CRD OpenAPI document, by path such as `apis/example.com/v1`."""
     digests: dict[str, Any] = {}
     for kind in catalogue:
         if kind.custom is not None:
@@ -58,20 +58,20 @@ def custom_hashes(catalogue: Catalogue) -> dict[str, str]:
     return {path: digest.hexdigest() for path, digest in digests.items()}
 
 
-def custom_schemas(catalogue: Catalogue) -> dict[str, Any]:
+def crd_openapi_schemas(catalogue: Catalogue) -> dict[str, Any]:
     """Return the schemas of all custom kinds, and the `meta/v1` schemas that they refer to."""
     schemas = {_schema_name(kind): _schema(kind) for kind in catalogue if kind.custom is not None}
-    return {**_meta_schemas(), **schemas} if schemas else {}
+    return {**_meta_v1_schemas(), **schemas} if schemas else {}
 
 
-def custom_document(catalogue: Catalogue, path: str) -> dict[str, Any]:
+def crd_openapi_document(catalogue: Catalogue, path: str) -> dict[str, Any]:
     """Return the OpenAPI v3 document of one group version, such as `apis/example.com/v1`."""
     kinds = [kind for kind in catalogue if f"apis/{kind.api_version}" == path and kind.custom]
-    schemas = {**_meta_schemas()}
+    schemas = {**_meta_v1_schemas()}
     paths: dict[str, Any] = {}
     for kind in kinds:
         schemas[_schema_name(kind)] = _schema(kind)
-        paths |= _paths(kind)
+        paths |= _openapi_paths(kind)
     return {
         "openapi": "3.0.0",
         "info": {"title": "Kubernetes CRD Swagger", "version": "v0.1.0"},
@@ -93,14 +93,14 @@ def _schema(kind: ResourceKind) -> dict[str, Any]:
     return {**source, "type": "object", "properties": fields, **extension}
 
 
-def _paths(kind: ResourceKind) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Yield each URL of a kind with its operations."""
+def _openapi_paths(kind: ResourceKind) -> Iterator[tuple[str, dict[str, Any]]]:
+    """Yield each URL path of a custom resource with its OpenAPI operations."""
     root = f"/apis/{kind.api_version}"
     scope = "/namespaces/{namespace}" if kind.is_namespaced else ""
     if scope:
         yield f"{root}/{kind.resource}", {"get": _operation(kind, "list")}
     collection = f"{root}{scope}/{kind.resource}"
-    yield collection, {"get": _operation(kind, "list"), "post": _operation(kind, "post")}
+    yield (collection, {"get": _operation(kind, "list"), "post": _operation(kind, "post")})
     for subresource in ("", *(f"/{name}" for name in kind.subresources)):
         methods = ("get", "put", "patch") if subresource else ("get", "put", "patch", "delete")
         yield (
@@ -138,7 +138,7 @@ def _schema_name(kind: ResourceKind) -> str:
 
 
 @cache
-def _meta_schemas() -> dict[str, Any]:
+def _meta_v1_schemas() -> dict[str, Any]:
     """Return the `meta/v1` schemas, such as `ObjectMeta`, which every document includes."""
     content = files(schema).joinpath("openapi", _META_SOURCE_FILE).read_bytes()
     schemas = msgspec.json.decode(gzip.decompress(content))["components"]["schemas"]

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
 from decube.parts.orchestrator.apiserver.openapi.custom_resources import (
-    custom_document,
-    custom_hashes,
+    crd_openapi_document,
+    crd_openapi_hashes,
 )
-from decube.parts.orchestrator.apiserver.openapi.v2 import v2_response
+from decube.parts.orchestrator.apiserver.openapi.v2 import openapi_v2_response
 from decube.parts.orchestrator.model import schema
 
 if TYPE_CHECKING:
@@ -25,8 +25,8 @@ _V2_PATH: Final = "/openapi/v2"
 
 
 @cache
-def _built_in_hashes() -> dict[str, str]:
-    """Return the hash of each built-in document, by its path such as `apis/apps/v1`."""
+def _built_in_document_hashes() -> dict[str, str]:
+    """Return the hash of each built-in OpenAPI document, by its path such as `apis/apps/v1`."""
     return {
         file.name.removesuffix(_SUFFIX).replace("_", "/"): hashlib.sha256(
             file.read_bytes()
@@ -41,19 +41,19 @@ def openapi_response(
 ) -> Response | None:
     """Return the OpenAPI document at a path, or None if there is none."""
     if path.rstrip("/") == _V2_PATH:
-        return v2_response(accept, catalogue)
+        return openapi_v2_response(accept, catalogue)
     if not path.startswith(_V3_PATH):
         return None
     name = path.removeprefix(_V3_PATH).strip("/")
-    custom = custom_hashes(catalogue)
+    custom = crd_openapi_hashes(catalogue)
     if not name:
         paths = {
             name: {"serverRelativeURL": f"{_V3_PATH}/{name}?hash={digest}"}
-            for name, digest in sorted({**custom, **_built_in_hashes()}.items())
+            for name, digest in sorted({**custom, **_built_in_document_hashes()}.items())
         }
         return json_response({"paths": paths})
-    if name not in _built_in_hashes():
-        return json_response(custom_document(catalogue, name)) if name in custom else None
+    if name not in _built_in_document_hashes():
+        return json_response(crd_openapi_document(catalogue, name)) if name in custom else None
     file = files(schema).joinpath("openapi", f"{name.replace('/', '_')}{_SUFFIX}")
     content = file.read_bytes()
     cached = (b"cache-control", b"public, max-age=31536000")

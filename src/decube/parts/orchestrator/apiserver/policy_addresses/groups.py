@@ -1,4 +1,4 @@
-"""Tracks the IPs in each pod group of NetworkPolicies, and which agents subscribe to it.
+"""Tracks the IPs of the pods that each NetworkPolicy peer selects, and the subscribed agents.
 
 A changed pod is matched only against the groups of its namespace and the groups with a namespace
 selector. Only changed IPs are sent, and only to nodes with a pod whose policy refers to the group.
@@ -26,7 +26,7 @@ _SELECTOR_DECODER: Final = msgspec.json.Decoder(LabelSelector)
 
 
 class PeerPod(NamedTuple):
-    """The fields of a pod that NetworkPolicies depend on. Without IPs, it is in no group."""
+    """The labels, node, IPs and named ports of a pod, which NetworkPolicies depend on."""
 
     labels: Mapping[str, str]
     node: str
@@ -36,7 +36,7 @@ class PeerPod(NamedTuple):
 
 
 class Subscriber:
-    """A connected agent: the pod groups that its node needs, and the changes not yet sent."""
+    """A node agent's subscription to the IPs of NetworkPolicy peers, with its unsent changes."""
 
     def __init__(self, node: str) -> None:
         self.node = node
@@ -48,19 +48,19 @@ class Subscriber:
         self._dropped: set[str] = set()
         self._pending: defaultdict[str, dict[str, bool]] = defaultdict(dict)
 
-    def queue_elements(self, group_id: str, elements: Mapping[str, bool]) -> None:
-        """Queue elements that were added to a group (True) or removed from it (False)."""
+    def queue_address_changes(self, group_id: str, elements: Mapping[str, bool]) -> None:
+        """Queue for the agent the IPs that joined (True) or left (False) a NetworkPolicy peer."""
         self._pending[group_id].update(elements)
         self.has_update.set()
 
-    def queue_drop(self, group_id: str) -> None:
-        """Queue the deletion of a group that the node no longer needs."""
+    def queue_group_deletion(self, group_id: str) -> None:
+        """Queue telling the agent to delete a set of pod IPs that its node no longer needs."""
         self._pending.pop(group_id, None)
         self._dropped.add(group_id)
         self.has_update.set()
 
     def take_update(self) -> PodGroupUpdate:
-        """Return the queued changes as one update, and clear the queue."""
+        """Return the queued changes of pod IPs as one message for the agent, and clear them."""
         update = PodGroupUpdate(gone=sorted(self._dropped))
         for group_id, elements in self._pending.items():
             update.added[group_id] = [element for element in elements if elements[element]]
@@ -73,18 +73,18 @@ class Subscriber:
 
 
 class PodGroupIndex:
-    """All pods and namespaces, and the members of the pod groups that have subscribers."""
+    """Indexes pods and namespaces to track which pod IPs each NetworkPolicy peer selects."""
 
     def __init__(self) -> None:
         self._pods: dict[str, dict[str, PeerPod]] = {}
         """By namespace, then by name."""
         self._namespace_labels: dict[str, Mapping[str, str]] = {}
-        self._members: dict[PodGroup, _GroupMembers] = {}
+        self._members: dict[PodGroup, _PodGroupAddresses] = {}
         self._groups_by_namespace: defaultdict[str, set[PodGroup]] = defaultdict(set)
         """Groups with a namespace selector are under ""."""
 
     def set_pod(self, key: ObjectKey, pod: PeerPod | None) -> PeerPod | None:
-        """Update a pod, or delete it with None. Return its previous state."""
+        """Update a pod in the index, or delete it with None. Return its previous state."""
         namespace, name = key
         pods = self._pods.setdefault(namespace, {})
         old = pods.pop(name, None)
@@ -111,23 +111,23 @@ class PodGroupIndex:
                 self._members[group].set_pod((namespace, name), pod, labels or {})
 
     def subscribe(self, subscriber: Subscriber, groups: frozenset[PodGroup]) -> None:
-        """Subscribe an agent to exactly these groups, and queue the differences for it."""
+        """Set the NetworkPolicy peers whose pod IPs an agent receives, and queue the changes."""
         for group in subscriber.groups - groups:
             members = self._members[group]
             members.subscribers.discard(subscriber)
-            subscriber.queue_drop(group.id)
+            subscriber.queue_group_deletion(group.id)
             if not members.subscribers:
                 del self._members[group]
                 self._groups_by_namespace[group.namespace].discard(group)
         for group in groups - subscriber.groups:
             if group not in self._members:
-                self._add_group(group)
+                self._start_tracking_pod_group(group)
             self._members[group].subscribers.add(subscriber)
-            subscriber.queue_elements(group.id, self._members[group].snapshot())
+            subscriber.queue_address_changes(group.id, self._members[group].snapshot())
         subscriber.groups = groups
 
-    def _add_group(self, group: PodGroup) -> None:
-        self._members[group] = members = _GroupMembers(group)
+    def _start_tracking_pod_group(self, group: PodGroup) -> None:
+        self._members[group] = members = _PodGroupAddresses(group)
         self._groups_by_namespace[group.namespace].add(group)
         for namespace in [group.namespace] if group.namespace else list(self._pods):
             labels = self._namespace_labels.get(namespace, {})
@@ -135,8 +135,8 @@ class PodGroupIndex:
                 members.set_pod((namespace, name), pod, labels)
 
 
-class _GroupMembers:
-    """The elements of one pod group, reference-counted: two pods can briefly share an IP."""
+class _PodGroupAddresses:
+    """The pod IPs that one NetworkPolicy peer selects, reference-counted as pods can share one."""
 
     def __init__(self, group: PodGroup) -> None:
         self.subscribers: set[Subscriber] = set()
@@ -149,14 +149,14 @@ class _GroupMembers:
         self._counts: Counter[str] = Counter()
 
     def snapshot(self) -> dict[str, bool]:
-        """Return all elements, as additions for a new subscriber."""
+        """Return all selected pod IPs, marked as added, for an agent that has just subscribed."""
         return dict.fromkeys(self._counts, True)
 
     def set_pod(
         self, key: ObjectKey, pod: PeerPod | None, namespace_labels: Mapping[str, str]
     ) -> None:
-        """Update a pod, or delete it with None, and notify the subscribers of changed elements."""
-        new = () if pod is None else tuple(self._elements_of(pod, namespace_labels))
+        """Update a pod, or delete it with None, and notify subscribed agents of changed IPs."""
+        new = () if pod is None else tuple(self._selected_pod_ips(pod, namespace_labels))
         old = self._elements_by_pod.pop(key, ())
         if new:
             self._elements_by_pod[key] = new
@@ -174,9 +174,9 @@ class _GroupMembers:
             if was is not (element in self._counts)
         }
         for subscriber in self.subscribers if changed else ():
-            subscriber.queue_elements(self._group.id, changed)
+            subscriber.queue_address_changes(self._group.id, changed)
 
-    def _elements_of(self, pod: PeerPod, namespace_labels: Mapping[str, str]) -> Iterator[str]:
+    def _selected_pod_ips(self, pod: PeerPod, namespace_labels: Mapping[str, str]) -> Iterator[str]:
         if not self._pod_selector.matches(pod.labels):
             return
         namespaces = self._namespace_selector

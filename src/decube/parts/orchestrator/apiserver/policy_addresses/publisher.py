@@ -84,17 +84,17 @@ class PolicyAddressPublisher:
         self._has_synced = asyncio.Event()
 
     async def run(self) -> None:
-        """Keep the pod groups up to date until cancelled."""
+        """Keep the pod IPs of all NetworkPolicy peers up to date until cancelled."""
         await self._has_subscriber.wait()
         while True:
-            self._reset()
+            self._clear_state_and_close_streams()
             try:
                 await self._list_and_watch()
             except* Compacted:
                 pass  # events were missed: start over
 
-    def _reset(self) -> None:
-        """Drop all state and close the streams, so that agents reconnect for a snapshot."""
+    def _clear_state_and_close_streams(self) -> None:
+        """Forget all pods and policies, and close the agents' streams so that they resync."""
         self._has_synced.clear()
         for subscriber in self._subscribers:
             subscriber.is_closed = True
@@ -103,7 +103,7 @@ class PolicyAddressPublisher:
         self._index, self._policies = PodGroupIndex(), {}
 
     async def lines(self, node: str) -> AsyncGenerator[bytes]:
-        """Yield a `PodGroupUpdate` per line for the agent of a node. Empty lines are heartbeats."""
+        """Stream changes of NetworkPolicy peer IPs to a node as JSON lines, with heartbeats."""
         self._has_subscriber.set()
         yield b"\n"
         await self._has_synced.wait()
@@ -128,42 +128,42 @@ class PolicyAddressPublisher:
                 self._index.subscribe(subscriber, frozenset())
 
     async def _list_and_watch(self) -> None:
-        """List all objects, then watch them. Raises `Compacted` in an exception group."""
+        """List and watch pods, namespaces and NetworkPolicies. Raises `Compacted` in a group."""
         revisions = {}
         for kind in (NAMESPACES, NETWORK_POLICIES, PODS):
             cache = self._caches.of(kind).cache
             await cache.wait_until_loaded()
             revisions[kind] = cache.revision
-            await self._process(kind, [entry.row.key for entry in cache.entries()])
+            await self._index_keys(kind, [entry.row.key for entry in cache.entries()])
         async with asyncio.TaskGroup() as tasks:
             for kind, revision in revisions.items():
                 name = f"policies-{kind.resource}"
-                tasks.create_task(self._watch(kind, revision), name=name)
+                tasks.create_task(self._watch_and_index_kind(kind, revision), name=name)
             self._has_synced.set()
 
-    async def _watch(self, kind: ResourceKind, revision: Revision) -> None:
+    async def _watch_and_index_kind(self, kind: ResourceKind, revision: Revision) -> None:
         async for events in self._caches.of(kind).cache.watch(revision):
             entries = (event.after or event.before for event in events)
-            await self._process(kind, [entry.row.key for entry in entries if entry is not None])
+            await self._index_keys(kind, [entry.row.key for entry in entries if entry is not None])
 
-    async def _process(self, kind: ResourceKind, store_keys: Iterable[bytes]) -> None:
-        """Process the cached state of objects, which can be newer than their watch event."""
+    async def _index_keys(self, kind: ResourceKind, store_keys: Iterable[bytes]) -> None:
+        """Index the given objects as the watch cache has them now, maybe newer than the event."""
         cache = self._caches.of(kind).cache
         async for batch in cooperative_batches(dict.fromkeys(store_keys), _BATCH_SIZE):
             for key in batch:
-                self._process_object(kind, kind.parse_key(key), cache.get(key))
+                self._index_object(kind, kind.parse_key(key), cache.get(key))
 
-    def _process_object(
+    def _index_object(
         self, kind: ResourceKind, key: ObjectKey, entry: Entry[ObjectView] | None
     ) -> None:
         if kind is PODS:
-            self._process_pod(key, entry)
+            self._index_pod(key, entry)
         elif kind is NETWORK_POLICIES:
-            self._process_policy(key, entry)
+            self._index_network_policy(key, entry)
         else:
             self._index.set_namespace(key[1], None if entry is None else entry.view.labels)
 
-    def _process_pod(self, key: ObjectKey, entry: Entry[ObjectView] | None) -> None:
+    def _index_pod(self, key: ObjectKey, entry: Entry[ObjectView] | None) -> None:
         new = None if entry is None else _decode_pod(entry)
         old = self._index.set_pod(key, new)
         if old and new and (old.node, old.labels) == (new.node, new.labels):
@@ -173,7 +173,7 @@ class PolicyAddressPublisher:
             if subscriber.node in nodes:
                 self._update_subscription(subscriber)
 
-    def _process_policy(self, key: ObjectKey, entry: Entry[ObjectView] | None) -> None:
+    def _index_network_policy(self, key: ObjectKey, entry: Entry[ObjectView] | None) -> None:
         namespace, name = key
         policies = self._policies.setdefault(namespace, {})
         old = policies.pop(name, None)
@@ -187,7 +187,7 @@ class PolicyAddressPublisher:
                     self._update_subscription(subscriber)
 
     def _update_subscription(self, subscriber: Subscriber) -> None:
-        """Subscribe an agent to the groups of all policies that select a pod on its node."""
+        """Subscribe an agent to the peers of all NetworkPolicies that select a pod on its node."""
         needed: set[PodGroup] = set()
         namespaces = set()
         for entry in self._caches.of(PODS).cache.select("node", subscriber.node):
@@ -222,7 +222,7 @@ def _decode_pod(entry: Entry[ObjectView]) -> PeerPod | None:
 
 
 def _decode_policy(entry: Entry[ObjectView]) -> tuple[Selector, frozenset[PodGroup]]:
-    """Return the `podSelector` of a stored NetworkPolicy, and the groups that it refers to."""
+    """Return the `podSelector` of a stored NetworkPolicy, and the pod selectors of its peers."""
     policy = msgspec.json.decode(entry.row.value)
     try:
         selector = read_selector(policy["spec"].get("podSelector") or {})

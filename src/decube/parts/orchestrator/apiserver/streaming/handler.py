@@ -54,7 +54,7 @@ _PULL_FAILURES: Final = {
 
 
 class PodStreamHandler:
-    """Connects clients to the agents of their pods."""
+    """Serves pod `log`, `exec`, `attach` and `portforward` by relaying to the node's agent."""
 
     def __init__(
         self, registry: Registry, addresses: PolicyAddressPublisher, links: AgentLinks
@@ -77,9 +77,9 @@ class PodStreamHandler:
         if not node:
             raise bad_request(f"pod {target.name} does not have a host assigned")
         await self._reject_simulated_node(node, target)
-        container = _container_of(pod, target, request)
+        container = _requested_container(pod, target, request)
         if target.subresource == "log" and request.query.get("previous") != "true":
-            _reject_never_started(pod, container)
+            _reject_never_started_container(pod, container)
         headers = {
             name: values
             for name in _FORWARDED_HEADERS
@@ -147,7 +147,7 @@ def _connect_options(target: Target, request: ApiRequest) -> Object:
     }
 
 
-def _container_of(pod: Pod, target: Target, request: ApiRequest) -> str:
+def _requested_container(pod: Pod, target: Target, request: ApiRequest) -> str:
     """Return the container named in the query, or the pod's only one. Raises `StatusError`."""
     if target.subresource == "portforward":
         return ""
@@ -163,7 +163,7 @@ def _container_of(pod: Pod, target: Target, request: ApiRequest) -> str:
     return name or next(iter(names), "")
 
 
-def _reject_never_started(pod: Pod, container: str) -> None:
+def _reject_never_started_container(pod: Pod, container: str) -> None:
     """Raise `StatusError` if a container is waiting for its first start, so it has no log."""
     pod_status = pod.get("status", {})
     for status in (

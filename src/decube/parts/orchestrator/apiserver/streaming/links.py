@@ -50,7 +50,7 @@ class ResponseHead(NamedTuple):
 
 
 class AgentLink:
-    """The connection that an agent opened for one task."""
+    """A connection that a node agent opened to the API server for one `exec`, log or tunnel."""
 
     def __init__(self, scope: Scope, send: Send) -> None:
         self._received = take_over_connection(cast("LitestarScope", scope))
@@ -82,12 +82,12 @@ class AgentLink:
         await self._send({"type": _BODY, "body": data, "more_body": True})
 
     def close(self) -> None:
-        """Close the link, which ends the agent's request."""
+        """Close the connection to the node agent, which ends the agent's HTTP request."""
         self.closed.set()
 
 
 class AgentLinks:
-    """Sends tasks to the agents that are connected to this server, and accepts their links."""
+    """Asks node agents to connect back for `exec`, logs and tunnels; accepts the connections."""
 
     def __init__(self, ids: Ids) -> None:
         self._ids = ids
@@ -96,7 +96,7 @@ class AgentLinks:
         self._pending: dict[str, asyncio.Future[AgentLink]] = {}
 
     async def tasks(self, node: str) -> AsyncGenerator[bytes]:
-        """Yield a node's tasks as JSON lines, with empty lines as keepalives."""
+        """Stream requests to connect back to a node's agent, as JSON lines with keepalives."""
         queue: asyncio.Queue[bytes] = asyncio.Queue(_TASKS_MAX)
         self._agents[node].append(queue)
         try:
@@ -113,7 +113,7 @@ class AgentLinks:
                 del self._agents[node]
 
     async def open(self, node: str, task: dict[str, Any]) -> AgentLink:
-        """Send a task to a node's agent, and wait for its link. Raises `StatusError`."""
+        """Ask a node's agent to connect back, and return that connection. Raises `StatusError`."""
         queues = self._agents.get(node)
         if not queues or (queue := queues[-1]).full():
             message = f'the agent of node "{node}" is not connected to this server'
@@ -136,7 +136,7 @@ class AgentLinks:
             del self._pending[link_id]
 
     async def serve(self, link_id: str, scope: Scope, send: Send) -> None:
-        """Accept the link that an agent opens for a task, and hold it until it is closed."""
+        """Accept the connection that a node agent was asked to open, and hold it until closed."""
         pending = self._pending.get(link_id)
         if pending is None or pending.done():
             await send({"type": _START, "status": 404, "headers": [(b"content-length", b"0")]})
@@ -153,7 +153,7 @@ class AgentLinks:
 
 
 async def relay_response(link: AgentLink, scope: Scope, send: Send) -> None:
-    """Relay an agent's response to the client, and after `101` also the client's bytes back."""
+    """Relay an agent's response to the client; after a protocol upgrade, relay both ways."""
     try:
         head = await link.head()
         fields = [(name.encode("latin-1"), value.encode("latin-1")) for name, value in head.headers]
@@ -202,5 +202,5 @@ async def _relay_to_client(link: AgentLink, send: Send) -> None:
 
 
 def pod_reference(pod: Pod) -> dict[str, str]:
-    """Return the fields by which a task identifies its pod."""
+    """Return the fields that identify a pod in a request to its node's agent."""
     return {"namespace": namespace_of(pod), "name": name_of(pod), "uid": uid_of(pod)}

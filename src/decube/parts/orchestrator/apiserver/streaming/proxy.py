@@ -58,12 +58,12 @@ class ProxyHandler:
 
     async def handle(self, target: Target, request: ApiRequest) -> RawResponse:
         """Forward a request to a pod through its agent. Raises `StatusError`."""
-        address = _parse_address(target.name)
+        address = _parse_proxy_address(target.name)
         if target.kind.group_resource == "pods":
             pod = await self._registry.get(PODS, target.namespace, address.name)
-            port = _parse_port(address.port or _first_port(pod))
+            port = _parse_port(address.port or _first_container_port(pod))
         elif target.kind.group_resource == "services":
-            pod, port = await self._pick_endpoint(target.namespace, address)
+            pod, port = await self._pick_ready_pod(target.namespace, address)
         else:
             message = f"no agent offers proxy for {target.kind.resource} {target.name}"
             raise StatusError("ServiceUnavailable", message)
@@ -91,7 +91,7 @@ class ProxyHandler:
             await link.write(body)
         return RawResponse(partial(relay_response, link))
 
-    async def _pick_endpoint(self, namespace: str, address: _ProxyAddress) -> tuple[Pod, int]:
+    async def _pick_ready_pod(self, namespace: str, address: _ProxyAddress) -> tuple[Pod, int]:
         """Pick a random ready pod of a Service, with its port. Raises `StatusError`."""
         service = await self._registry.get(SERVICES, namespace, address.name)
         port_name = address.port
@@ -108,7 +108,7 @@ class ProxyHandler:
             for port in subset.get("ports") or ()
             if port.get("name", "") == port_name
             for endpoint in subset.get("addresses") or ()
-            if _is_pod_in(endpoint.get("targetRef", {}), namespace)
+            if _is_pod_in_namespace(endpoint.get("targetRef", {}), namespace)
         ]
         if not candidates:
             message = f'no endpoints available for service "{address.name}"'
@@ -123,7 +123,7 @@ def proxied_path(request: ApiRequest) -> str:
     return "/" + "".join(request.path.split("/", 8)[8:])
 
 
-def _parse_address(name: str) -> _ProxyAddress:
+def _parse_proxy_address(name: str) -> _ProxyAddress:
     """Parse `NAME`, `NAME:PORT` or `SCHEME:NAME:PORT`. Raises `StatusError`."""
     match name.split(":"):
         case [only]:
@@ -135,13 +135,13 @@ def _parse_address(name: str) -> _ProxyAddress:
     raise bad_request(f'invalid request "{name}": write it like https:name:port')
 
 
-def _is_pod_in(reference: ObjectReference, namespace: str) -> bool:
-    """Return whether a `targetRef` is a pod in this namespace. Users could name any other."""
+def _is_pod_in_namespace(reference: ObjectReference, namespace: str) -> bool:
+    """Return whether an endpoint's `targetRef` is a pod in the given namespace."""
     is_pod = reference.get("kind") == "Pod" and "name" in reference
     return is_pod and reference.get("namespace", namespace) == namespace
 
 
-def _first_port(pod: Pod) -> str:
+def _first_container_port(pod: Pod) -> str:
     containers = pod["spec"].get("containers") or ()
     ports = (
         port["containerPort"] for container in containers for port in container.get("ports") or ()

@@ -26,7 +26,7 @@ _SWITCHING: Final = 101
 _READ_BYTES: Final = 1 << 16
 
 
-class _Status(msgspec.Struct):
+class _StatusMessage(msgspec.Struct):
     message: str
 
 
@@ -42,7 +42,7 @@ class AgentTunnels:
 
         Raises `Unavailable` if the agent cannot reach the port. The caller sets the timeout.
         """
-        link = await self._open_link(pod, port)
+        link = await self._open_agent_connection(pod, port)
         if link is None:
             yield None
             return
@@ -61,7 +61,7 @@ class AgentTunnels:
                     writer.transport.abort()
                     await asyncio.gather(*tasks, return_exceptions=True)
 
-    async def _open_link(self, pod: Pod, port: int) -> AgentLink | None:
+    async def _open_agent_connection(self, pod: Pod, port: int) -> AgentLink | None:
         task = {
             "kind": "tunnel",
             "method": "CONNECT",
@@ -85,7 +85,7 @@ async def _wait_until_connected(link: AgentLink) -> None:
         body = b""
         while len(body) < _READ_BYTES and (chunk := await link.read()):
             body += chunk
-        reason = msgspec.json.decode(body, type=_Status).message
+        reason = msgspec.json.decode(body, type=_StatusMessage).message
     except StatusError as error:
         reason = error.message
     except msgspec.DecodeError:

@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 _ROLE_LABEL_PREFIX: Final = "node-role.kubernetes.io/"
 
 
-def _node_status(node: Node, _: datetime) -> str:
+def _format_node_status(node: Node, _: datetime) -> str:
     ready = find_condition(node.get("status", {}).get("conditions"), "Ready").get("status")
     status = "Unknown" if ready is None else "Ready" if ready == "True" else "NotReady"
     return f"{status},SchedulingDisabled" if node["spec"].get("unschedulable") else status
 
 
-def _node_roles(node: Node, _: datetime) -> str:
+def _format_node_roles(node: Node, _: datetime) -> str:
     labels = labels_of(node)
     roles = {
         key.removeprefix(_ROLE_LABEL_PREFIX) for key in labels if key.startswith(_ROLE_LABEL_PREFIX)
@@ -42,38 +42,38 @@ def _node_roles(node: Node, _: datetime) -> str:
 
 
 def _node_address_cell(address_type: str) -> Cell:
-    def cell(node: Object, _: datetime) -> str:
+    def format_node_address(node: Object, _: datetime) -> str:
         addresses = node.get("status", {}).get("addresses") or ()
         return next(
             (address["address"] for address in addresses if address["type"] == address_type), NONE
         )
 
-    return cell
+    return format_node_address
 
 
-def _kernel_version(node: Node, now: datetime) -> str:
+def _format_kernel_version(node: Node, now: datetime) -> str:
     version = field_cell("status.nodeInfo.kernelVersion", "<unknown>")(node, now)
     architecture = field_cell("status.nodeInfo.architecture")(node, now)
     return f"{version} ({architecture})" if architecture else str(version)
 
 
-def _first_seen(event: Object, now: datetime) -> str:
+def _format_event_first_seen(event: Object, now: datetime) -> str:
     return age_of(event.get("firstTimestamp") or event.get("eventTime"), now)
 
 
-def _last_seen(event: Object, now: datetime) -> str:
+def _format_event_last_seen(event: Object, now: datetime) -> str:
     series = event.get("series") or {}
     last = series.get("lastObservedTime") or event.get("lastTimestamp")
-    return age_of(last, now) if last else _first_seen(event, now)
+    return age_of(last, now) if last else _format_event_first_seen(event, now)
 
 
-def _involved_object(event: Object, _: datetime) -> str:
+def _format_involved_object(event: Object, _: datetime) -> str:
     involved = event.get("involvedObject") or event.get("regarding") or {}
     kind, name = involved.get("kind", "").lower(), involved.get("name", "")
     return f"{kind}/{name}" if name else kind
 
 
-def _event_source(event: Object, _: datetime) -> str:
+def _format_event_source(event: Object, _: datetime) -> str:
     source = event.get("source") or {}
     parts = (
         source.get("component") or event.get("reportingComponent"),
@@ -87,8 +87,8 @@ def _event_count(event: Object, _: datetime) -> int:
     return count
 
 
-def _subjects_cell(kind: str) -> Cell:
-    def cell(binding: Object, _: datetime) -> str:
+def _binding_subjects_cell(kind: str) -> Cell:
+    def format_binding_subjects(binding: Object, _: datetime) -> str:
         subjects = [subject for subject in binding.get("subjects") or () if subject["kind"] == kind]
         return ", ".join(
             f"{subject['namespace']}/{subject['name']}"
@@ -97,11 +97,11 @@ def _subjects_cell(kind: str) -> Cell:
             for subject in subjects
         )
 
-    return cell
+    return format_binding_subjects
 
 
 def _quota_usage_cell(*, has_limits: bool) -> Cell:
-    def cell(quota: Object, now: datetime) -> str:
+    def format_quota_usage(quota: Object, now: datetime) -> str:
         hard, used = (
             field_cell("status.hard", {})(quota, now),
             field_cell("status.used", {})(quota, now),
@@ -112,18 +112,18 @@ def _quota_usage_cell(*, has_limits: bool) -> Cell:
             if name.startswith("limits.") is has_limits
         )
 
-    return cell
+    return format_quota_usage
 
 
 _EVENTS: Final = (
-    Column("Last Seen", _last_seen),
+    Column("Last Seen", _format_event_last_seen),
     Column("Type", field_cell("type")),
     Column("Reason", field_cell("reason")),
-    Column("Object", _involved_object),
+    Column("Object", _format_involved_object),
     Column("Subobject", field_cell("involvedObject.fieldPath"), is_wide=True),
-    Column("Source", _event_source, is_wide=True),
+    Column("Source", _format_event_source, is_wide=True),
     Column("Message", lambda event, _: (event.get("message") or event.get("note") or "").strip()),
-    Column("First Seen", _first_seen, is_wide=True),
+    Column("First Seen", _format_event_first_seen, is_wide=True),
     Column("Count", _event_count, is_wide=True),
     Column("Name", field_cell("metadata.name"), is_wide=True),
 )
@@ -131,23 +131,23 @@ _BINDINGS: Final = (
     NAME,
     Column("Role", lambda obj, _: "{kind}/{name}".format(**obj["roleRef"])),
     AGE,
-    Column("Users", _subjects_cell("User"), is_wide=True),
-    Column("Groups", _subjects_cell("Group"), is_wide=True),
-    Column("ServiceAccounts", _subjects_cell("ServiceAccount"), is_wide=True),
+    Column("Users", _binding_subjects_cell("User"), is_wide=True),
+    Column("Groups", _binding_subjects_cell("Group"), is_wide=True),
+    Column("ServiceAccounts", _binding_subjects_cell("ServiceAccount"), is_wide=True),
 )
 # As in Kubernetes, roles show their creation time instead of their age.
 _ROLES: Final = (NAME, Column("Created At", field_cell("metadata.creationTimestamp")))
 CLUSTER_COLUMNS: Final = {
     "nodes": (
         NAME,
-        Column("Status", _node_status),
-        Column("Roles", _node_roles),
+        Column("Status", _format_node_status),
+        Column("Roles", _format_node_roles),
         AGE,
         Column("Version", field_cell("status.nodeInfo.kubeletVersion")),
         Column("Internal-IP", _node_address_cell("InternalIP"), is_wide=True),
         Column("External-IP", _node_address_cell("ExternalIP"), is_wide=True),
         Column("OS-Image", field_cell("status.nodeInfo.osImage", "<unknown>"), is_wide=True),
-        Column("Kernel-Version", _kernel_version, is_wide=True),
+        Column("Kernel-Version", _format_kernel_version, is_wide=True),
         Column(
             "Container-Runtime",
             field_cell("status.nodeInfo.containerRuntimeVersion", "<unknown>"),

@@ -82,12 +82,12 @@ def field_cell(path: str, default: Any = "") -> Cell:  # noqa: ANN401 - any valu
     """Return a cell function that reads the field at a dotted path, such as `spec.type`."""
     names = path.split(".")
 
-    def read(value: Any, _: datetime) -> Any:  # noqa: ANN401 - any JSON
+    def read_field(value: Any, _: datetime) -> Any:  # noqa: ANN401 - any JSON
         for name in names:
             value = value.get(name) if isinstance(value, dict) else None
         return default if value is None or value == "" else value
 
-    return read
+    return read_field
 
 
 def count_cell(path: str) -> Cell:
@@ -100,12 +100,12 @@ def container_columns(path: str) -> tuple[Column, Column]:
     """Return the wide columns Containers and Images, for the pod spec at a dotted path."""
     read = field_cell(f"{path}.containers", ())
 
-    def joined(field: str) -> Cell:
+    def joined_container_field_cell(field: str) -> Cell:
         return lambda obj, now: ",".join(container.get(field, "") for container in read(obj, now))
 
     return (
-        Column("Containers", joined("name"), is_wide=True),
-        Column("Images", joined("image"), is_wide=True),
+        Column("Containers", joined_container_field_cell("name"), is_wide=True),
+        Column("Images", joined_container_field_cell("image"), is_wide=True),
     )
 
 
@@ -113,7 +113,7 @@ def selector_column(path: str, *, name: str = "Selector", is_wide: bool = True) 
     """Return a column that shows the label selector at a dotted path."""
     read = field_cell(path, {})
 
-    def cell(obj: Object, now: datetime) -> str:
+    def format_label_selector(obj: Object, now: datetime) -> str:
         try:
             formatted = str(msgspec.convert(read(obj, now), LabelSelector).selector())
         except (Invalid, msgspec.ValidationError):
@@ -121,7 +121,7 @@ def selector_column(path: str, *, name: str = "Selector", is_wide: bool = True) 
         # One value reads better as `a=b`.
         return _SINGLE_VALUE_SET.sub(r"\1=\2", formatted) or NONE
 
-    return Column(name, cell, is_wide=is_wide)
+    return Column(name, format_label_selector, is_wide=is_wide)
 
 
 def join_truncated(values: Iterable[str]) -> str:

@@ -52,16 +52,16 @@ def rows_to_table(
     include: str,
     now: datetime,
 ) -> dict[str, Any]:
-    """Convert stored rows to a `Table`. `include` is the query parameter `includeObject`."""
+    """Convert stored objects to a `Table`. `include` is the query parameter `includeObject`."""
     columns = (
-        _custom_columns(kind.custom)
+        _custom_resource_columns(kind.custom)
         if kind.custom
         else _COLUMNS_BY_RESOURCE.get(kind.group_resource, (NAME, AGE))
     )
-    return table_of(columns, [_row(kind, columns, row, now, include) for row in rows])
+    return as_table(columns, [_to_table_row(kind, columns, row, now, include) for row in rows])
 
 
-def table_of(columns: Sequence[Column], rows: list[dict[str, Any]]) -> dict[str, Any]:
+def as_table(columns: Sequence[Column], rows: list[dict[str, Any]]) -> dict[str, Any]:
     """Return a `Table` with the given columns and rendered rows."""
     return {
         "kind": "Table",
@@ -72,7 +72,7 @@ def table_of(columns: Sequence[Column], rows: list[dict[str, Any]]) -> dict[str,
     }
 
 
-def _row(
+def _to_table_row(
     kind: ResourceKind, columns: Sequence[Column], row: KeyValue, now: datetime, include: str
 ) -> dict[str, Any]:
     is_complete = include == "Object" or kind.group_resource != "pods"
@@ -104,14 +104,14 @@ def partial_object_metadata(obj: Object) -> Object:
     }
 
 
-def _custom_columns(custom: CustomType) -> Sequence[Column]:
+def _custom_resource_columns(custom: CustomType) -> Sequence[Column]:
     """Return the columns of a custom resource: its `additionalPrinterColumns`, or else the age."""
     if not custom.columns:
         return (NAME, AGE)
-    return (NAME, *(_custom_column(column) for column in custom.columns))
+    return (NAME, *(_column_from_printer_column(column) for column in custom.columns))
 
 
-def _custom_column(column: PrinterColumn) -> Column:
+def _column_from_printer_column(column: PrinterColumn) -> Column:
     description = f"Custom resource definition column (in JSONPath format): {column.json_path}"
     return Column(
         column.name,
@@ -124,14 +124,14 @@ def _custom_column(column: PrinterColumn) -> Column:
 
 
 def _json_path_cell(column: PrinterColumn) -> Cell:
-    def cell(obj: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
+    def render_json_path_value(obj: Object, now: datetime) -> Any:  # noqa: ANN401 - as the column wants it
         values = find_values(obj, column.json_path)
-        return _cell_value(values[0], column.type, now) if values else None
+        return _convert_to_column_type(values[0], column.type, now) if values else None
 
-    return cell
+    return render_json_path_value
 
 
-def _cell_value(value: Any, column_type: str, now: datetime) -> Any:  # noqa: ANN401 - any JSON
+def _convert_to_column_type(value: Any, column_type: str, now: datetime) -> Any:  # noqa: ANN401 - any JSON
     """Convert a value to its column's type, or return None if it has another type."""
     if column_type == "string":
         return value if isinstance(value, str) else format_value(value)

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 _UNSET: Final = "<unset>"
 
 
-def _csr_state(csr: CertificateSigningRequest, _: datetime) -> str:
+def _format_csr_state(csr: CertificateSigningRequest, _: datetime) -> str:
     """Return the state of a CSR, such as `Approved,Issued`."""
     conditions = {condition["type"] for condition in csr.get("status", {}).get("conditions") or ()}
     states = [
@@ -42,17 +42,17 @@ def _csr_state(csr: CertificateSigningRequest, _: datetime) -> str:
     return ",".join(states)
 
 
-def _requested_duration(csr: CertificateSigningRequest, _: datetime) -> str:
+def _format_csr_requested_duration(csr: CertificateSigningRequest, _: datetime) -> str:
     seconds = csr["spec"].get("expirationSeconds")
     return NONE if seconds is None else human_duration(seconds)
 
 
-def _backing_service(api_service: APIService, _: datetime) -> str:
+def _format_api_service_backend(api_service: APIService, _: datetime) -> str:
     service = api_service["spec"].get("service")
     return f"{service['namespace']}/{service['name']}" if service else "Local"
 
 
-def _availability(api_service: APIService, _: datetime) -> str:
+def _format_api_service_availability(api_service: APIService, _: datetime) -> str:
     condition = find_condition(api_service.get("status", {}).get("conditions"), "Available")
     if not condition:
         return "Unknown"
@@ -63,12 +63,12 @@ def _availability(api_service: APIService, _: datetime) -> str:
     )
 
 
-def _param_kind(policy: Object, _: datetime) -> str:
+def _format_policy_param_kind(policy: Object, _: datetime) -> str:
     kind = policy["spec"].get("paramKind")
     return f"{kind.get('apiVersion')}/{kind.get('kind')}" if kind else _UNSET
 
 
-def _param_ref(binding: Object, _: datetime) -> str:
+def _format_binding_param_ref(binding: Object, _: datetime) -> str:
     reference = binding["spec"].get("paramRef") or {}
     return (
         f"{reference.get('namespace') or '*'}/{reference['name']}"
@@ -77,14 +77,14 @@ def _param_ref(binding: Object, _: datetime) -> str:
     )
 
 
-def _parent_ref(address: Object, _: datetime) -> str:
+def _format_parent_ref(address: Object, _: datetime) -> str:
     parent: dict[str, Any] = address["spec"].get("parentRef") or {}
     group = f".{parent['group']}" if parent.get("group") else ""
     parts = (f"{parent.get('resource', '')}{group}", parent.get("namespace"), parent.get("name"))
     return "/".join(part for part in parts if part) or NONE
 
 
-def _claim_state(claim: ResourceV1ResourceClaim, _: datetime) -> str:
+def _format_resource_claim_state(claim: ResourceV1ResourceClaim, _: datetime) -> str:
     status, is_deleted = claim.get("status", {}), is_terminating(claim)
     if not status.get("allocation"):
         return "deleted" if is_deleted else "pending"
@@ -96,14 +96,14 @@ _WEBHOOKS: Final = (NAME, Column("Webhooks", count_cell("webhooks"), "integer"),
 _BINDINGS: Final = (
     NAME,
     Column("PolicyName", field_cell("spec.policyName")),
-    Column("ParamRef", _param_ref),
+    Column("ParamRef", _format_binding_param_ref),
     AGE,
 )
 
 
 def _policy_columns(name: str) -> tuple[Column, ...]:
     count = Column(name, count_cell(f"spec.{name.lower()}"), "integer")
-    return (NAME, count, Column("ParamKind", _param_kind), AGE)
+    return (NAME, count, Column("ParamKind", _format_policy_param_kind), AGE)
 
 
 EXTENSION_COLUMNS: Final = {
@@ -113,8 +113,8 @@ EXTENSION_COLUMNS: Final = {
     ),
     "apiservices.apiregistration.k8s.io": (
         NAME,
-        Column("Service", _backing_service),
-        Column("Available", _availability),
+        Column("Service", _format_api_service_backend),
+        Column("Available", _format_api_service_availability),
         AGE,
     ),
     "mutatingwebhookconfigurations.admissionregistration.k8s.io": _WEBHOOKS,
@@ -128,8 +128,8 @@ EXTENSION_COLUMNS: Final = {
         AGE,
         Column("SignerName", field_cell("spec.signerName", NONE)),
         Column("Requestor", field_cell("spec.username")),
-        Column("RequestedDuration", _requested_duration),
-        Column("Condition", _csr_state),
+        Column("RequestedDuration", _format_csr_requested_duration),
+        Column("Condition", _format_csr_state),
     ),
     "podtemplates": (
         NAME,
@@ -151,13 +151,13 @@ EXTENSION_COLUMNS: Final = {
         Column("Attached", field_cell("status.attached", default=False), "boolean"),
         AGE,
     ),
-    "ipaddresses.networking.k8s.io": (NAME, Column("ParentRef", _parent_ref), AGE),
+    "ipaddresses.networking.k8s.io": (NAME, Column("ParentRef", _format_parent_ref), AGE),
     "servicecidrs.networking.k8s.io": (
         NAME,
         Column("CIDRs", lambda obj, _: ",".join(obj["spec"].get("cidrs") or ())),
         AGE,
     ),
-    "resourceclaims.resource.k8s.io": (NAME, Column("State", _claim_state), AGE),
+    "resourceclaims.resource.k8s.io": (NAME, Column("State", _format_resource_claim_state), AGE),
     "resourceslices.resource.k8s.io": (
         NAME,
         Column("Node", field_cell("spec.nodeName")),

@@ -42,7 +42,7 @@ def _load_balancer_addresses(obj: Service | Ingress) -> list[str]:
     return sorted({entry.get("ip") or entry.get("hostname", "") for entry in entries} - {""})
 
 
-def _external_ip(service: Service, _: datetime) -> str:
+def _format_external_ips(service: Service, _: datetime) -> str:
     spec = service["spec"]
     if spec.get("type") == "ExternalName":
         return str(spec.get("externalName", ""))
@@ -52,7 +52,7 @@ def _external_ip(service: Service, _: datetime) -> str:
     return ",".join([*_load_balancer_addresses(service), *addresses]) or "<pending>"
 
 
-def _service_ports(service: Service, _: datetime) -> str:
+def _format_service_ports(service: Service, _: datetime) -> str:
     def format_port(port: ServicePort) -> str:
         node_port = f":{port['nodePort']}" if port.get("nodePort") else ""
         return f"{port['port']}{node_port}/{port.get('protocol', 'TCP')}"
@@ -60,12 +60,12 @@ def _service_ports(service: Service, _: datetime) -> str:
     return ",".join(map(format_port, service["spec"].get("ports") or ())) or NONE
 
 
-def _service_selector(service: Service, _: datetime) -> str:
+def _format_service_selector(service: Service, _: datetime) -> str:
     labels = service["spec"].get("selector") or {}
     return ",".join(f"{key}={value}" for key, value in sorted(labels.items())) or NONE
 
 
-def _endpoint_addresses(endpoints: Endpoints, _: datetime) -> str:
+def _format_endpoint_addresses(endpoints: Endpoints, _: datetime) -> str:
     return join_truncated(
         f"{address['ip']}:{port['port']}" if port else address["ip"]
         for subset in endpoints.get("subsets") or ()
@@ -74,13 +74,13 @@ def _endpoint_addresses(endpoints: Endpoints, _: datetime) -> str:
     )
 
 
-def _slice_ports(endpoint_slice: EndpointSlice, _: datetime) -> str:
+def _format_endpoint_slice_ports(endpoint_slice: EndpointSlice, _: datetime) -> str:
     ports = endpoint_slice.get("ports") or ()
     joined = join_truncated(str(port.get("port") or port.get("name") or "*") for port in ports)
     return joined.replace(NONE, "<unset>")
 
 
-def _slice_addresses(endpoint_slice: EndpointSlice, _: datetime) -> str:
+def _format_endpoint_slice_addresses(endpoint_slice: EndpointSlice, _: datetime) -> str:
     addresses = (
         address
         for endpoint in endpoint_slice["endpoints"] or ()
@@ -89,23 +89,23 @@ def _slice_addresses(endpoint_slice: EndpointSlice, _: datetime) -> str:
     return join_truncated(addresses).replace(NONE, "<unset>")
 
 
-def _ingress_hosts(ingress: Ingress, _: datetime) -> str:
+def _format_ingress_hosts(ingress: Ingress, _: datetime) -> str:
     hosts = [rule["host"] for rule in ingress["spec"].get("rules") or () if rule.get("host")]
     return join_truncated(hosts) if hosts else "*"
 
 
-def _access_modes(obj: Object, _: datetime) -> str:
+def _format_access_modes(obj: Object, _: datetime) -> str:
     modes = obj.get("status", {}).get("accessModes") or obj["spec"].get("accessModes") or ()
     if obj["kind"] == "PersistentVolumeClaim" and not obj["spec"].get("volumeName"):
         return ""
     return ",".join(short for mode, short in _ACCESS_MODE_ABBREVIATIONS.items() if mode in modes)
 
 
-def _volume_phase(obj: Object, now: datetime) -> str:
+def _format_volume_phase(obj: Object, now: datetime) -> str:
     return "Terminating" if is_terminating(obj) else str(field_cell("status.phase")(obj, now))
 
 
-def _claim_ref(volume: PersistentVolume, _: datetime) -> str:
+def _format_claim_ref(volume: PersistentVolume, _: datetime) -> str:
     claim = volume["spec"].get("claimRef")
     return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
@@ -120,23 +120,23 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
         NAME,
         Column("Type", field_cell("spec.type")),
         Column("Cluster-IP", field_cell("spec.clusterIP", NONE)),
-        Column("External-IP", _external_ip),
-        Column("Port(s)", _service_ports),
+        Column("External-IP", _format_external_ips),
+        Column("Port(s)", _format_service_ports),
         AGE,
-        Column("Selector", _service_selector, is_wide=True),
+        Column("Selector", _format_service_selector, is_wide=True),
     ),
-    "endpoints": (NAME, Column("Endpoints", _endpoint_addresses), AGE),
+    "endpoints": (NAME, Column("Endpoints", _format_endpoint_addresses), AGE),
     "endpointslices.discovery.k8s.io": (
         NAME,
         Column("AddressType", field_cell("addressType")),
-        Column("Ports", _slice_ports),
-        Column("Endpoints", _slice_addresses),
+        Column("Ports", _format_endpoint_slice_ports),
+        Column("Endpoints", _format_endpoint_slice_addresses),
         AGE,
     ),
     "ingresses.networking.k8s.io": (
         NAME,
         Column("Class", field_cell("spec.ingressClassName", NONE)),
-        Column("Hosts", _ingress_hosts),
+        Column("Hosts", _format_ingress_hosts),
         Column("Address", lambda obj, _: ",".join(_load_balancer_addresses(obj))),
         Column("Ports", lambda obj, _: "80, 443" if obj["spec"].get("tls") else "80"),
         AGE,
@@ -154,10 +154,10 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
     "persistentvolumes": (
         NAME,
         Column("Capacity", field_cell("spec.capacity.storage")),
-        Column("Access Modes", _access_modes),
+        Column("Access Modes", _format_access_modes),
         Column("Reclaim Policy", field_cell("spec.persistentVolumeReclaimPolicy")),
-        Column("Status", _volume_phase),
-        Column("Claim", _claim_ref),
+        Column("Status", _format_volume_phase),
+        Column("Claim", _format_claim_ref),
         *_CLASSES,
         Column("Reason", field_cell("status.reason")),
         AGE,
@@ -165,10 +165,10 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
     ),
     "persistentvolumeclaims": (
         NAME,
-        Column("Status", _volume_phase),
+        Column("Status", _format_volume_phase),
         Column("Volume", field_cell("spec.volumeName")),
         Column("Capacity", field_cell("status.capacity.storage")),
-        Column("Access Modes", _access_modes),
+        Column("Access Modes", _format_access_modes),
         *_CLASSES,
         AGE,
         _VOLUME_MODE,

@@ -29,15 +29,15 @@ if TYPE_CHECKING:
     )
 
 
-def _statuses(pod: Pod) -> list[ContainerStatus]:
+def _container_statuses(pod: Pod) -> list[ContainerStatus]:
     return pod.get("status", {}).get("containerStatuses") or []
 
 
-def _init_statuses(pod: Pod) -> list[ContainerStatus]:
+def _init_container_statuses(pod: Pod) -> list[ContainerStatus]:
     return pod.get("status", {}).get("initContainerStatuses") or []
 
 
-def _sidecars(pod: Pod) -> set[str]:
+def _sidecar_container_names(pod: Pod) -> set[str]:
     containers = pod["spec"].get("initContainers") or ()
     return {container["name"] for container in containers if is_sidecar(container)}
 
@@ -46,17 +46,17 @@ def _condition(pod: Pod, condition_type: str) -> PodCondition:
     return find_condition(pod.get("status", {}).get("conditions"), condition_type)
 
 
-def _ready_count(pod: Pod, _: datetime) -> str:
+def _format_ready_containers(pod: Pod, _: datetime) -> str:
     """Return the number of ready containers and their total, such as `1/2`, including sidecars."""
-    sidecars = _sidecars(pod)
-    containers = _statuses(pod)
+    sidecars = _sidecar_container_names(pod)
+    containers = _container_statuses(pod)
     count = sum(
         bool(container.get("ready") and container["state"].get("running"))
         for container in containers
     )
     count += sum(
         bool(container.get("ready") and container.get("started"))
-        for container in _init_statuses(pod)
+        for container in _init_container_statuses(pod)
         if container["name"] in sidecars
     )
     return f"{count}/{len(pod['spec'].get('containers') or ()) + len(sidecars)}"
@@ -71,10 +71,10 @@ def _termination_reason(state: ContainerStateTerminated) -> str:
     return f"ExitCode:{state.get('exitCode', 0)}"
 
 
-def _init_status(pod: Pod) -> str:
+def _format_init_container_status(pod: Pod) -> str:
     """Return the progress or failure of init containers, such as `Init:0/2`; "" once done."""
-    sidecars = _sidecars(pod)
-    for index, container in enumerate(_init_statuses(pod)):
+    sidecars = _sidecar_container_names(pod)
+    for index, container in enumerate(_init_container_statuses(pod)):
         terminated, waiting = (
             container["state"].get("terminated"),
             container["state"].get("waiting", {}),
@@ -91,10 +91,10 @@ def _init_status(pod: Pod) -> str:
     return ""
 
 
-def _container_reason(pod: Pod, reason: str) -> str:
+def _container_state_reason(pod: Pod, reason: str) -> str:
     """Return the waiting or termination reason of the first container with one, else `reason`."""
     has_running, error = False, ""
-    for container in reversed(_statuses(pod)):
+    for container in reversed(_container_statuses(pod)):
         state = container["state"]
         if state.get("waiting", {}).get("reason"):
             reason = state["waiting"]["reason"]
@@ -110,7 +110,7 @@ def _container_reason(pod: Pod, reason: str) -> str:
     return error or ("NotReady" if has_running else reason)
 
 
-def _status_summary(pod: Pod, _: datetime) -> str:
+def _format_pod_status(pod: Pod, _: datetime) -> str:
     """Return the STATUS column, such as `Running`, `CrashLoopBackOff` or `Terminating`."""
     status = pod.get("status", {})
     phase = status.get("phase", "")
@@ -123,19 +123,19 @@ def _status_summary(pod: Pod, _: datetime) -> str:
     if _condition(pod, "PodScheduled").get("reason") == "SchedulingGated":
         reason = "SchedulingGated"
     is_initialized = _condition(pod, "Initialized").get("status") == "True"
-    initializing = _init_status(pod)
+    initializing = _format_init_container_status(pod)
     if initializing and not is_initialized:
         return initializing
-    return _container_reason(pod, reason)
+    return _container_state_reason(pod, reason)
 
 
-def _restarts(pod: Pod, now: datetime) -> str:
+def _format_restarts(pod: Pod, now: datetime) -> str:
     """Return the restart count and the time since the last restart, such as `3 (5m ago)`."""
-    sidecars = _sidecars(pod)
-    statuses = _init_statuses(pod)
-    if not _init_status(pod):
+    sidecars = _sidecar_container_names(pod)
+    statuses = _init_container_statuses(pod)
+    if not _format_init_container_status(pod):
         statuses = [container for container in statuses if container["name"] in sidecars]
-        statuses += _statuses(pod)
+        statuses += _container_statuses(pod)
     count = sum(container.get("restartCount", 0) for container in statuses)
     finish_times = [
         container.get("lastState", {}).get("terminated", {}).get("finishedAt")
@@ -145,7 +145,7 @@ def _restarts(pod: Pod, now: datetime) -> str:
     return f"{count} ({age_of(last, now)} ago)" if count and last else str(count)
 
 
-def _readiness_gates(pod: Pod, _: datetime) -> str:
+def _format_readiness_gates(pod: Pod, _: datetime) -> str:
     gates = pod["spec"].get("readinessGates") or ()
     if not gates:
         return NONE
@@ -155,19 +155,19 @@ def _readiness_gates(pod: Pod, _: datetime) -> str:
 
 POD_COLUMNS: Final = (
     NAME,
-    Column("Ready", _ready_count),
-    Column("Status", _status_summary),
-    Column("Restarts", _restarts),
+    Column("Ready", _format_ready_containers),
+    Column("Status", _format_pod_status),
+    Column("Restarts", _format_restarts),
     AGE,
     Column("IP", field_cell("status.podIP", NONE), is_wide=True),
     Column("Node", field_cell("spec.nodeName", NONE), is_wide=True),
     Column("Nominated Node", field_cell("status.nominatedNodeName", NONE), is_wide=True),
-    Column("Readiness Gates", _readiness_gates, is_wide=True),
+    Column("Readiness Gates", _format_readiness_gates, is_wide=True),
 )
 
 
-class _Metadata(TypedDict, total=False):
-    """All metadata except managed fields."""
+class _PrintedPodMetadata(TypedDict, total=False):
+    """The fields of `ObjectMeta` that are decoded to print a pod: all except `managedFields`."""
 
     name: Any
     generateName: Any
@@ -183,7 +183,7 @@ class _Metadata(TypedDict, total=False):
     finalizers: Any
 
 
-class _Spec(TypedDict, total=False):
+class _PrintedPodSpec(TypedDict, total=False):
     containers: Any
     initContainers: Any
     nodeName: Any
@@ -191,8 +191,8 @@ class _Spec(TypedDict, total=False):
 
 
 class _PrintedPod(TypedDict, total=False):
-    metadata: _Metadata
-    spec: _Spec
+    metadata: _PrintedPodMetadata
+    spec: _PrintedPodSpec
     status: Any
 
 

@@ -30,11 +30,11 @@ _RESOURCE_METRICS: Final = ("Resource", "ContainerResource")
 _UNKNOWN: Final = "<unknown>"
 
 
-def _count_column(name: str, path: str) -> Column:
+def _integer_field_column(name: str, path: str) -> Column:
     return Column(name, field_cell(path, 0), "integer")
 
 
-def _ready_replicas(obj: Object, now: datetime) -> str:
+def _format_ready_replicas(obj: Object, now: datetime) -> str:
     desired, ready = (
         field_cell("spec.replicas", 0)(obj, now),
         field_cell("status.readyReplicas", 0)(obj, now),
@@ -42,7 +42,7 @@ def _ready_replicas(obj: Object, now: datetime) -> str:
     return f"{ready}/{desired}"
 
 
-def _job_status(job: Job, _: datetime) -> str:
+def _format_job_status(job: Job, _: datetime) -> str:
     conditions = job.get("status", {}).get("conditions") or ()
     met = {condition["type"] for condition in conditions if condition["status"] == "True"}
     if not met & {"Complete", "Failed"} and is_terminating(job):
@@ -50,7 +50,7 @@ def _job_status(job: Job, _: datetime) -> str:
     return next((state for state in _JOB_STATES if state in met), "Running")
 
 
-def _completions(job: Job, _: datetime) -> str:
+def _format_job_completions(job: Job, _: datetime) -> str:
     spec, succeeded = job["spec"], job.get("status", {}).get("succeeded", 0)
     if spec.get("completions") is not None:
         return f"{succeeded}/{spec['completions']}"
@@ -58,7 +58,7 @@ def _completions(job: Job, _: datetime) -> str:
     return f"{succeeded}/1 of {parallelism}" if parallelism > 1 else f"{succeeded}/1"
 
 
-def _job_duration(job: Job, now: datetime) -> str:
+def _format_job_duration(job: Job, now: datetime) -> str:
     status = job.get("status", {})
     if not status.get("startTime"):
         return ""
@@ -67,17 +67,17 @@ def _job_duration(job: Job, now: datetime) -> str:
     return human_duration((ended - datetime.fromisoformat(status["startTime"])).total_seconds())
 
 
-def _last_schedule(cron_job: CronJob, now: datetime) -> str:
+def _format_last_schedule_time(cron_job: CronJob, now: datetime) -> str:
     last = cron_job.get("status", {}).get("lastScheduleTime")
     return age_of(last, now) if last else NONE
 
 
-def _suspended(cron_job: CronJob, _: datetime) -> str:
+def _format_cron_job_suspend(cron_job: CronJob, _: datetime) -> str:
     suspend = cron_job["spec"].get("suspend")
     return "<unset>" if suspend is None else str(suspend)
 
 
-def _revision_controller(revision: ControllerRevision, _: datetime) -> str:
+def _format_controller_revision_owner(revision: ControllerRevision, _: datetime) -> str:
     owner = controller_of(revision)
     if owner is None:
         return NONE
@@ -87,9 +87,9 @@ def _revision_controller(revision: ControllerRevision, _: datetime) -> str:
 
 _REPLICAS: Final = (
     NAME,
-    _count_column("Desired", "spec.replicas"),
-    _count_column("Current", "status.replicas"),
-    _count_column("Ready", "status.readyReplicas"),
+    _integer_field_column("Desired", "spec.replicas"),
+    _integer_field_column("Current", "status.replicas"),
+    _integer_field_column("Ready", "status.readyReplicas"),
     AGE,
     *_TEMPLATE,
     _SELECTOR,
@@ -97,23 +97,23 @@ _REPLICAS: Final = (
 WORKLOAD_COLUMNS: Final = {
     "deployments.apps": (
         NAME,
-        Column("Ready", _ready_replicas),
-        _count_column("Up-to-date", "status.updatedReplicas"),
-        _count_column("Available", "status.availableReplicas"),
+        Column("Ready", _format_ready_replicas),
+        _integer_field_column("Up-to-date", "status.updatedReplicas"),
+        _integer_field_column("Available", "status.availableReplicas"),
         AGE,
         *_TEMPLATE,
         _SELECTOR,
     ),
     "replicasets.apps": _REPLICAS,
     "replicationcontrollers": _REPLICAS,
-    "statefulsets.apps": (NAME, Column("Ready", _ready_replicas), AGE, *_TEMPLATE),
+    "statefulsets.apps": (NAME, Column("Ready", _format_ready_replicas), AGE, *_TEMPLATE),
     "daemonsets.apps": (
         NAME,
-        _count_column("Desired", "status.desiredNumberScheduled"),
-        _count_column("Current", "status.currentNumberScheduled"),
-        _count_column("Ready", "status.numberReady"),
-        _count_column("Up-to-date", "status.updatedNumberScheduled"),
-        _count_column("Available", "status.numberAvailable"),
+        _integer_field_column("Desired", "status.desiredNumberScheduled"),
+        _integer_field_column("Current", "status.currentNumberScheduled"),
+        _integer_field_column("Ready", "status.numberReady"),
+        _integer_field_column("Up-to-date", "status.updatedNumberScheduled"),
+        _integer_field_column("Available", "status.numberAvailable"),
         Column(
             "Node Selector",
             lambda obj, now: (
@@ -132,9 +132,9 @@ WORKLOAD_COLUMNS: Final = {
     ),
     "jobs.batch": (
         NAME,
-        Column("Status", _job_status),
-        Column("Completions", _completions),
-        Column("Duration", _job_duration),
+        Column("Status", _format_job_status),
+        Column("Completions", _format_job_completions),
+        Column("Duration", _format_job_duration),
         AGE,
         *_TEMPLATE,
         _SELECTOR,
@@ -143,16 +143,16 @@ WORKLOAD_COLUMNS: Final = {
         NAME,
         Column("Schedule", field_cell("spec.schedule")),
         Column("Timezone", field_cell("spec.timeZone", NONE)),
-        Column("Suspend", _suspended, "boolean"),
+        Column("Suspend", _format_cron_job_suspend, "boolean"),
         Column("Active", count_cell("status.active"), "integer"),
-        Column("Last Schedule", _last_schedule),
+        Column("Last Schedule", _format_last_schedule_time),
         AGE,
         *container_columns("spec.jobTemplate.spec.template.spec"),
         selector_column("spec.jobTemplate.spec.selector"),
     ),
     "controllerrevisions.apps": (
         NAME,
-        Column("Controller", _revision_controller),
+        Column("Controller", _format_controller_revision_owner),
         Column("Revision", field_cell("revision", 0)),
         AGE,
     ),
@@ -160,13 +160,13 @@ WORKLOAD_COLUMNS: Final = {
         NAME,
         Column("Min Available", field_cell("spec.minAvailable", "N/A")),
         Column("Max Unavailable", field_cell("spec.maxUnavailable", "N/A")),
-        _count_column("Allowed Disruptions", "status.disruptionsAllowed"),
+        _integer_field_column("Allowed Disruptions", "status.disruptionsAllowed"),
         AGE,
     ),
 }
 
 
-def _format_metric(metric: dict[str, Any], current: dict[str, Any]) -> str:
+def _format_hpa_metric(metric: dict[str, Any], current: dict[str, Any]) -> str:
     """Return the current and the target value of a metric, such as `cpu: 12%/50%`."""
     field = metric["type"][0].lower() + metric["type"][1:]
     target = metric[field]["target"]
@@ -184,11 +184,11 @@ def _format_metric(metric: dict[str, Any], current: dict[str, Any]) -> str:
     return f"{name}: {utilization}/{target.get('averageUtilization')}%"
 
 
-def _autoscaler_targets(autoscaler: Object, _: datetime) -> str:
+def _format_hpa_targets(autoscaler: Object, _: datetime) -> str:
     metrics = autoscaler["spec"].get("metrics") or ()
     current = autoscaler.get("status", {}).get("currentMetrics") or []
     measured = [*current, *[{}] * (len(metrics) - len(current))]
-    formatted = [_format_metric(*pair) for pair in zip(metrics, measured, strict=False)]
+    formatted = [_format_hpa_metric(*pair) for pair in zip(metrics, measured, strict=False)]
     more = len(formatted) - _METRICS_SHOWN_MAX
     current_values = ", ".join(formatted[:_METRICS_SHOWN_MAX]) or NONE
     return f"{current_values} + {more} more..." if more > 0 else current_values
@@ -201,7 +201,7 @@ AUTOSCALER_COLUMNS: Final = {
             "Reference",
             lambda obj, _: "{kind}/{name}".format(**obj["spec"]["scaleTargetRef"]),
         ),
-        Column("Targets", _autoscaler_targets),
+        Column("Targets", _format_hpa_targets),
         Column("MinPods", field_cell("spec.minReplicas", "<unset>")),
         Column("MaxPods", field_cell("spec.maxReplicas", 0)),
         Column("Replicas", field_cell("status.currentReplicas", 0)),

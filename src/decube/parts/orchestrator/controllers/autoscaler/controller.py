@@ -153,7 +153,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         """Return the usage of a resource by pod name: of one container, or of all if it is ""."""
         metrics = {}
         for pod in pods:
-            usage = self._usage.of_pod(pod["spec"].get("nodeName", ""), *key_of(pod))
+            usage = self._usage.pod_usage(pod["spec"].get("nodeName", ""), *key_of(pod))
             if usage is None:
                 continue
             containers = [sample for sample in usage.consumers if container in ("", sample.name)]

@@ -6,7 +6,7 @@ from typing import Any
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.openapi.v2 import v2_document
+from decube.parts.orchestrator.apiserver.openapi.v2 import openapi_v2_document
 from decube.parts.orchestrator.model.custom_types import CustomType
 from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.cache.catalogue import Catalogue
@@ -22,7 +22,7 @@ def definition(schema: dict[str, Any]) -> Any:  # noqa: ANN401 - any JSON
     )
     catalogue = Catalogue()
     catalogue.custom_kinds = lambda: (kind,)
-    found = v2_document(catalogue)["definitions"]["com.example.v1.Widget"]
+    found = openapi_v2_document(catalogue)["definitions"]["com.example.v1.Widget"]
     assert found.pop("x-kubernetes-group-version-kind")[0]["kind"] == "Widget"
     fields = found.get("properties", {})
     return {**found, **{name: field for name, field in fields.items() if name in "abc"}}
