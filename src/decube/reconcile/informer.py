@@ -25,7 +25,7 @@ EntryChange: TypeAlias = tuple[Entry[V] | None, Entry[V] | None]
 async def list_and_watch(
     cache: Cache[V], handle: Callable[[Iterable[EntryChange[V]]], None]
 ) -> None:
-    """Pass all entries and then all changes to `handle`, in batches, until cancelled.
+    """Pass a cache's contents and then its changes to `handle`, in batches, until cancelled.
 
     If the watch falls behind the cache's history, all entries are listed again.
     """

@@ -30,7 +30,7 @@ _SYSTEM_CLOCK: Final = SystemClock()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class LeaderController(Generic[V]):
-    """A `ReconcileLoop` over the entries of a cache, which runs while this server is the leader.
+    """Reconciles all objects in a watch cache, but only while this server is the leader.
 
     `open_cache` creates a new cache for each term of leadership.
     """
@@ -44,13 +44,13 @@ class LeaderController(Generic[V]):
     clock: Clock = _SYSTEM_CLOCK
 
     async def run(self) -> None:
-        """Run until cancelled."""
+        """Reconcile whenever this server is the leader, until cancelled."""
         while True:
             if self.is_leader():
-                await self._lead()
+                await self._reconcile_while_leader()
             await self.clock.sleep(LEADER_POLL_S)
 
-    async def _lead(self) -> None:
+    async def _reconcile_while_leader(self) -> None:
         """Reconcile until this server loses the leadership."""
         cache = self.open_cache()
         leadership_lost = asyncio.Event()

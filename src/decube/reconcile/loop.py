@@ -65,22 +65,22 @@ class ReconcileLoop(Generic[K]):
         self._backoffs: dict[K, Backoff] = {}
 
     def add(self, key: K, *, after_s: float = 0.0) -> None:
-        """Enqueue a key, optionally after a delay."""
+        """Add a key to the work queue, optionally after a delay."""
         self.queue.add(key, after_s=after_s)
 
     async def run(self) -> None:
-        """Reconcile until cancelled, or until the store is closed."""
+        """Run the workers that reconcile queued keys, until cancelled or the store is closed."""
         self._status.queue_depth = self.queue.depth
         async with asyncio.TaskGroup() as tasks:
             workers = [
-                tasks.create_task(self._work(), name=f"{self._name}-{index}")
+                tasks.create_task(self._run_worker(), name=f"{self._name}-{index}")
                 for index in range(self._workers)
             ]
             await asyncio.wait(workers, return_when=asyncio.FIRST_COMPLETED)
             for worker in workers:
                 worker.cancel()
 
-    async def _work(self) -> None:
+    async def _run_worker(self) -> None:
         while True:
             key = await self.queue.take()
             started_s = self._clock.monotonic_s()

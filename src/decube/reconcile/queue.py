@@ -22,7 +22,7 @@ _STALE_ENTRIES_MAX: Final = 1_000
 
 
 class WorkQueue(Generic[K]):
-    """Hands out keys in the order of their due times. Not thread-safe."""
+    """A work queue that hands out each key once its delay has passed. Not thread-safe."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -51,13 +51,13 @@ class WorkQueue(Generic[K]):
             return
         self._due_s[key] = due_s
         if key not in self._processing:
-            self._push(key)
+            self._push_to_heap(key)
 
     async def take(self) -> K:
         """Wait for the next due key. The caller must call `done` afterwards."""
         async with self._taker_lock:
-            while (wait_s := self._wait_s()) is None or wait_s > 0:
-                await self._wait_for_change(wait_s)
+            while (wait_s := self._next_key_due_in_s()) is None or wait_s > 0:
+                await self._wait_for_queue_change(wait_s)
             _, _, key = heapq.heappop(self._heap)
             del self._due_s[key]
             self._processing.add(key)
@@ -68,11 +68,11 @@ class WorkQueue(Generic[K]):
         require(key in self._processing, "`done` needs a key from `take`")
         self._processing.remove(key)
         if key in self._due_s:
-            self._push(key)
+            self._push_to_heap(key)
 
-    def _push(self, key: K) -> None:
+    def _push_to_heap(self, key: K) -> None:
         if len(self._heap) > 2 * len(self._due_s) + _STALE_ENTRIES_MAX:
-            self._heap = [entry for entry in self._heap if self._is_current(entry)]
+            self._heap = [entry for entry in self._heap if self._is_heap_entry_current(entry)]
             heapq.heapify(self._heap)
         self._sequence += 1
         entry = (self._due_s[key], self._sequence, key)
@@ -81,20 +81,20 @@ class WorkQueue(Generic[K]):
             self._changed.set()
             self._changed = asyncio.Event()
 
-    def _is_current(self, entry: tuple[float, int, K]) -> bool:
+    def _is_heap_entry_current(self, entry: tuple[float, int, K]) -> bool:
         due_s, _, key = entry
         return key not in self._processing and self._due_s.get(key) == due_s
 
-    def _wait_s(self) -> float | None:
+    def _next_key_due_in_s(self) -> float | None:
         """Return the time until the next key is due; None for an empty queue."""
         while self._heap:
-            if self._is_current(self._heap[0]):
+            if self._is_heap_entry_current(self._heap[0]):
                 return self._heap[0][0] - self._clock.monotonic_s()
             heapq.heappop(self._heap)
         return None
 
-    async def _wait_for_change(self, wait_s: float | None) -> None:
-        """Wait until the head of the heap changes, at most for `wait_s`."""
+    async def _wait_for_queue_change(self, wait_s: float | None) -> None:
+        """Wait until another key becomes the first one due in the queue, at most for `wait_s`."""
         changed = self._changed.wait()
         if wait_s is None:
             await changed

@@ -84,9 +84,9 @@ class Supervisor(Collector):
         """Run controllers until all have returned, or until cancelled."""
         async with asyncio.TaskGroup() as tasks:
             for name, start in controllers.items():
-                tasks.create_task(self._supervise(name, start), name=name)
+                tasks.create_task(self._run_with_restarts(name, start), name=name)
 
-    async def _supervise(self, name: str, start: Start) -> None:
+    async def _run_with_restarts(self, name: str, start: Start) -> None:
         status = self._statuses.setdefault(name, ControllerStatus())
         try:
             await run_supervised(_ControllerTask(name, start, status, self._clock), self._clock)
@@ -97,20 +97,20 @@ class Supervisor(Collector):
                 status.queue_depth = lambda: 0
 
     def problems(self) -> list[str]:
-        """Return one message for each controller that crashed or has failing keys."""
+        """Return a message for each controller that crashed or keeps failing to reconcile."""
         problems = []
         for name, status in self._statuses.items():
-            if self._is_crashing(status):
+            if self._has_crashed_recently(status):
                 problems.append(f"the controller {name} restarts after {status.crash}")
             elif status.failing:
                 key, error = next(iter(status.failing.items()))
                 more = f" and {len(status.failing) - 1} more" if len(status.failing) > 1 else ""
                 problems.append(
-                    f"the controller {name} fails for {_format_key(key)} ({error}){more}"
+                    f"the controller {name} fails for {_format_queue_key(key)} ({error}){more}"
                 )
         return problems
 
-    def _is_crashing(self, status: ControllerStatus) -> bool:
+    def _has_crashed_recently(self, status: ControllerStatus) -> bool:
         return bool(status.crash) and self._clock.monotonic_s() < status.started_s + _STABLE_S
 
     def collect(self) -> Iterator[Metric]:
@@ -191,13 +191,13 @@ class _ControllerTask:
 
 
 def _error_type(error: BaseException) -> str:
-    """Return the type of an error. Its message could contain data, and health is public."""
+    """Return an error's type for the public health check, without its possibly secret message."""
     while isinstance(error, BaseExceptionGroup):
         error = error.exceptions[0]
     return type(error).__name__
 
 
-def _format_key(key: Hashable) -> str:
+def _format_queue_key(key: Hashable) -> str:
     if isinstance(key, tuple):
         return "/".join(str(part) for part in key if part)
     return key.decode(errors="replace") if isinstance(key, bytes) else str(key)

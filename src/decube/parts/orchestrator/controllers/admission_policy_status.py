@@ -55,7 +55,7 @@ class AdmissionPolicyStatusController(ObjectController[ValidatingAdmissionPolicy
         generation = policy["metadata"]["generation"]
         if policy.get("status", {}).get("observedGeneration", 0) >= generation:
             return Plan()
-        warnings = await _type_check(policy["spec"], context.caches.catalogue, self._evaluator)
+        warnings = await _check_cel_types(policy["spec"], context.caches.catalogue, self._evaluator)
         status: ValidatingAdmissionPolicyStatus = {
             "observedGeneration": generation,
             "typeChecking": {"expressionWarnings": warnings} if warnings else {},
@@ -67,7 +67,7 @@ class AdmissionPolicyStatusController(ObjectController[ValidatingAdmissionPolicy
         return Plan([update(policy, mutate, "status")])
 
 
-async def _type_check(
+async def _check_cel_types(
     spec: ValidatingAdmissionPolicySpec, catalogue: Catalogue, evaluator: CelEvaluator
 ) -> list[ExpressionWarning]:
     """Return a warning for each expression with a type error, like `TypeChecker.Check`."""
@@ -82,7 +82,7 @@ async def _type_check(
     }
     param_kind = _find_param_kind(spec.get("paramKind") or {}, catalogue)
     variables = {} if param_kind is None else {"params": outline_of(param_kind)}
-    kinds = islice(dict.fromkeys(_matched_kinds(spec, catalogue)), _KINDS_TO_CHECK_MAX)
+    kinds = islice(dict.fromkeys(_kinds_matched_by_policy(spec, catalogue)), _KINDS_TO_CHECK_MAX)
     errors: dict[str, list[str]] = {}
     for kind in sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.kind)):
         check = TypeCheckRequest(
@@ -95,7 +95,7 @@ async def _type_check(
     return [{"fieldRef": path, "warning": "\n".join(lines)} for path, lines in errors.items()]
 
 
-def _matched_kinds(
+def _kinds_matched_by_policy(
     spec: ValidatingAdmissionPolicySpec, catalogue: Catalogue
 ) -> Iterator[ResourceKind]:
     """Yield the served kinds that `resourceRules` name. Rules with wildcards are skipped."""

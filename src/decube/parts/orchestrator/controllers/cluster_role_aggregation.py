@@ -30,7 +30,7 @@ class _AggregationRule(msgspec.Struct, rename="camel"):
 _AGGREGATION_RULE: Final = partial_decoder(_AggregationRule, memoize=True)
 
 
-def _aggregated_roles(_: CachedObject, snapshot: Snapshot) -> list[ObjectKey]:
+def _aggregated_role_keys(_: CachedObject, snapshot: Snapshot) -> list[ObjectKey]:
     return snapshot.keys_where(CLUSTER_ROLES, _AGGREGATION_RULE, lambda role: role.aggregation_rule)
 
 
@@ -39,7 +39,7 @@ class ClusterRoleAggregationController(Controller[ClusterRole]):
 
     name = "clusterrole-aggregation-controller"
     kind = CLUSTER_ROLES
-    watches = (Watch(CLUSTER_ROLES, _aggregated_roles),)
+    watches = (Watch(CLUSTER_ROLES, _aggregated_role_keys),)
 
     @override
     def plan(self, role: ClusterRole, snapshot: Snapshot) -> Plan:

@@ -65,15 +65,15 @@ class CronJobController(Controller[CronJob]):
     def plan(self, cron_job: CronJob, snapshot: Snapshot) -> Plan:
         spec, now = cron_job["spec"], snapshot.now
         jobs = snapshot.owned(JOBS, cron_job)
-        status = _new_status(cron_job, jobs)
+        status = _new_cron_job_status(cron_job, jobs)
         if status != cron_job.get("status", {}):
             # The status must record the times of Jobs before those Jobs can be pruned.
             return Plan([update_status(cron_job, status)], 0.0)
         if is_terminating(cron_job):
             return Plan()
         steps = [
-            *_prune(jobs, JOB_COMPLETE, spec.get("successfulJobsHistoryLimit")),
-            *_prune(jobs, JOB_FAILED, spec.get("failedJobsHistoryLimit")),
+            *_prune_old_jobs(jobs, JOB_COMPLETE, spec.get("successfulJobsHistoryLimit")),
+            *_prune_old_jobs(jobs, JOB_FAILED, spec.get("failedJobsHistoryLimit")),
         ]
         if spec.get("suspend"):
             return Plan(steps)
@@ -99,7 +99,7 @@ def _active_jobs(jobs: list[Job]) -> list[Job]:
     return [job for job in _scheduled_jobs(jobs) if not finished_condition(job)]
 
 
-def _new_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
+def _new_cron_job_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
     old = cron_job.get("status", {})
     schedule_times = [
         rfc3339(datetime.fromisoformat(annotations_of(job)[SCHEDULED_TIMESTAMP]).astimezone(UTC))
@@ -120,7 +120,7 @@ def _new_status(cron_job: CronJob, jobs: list[Job]) -> CronJobStatus:
     return omit_empty(status)
 
 
-def _prune(jobs: list[Job], condition_type: str, history_limit: int | None) -> list[Step]:
+def _prune_old_jobs(jobs: list[Job], condition_type: str, history_limit: int | None) -> list[Step]:
     """Delete the oldest complete or failed Jobs beyond a history limit, like `removeOldestJobs`."""
     if history_limit is None:
         return []

@@ -53,7 +53,7 @@ _NAME_FIELD_GROUPS: Final = (("plural", "singular", "shortNames"), ("kind", "lis
 
 
 def _definitions_in_same_group(changed: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
-    """Map a definition to all of its API group, because one of its names may be free now."""
+    """Return the keys of all CRDs in a changed CRD's API group, whose name conflicts may end."""
     group = changed.name.partition(".")[2]
     definitions = snapshot.scan(CUSTOM_RESOURCE_DEFINITIONS)
     return (cached.key for cached in definitions if cached.name.partition(".")[2] == group)
@@ -73,19 +73,19 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
     @override
     def plan(self, definition: CustomResourceDefinition, snapshot: Snapshot) -> Plan:
         if not is_terminating(definition):
-            return Plan(_status_steps(definition, _status_with_names(definition, snapshot)))
+            return Plan(_update_crd_status(definition, _accept_free_names(definition, snapshot)))
         if not has_finalizer(definition, CLEANUP_FINALIZER):
             return Plan()
         spec = definition["spec"]
         list_instances = partial(self._graph.of_kind, spec["group"], spec["names"]["plural"])
 
-        async def is_still_empty(registry: Registry) -> bool:
+        async def has_no_custom_resources(registry: Registry) -> bool:
             await self._graph.wait_until(Revision(await registry.revision()))
             return not any(list_instances())
 
         instances = list(list_instances())
         if not instances:
-            release = remove_finalizer(definition, CLEANUP_FINALIZER, is_still_empty)
+            release = remove_finalizer(definition, CLEANUP_FINALIZER, has_no_custom_resources)
             return Plan([release], _DELETION_POLL_S)
         status = definition["status"].copy()
         message = "CustomResource deletion is in progress"
@@ -97,19 +97,19 @@ class CustomResourceDefinitionController(Controller[CustomResourceDefinition]):
             delete_graph_entry(entry, self._graph)
             for entry in islice(live, _DELETIONS_PER_PLAN_MAX)
         ]
-        return Plan([*_status_steps(definition, status), *deletions], _DELETION_POLL_S)
+        return Plan([*_update_crd_status(definition, status), *deletions], _DELETION_POLL_S)
 
 
-def _status_steps(
+def _update_crd_status(
     definition: CustomResourceDefinition, status: CustomResourceDefinitionStatus
 ) -> list[Step]:
     return [] if status == definition["status"] else [update_status(definition, status)]
 
 
-def _status_with_names(
+def _accept_free_names(
     definition: CustomResourceDefinition, snapshot: Snapshot
 ) -> CustomResourceDefinitionStatus:
-    """Accept the names that are free in the API group, like `calculateNamesAndConditions`."""
+    """Return a CRD's status with `acceptedNames` set to the names still free in its API group."""
     requested: Mapping[str, object] = definition["spec"]["names"]
     accepted = dict(definition["status"]["acceptedNames"])
     siblings = [

@@ -74,7 +74,7 @@ _DELETION_TIMEOUT: Final = timedelta(minutes=2)
 """An entry of `disruptedPods` expires after this time if its pod is still not terminating."""
 
 
-def _budgets_selecting(pod: CachedObject[Pod], snapshot: Snapshot) -> Iterator[ObjectKey]:
+def _budgets_selecting_pod(pod: CachedObject[Pod], snapshot: Snapshot) -> Iterator[ObjectKey]:
     for budget in snapshot.scan(POD_DISRUPTION_BUDGETS, pod.namespace):
         selector = snapshot.decode(budget)["spec"].get("selector")
         if selector is not None and read_selector(selector).matches(pod.labels):
@@ -88,7 +88,7 @@ class DisruptionController(Controller[PodDisruptionBudget]):
     event_source = "controllermanager"
     kind = POD_DISRUPTION_BUDGETS
     watches = (
-        Watch(PODS, _budgets_selecting),
+        Watch(PODS, _budgets_selecting_pod),
         *(
             Watch(workload, all_keys_in_namespace(POD_DISRUPTION_BUDGETS), spec_changed)
             for workload in (DEPLOYMENTS, *_SCALABLE_KINDS.values())
@@ -105,12 +105,12 @@ class DisruptionController(Controller[PodDisruptionBudget]):
         if (selector := budget["spec"].get("selector")) is not None:
             selected = snapshot.selected(PODS, namespace_of(budget), read_selector(selector))
             pods = [pod for pod in selected if not is_record(pod)]
-        custom_scales = list(self._custom_scales(pods, snapshot))
-        scale = _built_in_scale(pods, snapshot) + sum(filter(None, custom_scales))
+        custom_scales = list(self._custom_owner_replicas(pods, snapshot))
+        scale = _sum_workload_replicas(pods, snapshot) + sum(filter(None, custom_scales))
         if None in custom_scales:
             scale = 0  # unknown, so no disruption is allowed
         expected, desired_healthy = _expected_and_desired_healthy(budget["spec"], len(pods), scale)
-        disrupted, expiry_s = _disrupted_pods(budget, pods, snapshot.now)
+        disrupted, expiry_s = _unexpired_disrupted_pods(budget, pods, snapshot.now)
         healthy = sum(
             is_ready(pod) and not is_terminating(pod) and name_of(pod) not in disrupted
             for pod in pods
@@ -132,8 +132,8 @@ class DisruptionController(Controller[PodDisruptionBudget]):
             plan.steps.append(update_status_if_unchanged(budget, status))
         return plan
 
-    def _custom_scales(self, pods: list[Pod], snapshot: Snapshot) -> Iterator[int | None]:
-        """Yield the desired replicas of each custom pod owner, or None if it is not cached."""
+    def _custom_owner_replicas(self, pods: list[Pod], snapshot: Snapshot) -> Iterator[int | None]:
+        """Yield the desired replicas of each custom resource that owns pods; None if uncached."""
         owners = {
             (owner["apiVersion"].partition("/")[0], owner["kind"], namespace_of(pod), owner["name"])
             for pod in pods
@@ -158,7 +158,7 @@ def _expected_and_desired_healthy(
     return pod_count, min_available or 0
 
 
-def _built_in_scale(pods: list[Pod], snapshot: Snapshot) -> int:
+def _sum_workload_replicas(pods: list[Pod], snapshot: Snapshot) -> int:
     """Return the sum of `spec.replicas` over the pods' workloads, like `getExpectedScale`."""
     replicas_by_uid: dict[str, int] = {}
     for pod in pods:
@@ -177,7 +177,7 @@ def _built_in_scale(pods: list[Pod], snapshot: Snapshot) -> int:
     return sum(replicas_by_uid.values())
 
 
-def _disrupted_pods(
+def _unexpired_disrupted_pods(
     budget: PodDisruptionBudget, pods: list[Pod], now: datetime
 ) -> tuple[dict[str, str], float | None]:
     """Return the entries of `disruptedPods` to keep, and the seconds until the next one expires."""

@@ -69,7 +69,7 @@ class LoadBalancerController(Controller[Service]):
 
     @override
     def plan(self, service: Service, snapshot: Snapshot) -> Plan:
-        if not _is_managed(service) or service["spec"].get("loadBalancerClass"):
+        if not _is_managed_load_balancer(service) or service["spec"].get("loadBalancerClass"):
             return Plan()
         addresses = _ingress_addresses(service, snapshot)
         stored = service["status"]["loadBalancer"].get("ingress") or ()
@@ -78,7 +78,7 @@ class LoadBalancerController(Controller[Service]):
         load_balancer: LoadBalancerStatus = {"ingress": [{"ip": address} for address in addresses]}
 
         def mutate(current: Service) -> Service:
-            if not _is_managed(current):
+            if not _is_managed_load_balancer(current):
                 return current
             status: ServiceStatus = {**current["status"], "loadBalancer": omit_empty(load_balancer)}
             return {**current, "status": status}
@@ -86,7 +86,7 @@ class LoadBalancerController(Controller[Service]):
         return Plan([update(service, mutate, "status")])
 
 
-def _is_managed(service: Service) -> bool:
+def _is_managed_load_balancer(service: Service) -> bool:
     """Return whether a Service is a LoadBalancer whose status no other field manager owns."""
     return service["spec"]["type"] == "LoadBalancer" and not any(
         entry["manager"] != FIELD_MANAGER
@@ -97,20 +97,20 @@ def _is_managed(service: Service) -> bool:
 
 def _ingress_addresses(service: Service, snapshot: Snapshot) -> list[str]:
     """Return the sorted addresses of the nodes that accept a Service's external traffic."""
-    nodes = list(filter(_is_eligible, snapshot.all(NODES)))
+    nodes = list(filter(_can_node_take_traffic, snapshot.all(NODES)))
     if service["spec"].get("externalTrafficPolicy") == "Local":
         serving = _nodes_with_ready_endpoints(service, snapshot)
         nodes = [node for node in nodes if name_of(node) in serving]
-    return sorted(set(filter(None, map(_external_address, nodes))))
+    return sorted(set(filter(None, map(_node_external_address, nodes))))
 
 
-def _is_eligible(node: Node) -> bool:
+def _can_node_take_traffic(node: Node) -> bool:
     return _EXCLUDE_NODE_LABEL not in labels_of(node) and not any(
         taint["key"] in (TAINT_NOT_READY, TAINT_UNREACHABLE) for taint in taints_of(node)
     )
 
 
-def _external_address(node: Node) -> str:
+def _node_external_address(node: Node) -> str:
     """Return a node's first `ExternalIP`, or else its first `InternalIP`, or ""."""
     addresses = node.get("status", {}).get("addresses") or ()
     first_by_type = {address["type"]: address["address"] for address in reversed(addresses)}

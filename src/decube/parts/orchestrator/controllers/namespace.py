@@ -75,7 +75,7 @@ class NamespaceController(Controller[Namespace]):
         content = list(graph.in_namespace(name))
         if not content:
             return Plan(
-                [update(namespace, _finalize, "finalize", is_still_empty)], _DELETION_POLL_S
+                [update(namespace, _drop_finalizer, "finalize", is_still_empty)], _DELETION_POLL_S
             )
         pods = [entry for entry in content if graph.kind_of_key(entry.row.key) is PODS]
         live = (entry for entry in pods or content if not entry.view.is_terminating)
@@ -84,13 +84,13 @@ class NamespaceController(Controller[Namespace]):
         ]
         if not steps:
             old = namespace.get("status", {})
-            conditions = _conditions(old, self._blockers(content), snapshot.timestamp)
+            conditions = _deletion_conditions(old, self._find_blockers(content), snapshot.timestamp)
             if conditions != old.get("conditions"):
                 steps.append(update_status(namespace, {**old, "conditions": conditions}))
         return Plan(steps, _DELETION_POLL_S)
 
-    def _blockers(self, content: list[Entry[GraphNode]]) -> dict[str, tuple[str, str]]:
-        """Return the reason and message of the conditions that report the remaining objects."""
+    def _find_blockers(self, content: list[Entry[GraphNode]]) -> dict[str, tuple[str, str]]:
+        """Return the reasons and messages that say what blocks a namespace's deletion."""
         kinds = Counter(self._graph.kind_of_key(entry.row.key) for entry in content)
         resources = sorted(
             f"{kind.resource}.{kind.group} has {count} resource instances"
@@ -108,7 +108,7 @@ class NamespaceController(Controller[Namespace]):
         return blockers
 
 
-def _conditions(
+def _deletion_conditions(
     old_status: NamespaceStatus, blockers: dict[str, tuple[str, str]], now: str
 ) -> list[NamespaceCondition]:
     conditions: list[NamespaceCondition] = []
@@ -129,7 +129,7 @@ def _conditions(
     return conditions
 
 
-def _finalize(namespace: Namespace) -> Namespace:
+def _drop_finalizer(namespace: Namespace) -> Namespace:
     finalizers = [
         name for name in namespace["spec"].get("finalizers", ()) if name != NAMESPACE_FINALIZER
     ]

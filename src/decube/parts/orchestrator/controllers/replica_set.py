@@ -60,14 +60,14 @@ class _SpecSelector(msgspec.Struct):
     selector: dict[str, str] = {}
 
 
-class _MapSelector(msgspec.Struct):
+class _EqualitySelector(msgspec.Struct):
     spec: _SpecSelector
 
 
-_MAP_SELECTOR: Final = partial_decoder(_MapSelector)
+_MAP_SELECTOR: Final = partial_decoder(_EqualitySelector)
 
 
-def _map_selector_of(replication_controller: CachedObject) -> Selector:
+def _equality_selector_of(replication_controller: CachedObject) -> Selector:
     return Selector.equal_to(replication_controller.decode_partial(_MAP_SELECTOR).spec.selector)
 
 
@@ -78,7 +78,7 @@ class ReplicationControllerController(Controller[ReplicationController]):
     event_source = "replication-controller"
     kind = REPLICATION_CONTROLLERS
     owns = (PODS,)
-    watches = (watch_orphans(PODS, REPLICATION_CONTROLLERS, _map_selector_of),)
+    watches = (watch_orphans(PODS, REPLICATION_CONTROLLERS, _equality_selector_of),)
 
     def __init__(self) -> None:
         self._summaries = _PodSummaryCache()
@@ -113,7 +113,7 @@ def _sync_replica_set(
         "fullyLabeledReplicas": sum(template_labels.matches(labels_of(pod)) for pod in active),
         "readyReplicas": len(ready),
         "availableReplicas": delays_s.count(0.0),
-        "conditions": _conditions(replica_set, missing, snapshot),
+        "conditions": _replica_set_conditions(replica_set, missing, snapshot),
     }
     status: ReplicaSetStatus = {
         "replicas": len(active),
@@ -138,7 +138,7 @@ def _manage_replicas(replica_set: ReplicaSet, active: list[Pod], missing: int) -
     return []
 
 
-def _conditions(
+def _replica_set_conditions(
     replica_set: ReplicaSet, missing: int, snapshot: Snapshot
 ) -> list[ReplicaSetCondition]:
     """Return the conditions, with `ReplicaFailure` while the API rejects creates or deletes."""

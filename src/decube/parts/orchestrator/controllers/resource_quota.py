@@ -47,7 +47,7 @@ _RECOUNT_S: Final = 5.0
 
 
 class ResourceQuotaController(Controller[ResourceQuota]):
-    """Recomputes the usage of a namespace, like `syncResourceQuota`."""
+    """Recomputes `status.used` of a ResourceQuota from its namespace, like `syncResourceQuota`."""
 
     name = "resourcequota-controller"
     kind = RESOURCE_QUOTAS

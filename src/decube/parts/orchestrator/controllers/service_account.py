@@ -106,9 +106,9 @@ class RootCaPublisherController(Controller[Namespace]):
             return Plan([Create(CONFIG_MAPS, config_map)])
         if config_map.get("data") == self._data:
             return Plan()
-        return Plan([update(config_map, self._with_certificate)])
+        return Plan([update(config_map, self._with_ca_certificate)])
 
-    def _with_certificate(self, config_map: ConfigMap) -> ConfigMap:
+    def _with_ca_certificate(self, config_map: ConfigMap) -> ConfigMap:
         return {**config_map, "data": self._data}
 
 
@@ -119,14 +119,14 @@ class _SecretType(msgspec.Struct):
 _SECRET_TYPE: Final = partial_decoder(_SecretType)
 
 
-def _token_secret(secret: CachedObject[Secret], _: Snapshot) -> Iterator[ObjectKey]:
+def _token_keys(secret: CachedObject[Secret], _: Snapshot) -> Iterator[ObjectKey]:
     if secret.decode_partial(_SECRET_TYPE).type == TOKEN_SECRET_TYPE:
         yield secret.key
 
 
 def _token_secrets_in_namespace(account: CachedObject, snapshot: Snapshot) -> Iterator[ObjectKey]:
     for secret in snapshot.scan(SECRETS, account.namespace):
-        yield from _token_secret(secret, snapshot)
+        yield from _token_keys(secret, snapshot)
 
 
 class ServiceAccountTokenController(Controller[Secret]):
@@ -137,7 +137,7 @@ class ServiceAccountTokenController(Controller[Secret]):
 
     name = "serviceaccount-token-controller"
     kind = SECRETS
-    watches = (Watch(SECRETS, _token_secret), Watch(SERVICE_ACCOUNTS, _token_secrets_in_namespace))
+    watches = (Watch(SECRETS, _token_keys), Watch(SERVICE_ACCOUNTS, _token_secrets_in_namespace))
 
     def __init__(self, token_key: TokenKey, ca_certificate: str) -> None:
         self._token_key = token_key

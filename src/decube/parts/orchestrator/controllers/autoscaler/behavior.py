@@ -51,7 +51,7 @@ _SCALE_DOWN_STABILIZED: Final = ConditionReason(
 
 
 class ScalingHistory:
-    """One autoscaler's recommendations and rescales of the last hour. Times are monotonic."""
+    """An HPA's recommended replica counts and scale events of the last hour, in monotonic time."""
 
     def __init__(self) -> None:
         self._recommendations: list[tuple[float, int]] = []
@@ -59,33 +59,33 @@ class ScalingHistory:
 
     @property
     def is_empty(self) -> bool:
-        """Whether there is no recommendation yet."""
+        """Whether no recommended replica count has been recorded for the HPA yet."""
         return not self._recommendations
 
     def add_recommendation(self, now_s: float, replicas: int) -> None:
         """Record the replica count that the metrics asked for."""
         self._recommendations = [
-            *_since(self._recommendations, now_s, _HISTORY_S),
+            *_newer_than(self._recommendations, now_s, _HISTORY_S),
             (now_s, replicas),
         ]
 
     def add_scale_event(self, now_s: float, replica_change: int) -> None:
-        """Record a rescale. The change is negative for a scale-down."""
+        """Record that the HPA changed the replica count, by a negative amount for a scale-down."""
         self._scale_events = [
-            *_since(self._scale_events, now_s, _HISTORY_S),
+            *_newer_than(self._scale_events, now_s, _HISTORY_S),
             (now_s, replica_change),
         ]
 
     def recommendations(self, now_s: float, window_s: int) -> list[int]:
-        """Return the recommendations within a stabilization window."""
-        return [replicas for _, replicas in _since(self._recommendations, now_s, window_s)]
+        """Return the replica counts that were recommended within a stabilization window."""
+        return [replicas for _, replicas in _newer_than(self._recommendations, now_s, window_s)]
 
     def replica_change(self, now_s: float, period_s: int) -> int:
         """Return the net number of replicas added within a policy's `periodSeconds`."""
-        return sum(change for _, change in _since(self._scale_events, now_s, period_s))
+        return sum(change for _, change in _newer_than(self._scale_events, now_s, period_s))
 
 
-def _since(
+def _newer_than(
     records: list[tuple[float, int]], now_s: float, window_s: int
 ) -> list[tuple[float, int]]:
     return [(time_s, value) for time_s, value in records if now_s - time_s < window_s]
@@ -159,7 +159,7 @@ def _policy_limit(
     *,
     is_scale_up: bool,
 ) -> int:
-    """Return the furthest replica count that the scaling policies of one direction allow now."""
+    """Return the highest or lowest replica count that an HPA's scaling policies allow now."""
     select_policy = rules.get("selectPolicy", "Max")
     if select_policy == "Disabled":
         return current

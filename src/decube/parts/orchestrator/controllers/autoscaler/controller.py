@@ -63,7 +63,7 @@ if TYPE_CHECKING:
 
 
 class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler]):
-    """Reads the target's scale and the pod metrics, and rescales, like `reconcileAutoscaler`."""
+    """Scales the target workload of an HPA by its pod metrics, like `reconcileAutoscaler`."""
 
     name = "horizontal-pod-autoscaler-controller"
     event_source = "horizontal-pod-autoscaler"
@@ -88,7 +88,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         self, autoscaler: HorizontalPodAutoscaler, snapshot: Snapshot, context: ControllerContext
     ) -> Plan:
         decision = ScalingDecision(autoscaler, snapshot.now, context.clock.monotonic_s())
-        await self._autoscale(autoscaler, decision, snapshot, context)
+        await self._autoscale_target(autoscaler, decision, snapshot, context)
         # Not `Plan.events`: as upstream, a persistent warning is counted in every period.
         for event in decision.events:
             context.record_event(autoscaler, event)
@@ -97,18 +97,18 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         failed = warning("FailedUpdateStatus", "{error}")
         return Plan([with_events(update_status(autoscaler, decision.status), on_failure=failed)])
 
-    async def _autoscale(
+    async def _autoscale_target(
         self,
         autoscaler: HorizontalPodAutoscaler,
         decision: ScalingDecision,
         snapshot: Snapshot,
         context: ControllerContext,
     ) -> None:
-        """Fill in the decision, and write the new replica count to the target."""
+        """Compute an HPA's desired replica count into `decision`, and scale its target to it."""
         key, reference = key_of(autoscaler), autoscaler["spec"]["scaleTargetRef"]
         history = self._histories.setdefault(key, ScalingHistory())
         try:
-            kind = _scalable_kind(reference, context.caches.catalogue)
+            kind = _find_target_kind(reference, context.caches.catalogue)
             target = await context.registry.get(kind, namespace_of(autoscaler), reference["name"])
         except StatusError as error:
             message = (
@@ -130,7 +130,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         if decision.recommendation is not None:
             history.add_recommendation(decision.now_s, decision.recommendation)
         if decision.new_replicas is not None:
-            await _rescale(context, autoscaler, kind, decision, history)
+            await _rescale_target(context, autoscaler, kind, decision, history)
 
     def _validate_selector(
         self, key: ObjectKey, selector: Selector, pods: list[Pod]
@@ -150,7 +150,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         return None
 
     def _pod_metrics(self, pods: list[Pod], resource: str, container: str) -> dict[str, PodMetric]:
-        """Return the usage of a resource by pod name: of one container, or of all if it is ""."""
+        """Return each pod's usage of a resource, in one container or (for "") in all of them."""
         metrics = {}
         for pod in pods:
             usage = self._usage.pod_usage(pod["spec"].get("nodeName", ""), *key_of(pod))
@@ -163,7 +163,7 @@ class HorizontalPodAutoscalerController(ObjectController[HorizontalPodAutoscaler
         return metrics
 
 
-def _scalable_kind(reference: CrossVersionObjectReference, catalogue: Catalogue) -> ResourceKind:
+def _find_target_kind(reference: CrossVersionObjectReference, catalogue: Catalogue) -> ResourceKind:
     """Resolve `scaleTargetRef` to a kind with a `scale` subresource. Raises `StatusError`."""
     group = reference.get("apiVersion", "").rpartition("/")[0]
     kind = catalogue.find_by_kind(group, reference["kind"])
@@ -175,7 +175,7 @@ def _scalable_kind(reference: CrossVersionObjectReference, catalogue: Catalogue)
     return kind
 
 
-async def _rescale(
+async def _rescale_target(
     context: ControllerContext,
     autoscaler: HorizontalPodAutoscaler,
     kind: ResourceKind,

@@ -83,7 +83,7 @@ class ScalingDecision:
         self.status["conditions"] = with_condition(self.status.get("conditions"), condition)
 
     def decide(self, target: ScaleTarget, history: ScalingHistory) -> None:
-        """Enforce `minReplicas` and `maxReplicas`, or else scale by the metrics. Does no I/O."""
+        """Compute the desired replica count from `minReplicas`, `maxReplicas` and the metrics."""
         message = "the HPA controller was able to get the target's current scale"
         self.set_condition("AbleToScale", "True", "SucceededGetScale", message)
         self.status["currentReplicas"] = target.replicas
@@ -94,16 +94,16 @@ class ScalingDecision:
             self.set_condition("ScalingActive", "False", "ScalingDisabled", message)
             self.status["desiredReplicas"] = 0
         elif target.replicas > max_replicas:
-            self._rescale(max_replicas, "Current number of replicas above Spec.MaxReplicas")
+            self._set_replicas(max_replicas, "Current number of replicas above Spec.MaxReplicas")
         elif target.replicas < min_replicas:
-            self._rescale(min_replicas, "Current number of replicas below Spec.MinReplicas")
+            self._set_replicas(min_replicas, "Current number of replicas below Spec.MinReplicas")
         elif (error := target.selector_error) is not None:
             self.set_condition("ScalingActive", "False", *error)
             self.events.append(warning("FailedComputeMetricsReplicas", error.message))
         elif (proposal := self._replicas_for_metrics(target)) is not None:
-            self._apply_behavior(target.replicas, *proposal, history)
+            self._apply_scaling_behavior(target.replicas, *proposal, history)
 
-    def _rescale(self, replicas: int, reason: str) -> None:
+    def _set_replicas(self, replicas: int, reason: str) -> None:
         self.new_replicas = self.status["desiredReplicas"] = replicas
         self.rescale_reason = reason
 
@@ -119,30 +119,30 @@ class ScalingDecision:
         statuses: list[MetricStatus] = []
         for metric in metrics:
             try:
-                goal = _resource_target(metric, self._spec.get("behavior") or {})
-                proposal = _propose(goal, target, self._now)
+                goal = _parse_resource_target(metric, self._spec.get("behavior") or {})
+                proposal = _propose_replicas(goal, target, self._now)
             except MetricError as error:
                 statuses.append({"type": ""})
                 failures.append((metric, error))
-                self.events.append(warning(_failure_reason(metric), f"{error}"))
+                self.events.append(warning(_metric_failure_reason(metric), f"{error}"))
             else:
-                proposals.append((proposal.replicas, _describe(goal)))
-                statuses.append(_metric_status(metric, goal, proposal))
+                proposals.append((proposal.replicas, _describe_target(goal)))
+                statuses.append(_new_metric_status(metric, goal, proposal))
         self.status["currentMetrics"] = statuses
         highest = max(proposals, key=lambda proposal: proposal[0], default=(0, ""))
         if not failures or (proposals and highest[0] >= target.replicas):
             return highest
         failed_metric, cause = failures[0]
         message = f"the HPA was unable to compute the replica count: {cause}"
-        self.set_condition("ScalingActive", "False", _failure_reason(failed_metric), message)
+        self.set_condition("ScalingActive", "False", _metric_failure_reason(failed_metric), message)
         message = (
             f"invalid metrics ({len(failures)} invalid out of {len(metrics)}), first error is: "
-            f"failed to get {_subject(failed_metric)} metric value: {cause}"
+            f"failed to get {_describe_metric_source(failed_metric)} metric value: {cause}"
         )
         self.events.append(warning("FailedComputeMetricsReplicas", message))
         return None
 
-    def _apply_behavior(
+    def _apply_scaling_behavior(
         self, current: int, recommendation: int, metric_name: str, history: ScalingHistory
     ) -> None:
         message = f"the HPA was able to successfully calculate a replica count from {metric_name}"
@@ -157,20 +157,20 @@ class ScalingDecision:
         if result.replicas != current:
             is_above = recommendation > current
             reason = f"{metric_name} above target" if is_above else "All metrics below target"
-            self._rescale(result.replicas, reason)
+            self._set_replicas(result.replicas, reason)
 
 
-def _failure_reason(metric: MetricSpec) -> str:
+def _metric_failure_reason(metric: MetricSpec) -> str:
     return f"FailedGet{metric['type']}Metric"
 
 
-def _subject(metric: MetricSpec) -> str:
+def _describe_metric_source(metric: MetricSpec) -> str:
     if "containerResource" in metric:
         return f"{metric['containerResource']['container']} container"
     return f"{metric.get('resource', {}).get('name', '')} resource"
 
 
-def _resource_target(
+def _parse_resource_target(
     metric: MetricSpec, behavior: HorizontalPodAutoscalerBehavior
 ) -> ResourceTarget:
     """Parse a `Resource` or `ContainerResource` metric. Raises `MetricError` for any other."""
@@ -197,7 +197,7 @@ def _resource_target(
     return ResourceTarget(source["name"], value, is_utilization, container, *tolerances)
 
 
-def _propose(goal: ResourceTarget, target: ScaleTarget, now: datetime) -> ReplicaProposal:
+def _propose_replicas(goal: ResourceTarget, target: ScaleTarget, now: datetime) -> ReplicaProposal:
     metrics = target.metrics(goal.resource, goal.container)
     try:
         return calculate_replicas(target.pods, metrics, goal, target.replicas, now)
@@ -206,14 +206,14 @@ def _propose(goal: ResourceTarget, target: ScaleTarget, now: datetime) -> Replic
         raise MetricError(f"failed to get {goal.resource} {measure}: {error}") from error
 
 
-def _describe(goal: ResourceTarget) -> str:
+def _describe_target(goal: ResourceTarget) -> str:
     if not goal.is_utilization:
         return f"{goal.resource} resource"
     scope = " container" if goal.container else ""
     return f"{goal.resource}{scope} resource utilization (percentage of request)"
 
 
-def _metric_status(
+def _new_metric_status(
     metric: MetricSpec, goal: ResourceTarget, proposal: ReplicaProposal
 ) -> MetricStatus:
     nano = proposal.average_milli * _NANO_PER_MILLI

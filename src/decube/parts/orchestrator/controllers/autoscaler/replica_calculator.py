@@ -74,7 +74,7 @@ def calculate_replicas(
         raise MetricError(f"unable to get metrics for resource {target.resource}: {message}")
     if not pods:
         raise MetricError("no pods returned by selector while calculating replica count")
-    ready, unready, missing = _group_pods(pods, metrics, target.resource, now)
+    ready, unready, missing = _group_pods_by_readiness(pods, metrics, target.resource, now)
     usage = {name: metrics[name].milli for name in ready}
     if not usage:
         raise MetricError("did not receive metrics for targeted pods (pods might be unready)")
@@ -118,7 +118,7 @@ def _usage_ratio(
     return utilization / target.value, average, utilization
 
 
-def _group_pods(
+def _group_pods_by_readiness(
     pods: Iterable[Pod], metrics: Mapping[str, PodMetric], resource: str, now: datetime
 ) -> tuple[list[str], list[str], list[str]]:
     """Return the names of ready pods, unready pods, and pods without metrics. Like `groupPods`."""
@@ -131,14 +131,14 @@ def _group_pods(
             unready.append(name)
         elif name not in metrics:
             missing.append(name)
-        elif resource == "cpu" and _is_initializing(pod, metrics[name], now):
+        elif resource == "cpu" and _is_pod_initializing(pod, metrics[name], now):
             unready.append(name)
         else:
             ready.append(name)
     return ready, unready, missing
 
 
-def _is_initializing(pod: Pod, metric: PodMetric, now: datetime) -> bool:
+def _is_pod_initializing(pod: Pod, metric: PodMetric, now: datetime) -> bool:
     """Return whether a pod's CPU usage may still come from its startup."""
     ready, start_time = ready_condition(pod), pod.get("status", {}).get("startTime")
     if not ready or not start_time:

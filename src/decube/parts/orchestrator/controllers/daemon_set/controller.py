@@ -70,12 +70,12 @@ class DaemonSetController(Controller[DaemonSet]):
                 rollout.rolling_update()
             steps += history.steps
             steps += [
-                create_pods(_new_pod(daemon_set, node_name, revision_hash))
+                create_pods(_new_daemon_pod(daemon_set, node_name, revision_hash))
                 for node_name in rollout.nodes_needing_pods
             ]
             steps += map(delete_pod, rollout.pods_to_delete)
             steps += history.truncate(spec["revisionHistoryLimit"], {*map(revision_hash_of, pods)})
-        status = _new_status(daemon_set, rollout, history.collision_count)
+        status = _new_daemon_set_status(daemon_set, rollout, history.collision_count)
         if status != daemon_set.get("status"):
             steps.append(update_status(daemon_set, status))
         has_unavailable_ready_pods = status["numberReady"] != status.get("numberAvailable", 0)
@@ -83,7 +83,7 @@ class DaemonSetController(Controller[DaemonSet]):
         return Plan(steps, earliest([rollout.requeue_after_s, min_ready_s or None]))
 
 
-def _new_pod(daemon_set: DaemonSet, node_name: str, revision_hash: str) -> Pod:
+def _new_daemon_pod(daemon_set: DaemonSet, node_name: str, revision_hash: str) -> Pod:
     pod = pod_from_template(daemon_set, daemon_set["spec"]["template"])
     labels = pod["metadata"]["labels"]
     labels[REVISION_HASH_LABEL] = revision_hash
@@ -94,10 +94,10 @@ def _new_pod(daemon_set: DaemonSet, node_name: str, revision_hash: str) -> Pod:
     return pod
 
 
-def _new_status(
+def _new_daemon_set_status(
     daemon_set: DaemonSet, rollout: DaemonRollout, collision_count: int
 ) -> DaemonSetStatus:
-    """Count the oldest daemon pod of each node, like `updateDaemonSetStatus`."""
+    """Return a DaemonSet's new status, which counts the oldest daemon pod of each node."""
     occupied = [name for name in rollout.nodes if name in rollout.pods_by_node]
     scheduled = [
         rollout.pods_by_node[name][0] for name in occupied if rollout.nodes[name].should_run

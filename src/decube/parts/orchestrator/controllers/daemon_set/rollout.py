@@ -42,7 +42,7 @@ class DaemonRollout:
         self.nodes = nodes
         self.desired_count = sum(node.should_run for node in nodes.values())
         self.pods_by_node: dict[str, list[Pod]] = {}
-        for pod in sorted(pods, key=_scheduled_and_oldest_first):
+        for pod in sorted(pods, key=_scheduled_then_oldest_sort_key):
             if not (is_terminating(pod) and is_terminal(pod)):
                 self.pods_by_node.setdefault(target_node_name(pod), []).append(pod)
         self.nodes_needing_pods: list[str] = []
@@ -64,27 +64,27 @@ class DaemonRollout:
         """Return whether a pod has been ready for `minReadySeconds`."""
         return available_in_s(pod, self._min_ready_s, self._now) == 0
 
-    def _live_pods(self, node_name: str) -> list[Pod]:
+    def _live_pods_on_node(self, node_name: str) -> list[Pod]:
         return [pod for pod in self.pods_by_node.get(node_name, ()) if not is_terminating(pod)]
 
     def manage(self) -> None:
-        """Plan one pod for each eligible node and none elsewhere, like `podsShouldBeOnNode`."""
+        """Plan one daemon pod on each eligible node and none on the other nodes."""
         for name, node in self.nodes.items():
             if node.should_run and name not in self.pods_by_node:
                 self.nodes_needing_pods.append(name)
             elif node.should_continue_running:
-                self._manage_node(name, node)
+                self._sync_pods_on_node(name, node)
             else:
-                self.pods_to_delete += self._live_pods(name)
+                self.pods_to_delete += self._live_pods_on_node(name)
         for name in self.pods_by_node:
             if name not in self.nodes:
                 # The node monitor deletes the pods that were already bound to a deleted node.
                 self.pods_to_delete += [
-                    pod for pod in self._live_pods(name) if not pod["spec"].get("nodeName")
+                    pod for pod in self._live_pods_on_node(name) if not pod["spec"].get("nodeName")
                 ]
 
-    def _manage_node(self, name: str, node: NodeEligibility) -> None:
-        pods = self._live_pods(name)
+    def _sync_pods_on_node(self, name: str, node: NodeEligibility) -> None:
+        pods = self._live_pods_on_node(name)
         for pod in filter(is_terminal, pods):
             self._replace_terminal_pod(pod)
         active = [pod for pod in pods if not is_terminal(pod)]
@@ -111,12 +111,12 @@ class DaemonRollout:
     def rolling_update(self) -> None:
         """Plan the next step of a rolling update. Call it only if `manage` planned nothing."""
         if self._max_surge:
-            self._surge()
+            self._surge_updated_pods()
             return
         unavailable_count = 0
         old_available: list[Pod] = []
         for name, node in self.nodes.items():
-            pods = self._live_pods(name)
+            pods = self._live_pods_on_node(name)
             if not pods:
                 unavailable_count += node.should_run
             elif self.is_updated(pods[0]):
@@ -128,12 +128,12 @@ class DaemonRollout:
                 unavailable_count += 1
         self.pods_to_delete += old_available[: max(0, self._max_unavailable - unavailable_count)]
 
-    def _surge(self) -> None:
-        """Start new pods next to old ones. Unavailable old pods do not count against `maxSurge`."""
+    def _surge_updated_pods(self) -> None:
+        """Start updated daemon pods next to outdated ones, as far as `maxSurge` allows."""
         surge_count = 0
         candidates: list[str] = []
         for name, node in self.nodes.items():
-            pods = self._live_pods(name)
+            pods = self._live_pods_on_node(name)
             old = [pod for pod in pods if not self.is_updated(pod)]
             if old and len(old) < len(pods):
                 surge_count += 1
@@ -142,5 +142,5 @@ class DaemonRollout:
         self.nodes_needing_pods += candidates[: max(0, self._max_surge - surge_count)]
 
 
-def _scheduled_and_oldest_first(pod: Pod) -> tuple[bool, str, str]:
+def _scheduled_then_oldest_sort_key(pod: Pod) -> tuple[bool, str, str]:
     return not pod["spec"].get("nodeName"), pod["metadata"]["creationTimestamp"], name_of(pod)

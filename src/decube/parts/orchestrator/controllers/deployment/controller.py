@@ -18,7 +18,7 @@ from decube.parts.orchestrator.controllers.deployment.status import (
     CREATE_ERROR,
     RolloutState,
     calculate_status,
-    is_complete,
+    is_rollout_complete,
     progress_deadline_in_s,
 )
 from decube.parts.orchestrator.controllers.runtime.controller import Controller
@@ -78,8 +78,8 @@ class DeploymentController(Controller[Deployment]):
         is_paused = bool(deployment["spec"].get("paused"))
         is_rolling = not is_paused and not rollout.is_scaling_event(deployment, replica_sets)
         if not is_rolling:
-            rollout.scale(deployment, new, old)
-        elif rollout.prepare(deployment, old):
+            rollout.scale_replica_sets(deployment, new, old)
+        elif rollout.prepare_rollout(deployment, old):
             if new is None:
                 new = PlannedReplicaSet(new_replica_set(deployment), exists=False)
                 new.scale(deployment, 0)
@@ -91,7 +91,7 @@ class DeploymentController(Controller[Deployment]):
 
         state = RolloutState(deployment, new, old, is_rolling)
         steps += filter(None, map(_write_replica_set, state.replica_sets))
-        if is_paused or is_complete(deployment, state.old_status):
+        if is_paused or is_rollout_complete(deployment, state.old_status):
             steps += map(delete, replica_sets_beyond_history_limit(deployment, old))
         status = calculate_status(state, snapshot)
         steps += _update_status(deployment, status, new)
@@ -102,7 +102,7 @@ class DeploymentController(Controller[Deployment]):
 
 
 def _resolve_hash_collision(deployment: Deployment, namesake: ReplicaSet) -> list[Step]:
-    """Increment `status.collisionCount` to get another name, unless the name will soon be free."""
+    """Increment `status.collisionCount` if a new ReplicaSet's name is taken and will stay so."""
     if is_terminating(namesake):
         return []
     count = deployment.get("status", {}).get("collisionCount", 0)

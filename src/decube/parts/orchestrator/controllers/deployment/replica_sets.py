@@ -41,7 +41,7 @@ _NAME_LENGTH_MAX: Final = 253
 
 
 class PlannedReplicaSet:
-    """A ReplicaSet of a Deployment, with the values that the current plan will write to it.
+    """A Deployment's ReplicaSet, with the replicas and annotations that are to be written to it.
 
     `size` is the stored `spec.replicas`. `replicas`, `min_ready_s` and `annotations` are planned.
     """
@@ -56,7 +56,7 @@ class PlannedReplicaSet:
 
     @property
     def available(self) -> int:
-        """`status.availableReplicas`."""
+        """The ReplicaSet's `status.availableReplicas`."""
         return self.status.get("availableReplicas", 0)
 
     def int_annotation(self, name: str) -> int:
@@ -64,7 +64,7 @@ class PlannedReplicaSet:
         return parse_count(self.annotations.get(name)) or 0
 
     def scale(self, deployment: Deployment, replicas: int) -> None:
-        """Plan `spec.replicas`, with the `desired-replicas` and `max-replicas` annotations."""
+        """Set the `spec.replicas` to write, and the `desired-replicas` and `max-replicas`."""
         desired = deployment["spec"]["replicas"]
         self.replicas = replicas
         self.annotations[DESIRED_REPLICAS_ANNOTATION] = f"{desired}"

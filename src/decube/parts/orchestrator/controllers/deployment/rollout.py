@@ -31,7 +31,7 @@ def is_scaling_event(deployment: Deployment, replica_sets: list[PlannedReplicaSe
     )
 
 
-def scale(
+def scale_replica_sets(
     deployment: Deployment, new: PlannedReplicaSet | None, old: list[PlannedReplicaSet]
 ) -> None:
     """Scale the ReplicaSets to the Deployment's `spec.replicas` without advancing the rollout."""
@@ -49,8 +49,8 @@ def scale(
         _scale_proportionally(deployment, active)
 
 
-def prepare(deployment: Deployment, old: list[PlannedReplicaSet]) -> bool:
-    """Return whether new pods may start. For Recreate, first scale the old ReplicaSets to zero."""
+def prepare_rollout(deployment: Deployment, old: list[PlannedReplicaSet]) -> bool:
+    """Return whether a rollout may start new pods. Recreate first scales old ReplicaSets to 0."""
     if _is_rolling_update(deployment):
         return True
     _scale_to_zero(deployment, old)
@@ -72,7 +72,7 @@ def advance(deployment: Deployment, new: PlannedReplicaSet, old: list[PlannedRep
     if replicas != new.size:
         new.scale(deployment, replicas)
     elif _is_rolling_update(deployment):
-        _scale_down_old(deployment, new, old, total)
+        _scale_down_old_replica_sets(deployment, new, old, total)
 
 
 def _is_rolling_update(deployment: Deployment) -> bool:
@@ -112,7 +112,7 @@ def _scale_proportionally(deployment: Deployment, active: list[PlannedReplicaSet
 def _replica_set_fraction(
     deployment: Deployment, replica_set: PlannedReplicaSet, allowed: int
 ) -> int:
-    """Return the replicas to add if all grow by the same factor, like `getReplicaSetFraction`."""
+    """Return a ReplicaSet's proportional share of a scaling, like `getReplicaSetFraction`."""
     if not allowed:
         return -replica_set.size
     old_allowed = replica_set.int_annotation(MAX_REPLICAS_ANNOTATION)
@@ -122,7 +122,7 @@ def _replica_set_fraction(
     return int(replica_set.size * allowed / old_allowed + 0.5) - replica_set.size
 
 
-def _scale_down_old(
+def _scale_down_old_replica_sets(
     deployment: Deployment, new: PlannedReplicaSet, old: list[PlannedReplicaSet], total: int
 ) -> None:
     """Remove as many old pods as `maxUnavailable` allows, like `reconcileOldReplicaSets`."""

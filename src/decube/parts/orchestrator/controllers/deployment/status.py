@@ -47,7 +47,7 @@ class RolloutState(NamedTuple):
 
     @property
     def replica_sets(self) -> list[PlannedReplicaSet]:
-        """All ReplicaSets, the new one last."""
+        """All ReplicaSets of the Deployment, the new one last."""
         return [*self.old, self.new] if self.new else self.old
 
     @property
@@ -78,7 +78,7 @@ def calculate_status(state: RolloutState, snapshot: Snapshot) -> DeploymentStatu
     return {**status, "conditions": conditions}
 
 
-def is_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
+def is_rollout_complete(deployment: Deployment, status: DeploymentStatus) -> bool:
     """Return whether all desired pods are updated and available, like `DeploymentComplete`."""
     return (
         deployment["spec"]["replicas"]
@@ -195,7 +195,7 @@ def _with_progress_condition(
     if state.new is not None:
         subject = f'ReplicaSet "{name_of(state.new.obj)}"'
     progressing = partial(_condition, snapshot, _PROGRESSING)
-    if is_complete(state.deployment, status):
+    if is_rollout_complete(state.deployment, status):
         message = f"{subject} has successfully progressed."
         return with_condition(conditions, progressing("True", _COMPLETE, message))
     if _has_progressed(state.old_status, status):
@@ -214,11 +214,11 @@ def _with_progress_condition(
 def _has_progressed(old: DeploymentStatus, new: DeploymentStatus) -> bool:
     """Return whether the replica counts show progress, like `DeploymentProgressing`."""
 
-    def outdated(status: DeploymentStatus) -> int:
+    def outdated_replicas(status: DeploymentStatus) -> int:
         return status.get("replicas", 0) - status.get("updatedReplicas", 0)
 
     return (
-        outdated(new) < outdated(old)
+        outdated_replicas(new) < outdated_replicas(old)
         or new.get("updatedReplicas", 0) > old.get("updatedReplicas", 0)
         or new.get("readyReplicas", 0) > old.get("readyReplicas", 0)
         or new.get("availableReplicas", 0) > old.get("availableReplicas", 0)

@@ -81,7 +81,7 @@ class _ServiceSelector(msgspec.Struct):
 _SERVICE_SELECTOR: Final = partial_decoder(_ServiceSelector, memoize=True)
 
 
-def _services_selecting(pod: CachedObject[Pod], snapshot: Snapshot) -> list[ObjectKey]:
+def _services_selecting_pod(pod: CachedObject[Pod], snapshot: Snapshot) -> list[ObjectKey]:
     labels = pod.labels.items()
 
     def selects_pod(service: _ServiceSelector) -> object:
@@ -97,7 +97,7 @@ class EndpointSliceController(Controller[Service]):
     event_source = "endpoint-slice-controller"
     kind = SERVICES
     watches = (
-        Watch(PODS, _services_selecting),
+        Watch(PODS, _services_selecting_pod),
         Watch(ENDPOINT_SLICES, service_of_slice),
         Watch(ENDPOINTS, same_key),
     )
@@ -111,17 +111,17 @@ class EndpointSliceController(Controller[Service]):
         selected = snapshot.selected(
             PODS, namespace_of(service), Selector.equal_to(spec["selector"])
         )
-        pods = [pod for pod in selected if not is_terminal(pod) and _ipv4_addresses(pod)]
+        pods = [pod for pod in selected if not is_terminal(pod) and _pod_ipv4_addresses(pod)]
         annotations = {LAST_CHANGE_TRIGGER_TIME: _last_change_time(service, pods)}
         return Plan(
             [
-                *_sync_slices(service, pods, annotations, snapshot),
+                *_sync_endpoint_slices(service, pods, annotations, snapshot),
                 *_sync_endpoints(service, pods, annotations, snapshot),
             ]
         )
 
 
-def _sync_slices(
+def _sync_endpoint_slices(
     service: Service, pods: list[Pod], annotations: dict[str, str], snapshot: Snapshot
 ) -> list[Step]:
     own_labels = {
@@ -131,7 +131,7 @@ def _sync_slices(
     template = SliceTemplate(service, _inherited_labels(service, own_labels), annotations)
     slices = snapshot.owned(ENDPOINT_SLICES, service)
     node_names = {pod["spec"].get("nodeName", "") for pod in pods}
-    zones = {name: _zone_of(name, snapshot) for name in node_names if name}
+    zones = {name: _zone_of_node(name, snapshot) for name in node_names if name}
     desired = [
         DesiredEndpoint(_endpoint(pod, service, zones), _target_ports(service, pod)) for pod in pods
     ]
@@ -145,23 +145,23 @@ def _sync_slices(
     return [with_events(step, on_failure=failed) for step in steps]
 
 
-def _zone_of(node_name: str, snapshot: Snapshot) -> str:
+def _zone_of_node(node_name: str, snapshot: Snapshot) -> str:
     node = snapshot.get(NODES, "", node_name)
     return "" if node is None else labels_of(node).get(LABEL_ZONE, "")
 
 
 def _endpoint(pod: Pod, service: Service, zones: Mapping[str, str]) -> Endpoint:
-    """Convert a pod, like `podToEndpoint`. A terminating pod can be `serving`, but not `ready`."""
+    """Return the EndpointSlice endpoint for a pod, with its conditions, like `podToEndpoint`."""
     node_name, is_serving = pod["spec"].get("nodeName", ""), is_ready(pod)
     publishes_not_ready = bool(service["spec"].get("publishNotReadyAddresses"))
     endpoint: Endpoint = {
-        "addresses": _ipv4_addresses(pod),
+        "addresses": _pod_ipv4_addresses(pod),
         "conditions": {
             "ready": publishes_not_ready or (is_serving and not is_terminating(pod)),
             "serving": is_serving,
             "terminating": is_terminating(pod),
         },
-        "hostname": _hostname(pod, service),
+        "hostname": _endpoint_hostname(pod, service),
         "targetRef": object_reference(pod),
         "nodeName": node_name,
         "zone": zones.get(node_name, ""),
@@ -212,21 +212,21 @@ def _subset_addresses(service: Service, pods: list[Pod]) -> Iterator[SubsetAddre
         ports = [omit_empty(port) for port in _target_ports(service, pod)]
         if ports or is_portless:
             address: EndpointAddress = {
-                "ip": _ipv4_addresses(pod)[0],
-                "hostname": _hostname(pod, service),
+                "ip": _pod_ipv4_addresses(pod)[0],
+                "hostname": _endpoint_hostname(pod, service),
                 "nodeName": pod["spec"].get("nodeName", ""),
                 "targetRef": object_reference(pod),
             }
             yield SubsetAddress(omit_empty(address), ports, publishes_not_ready or is_ready(pod))
 
 
-def _ipv4_addresses(pod: Pod) -> list[str]:
+def _pod_ipv4_addresses(pod: Pod) -> list[str]:
     status = pod.get("status", {})
     addresses = [pod_ip["ip"] for pod_ip in status.get("podIPs") or ()] or [status.get("podIP", "")]
     return [address for address in addresses if address and ":" not in address]
 
 
-def _hostname(pod: Pod, service: Service) -> str:
+def _endpoint_hostname(pod: Pod, service: Service) -> str:
     """Return the pod's `hostname` if its `subdomain` is the name of the Service, else ""."""
     spec = pod["spec"]
     return spec.get("hostname", "") if spec.get("subdomain") == name_of(service) else ""
@@ -258,7 +258,7 @@ def _find_named_port(pod: Pod, name: str, protocol: str) -> int | None:
 
 
 def _inherited_labels(service: Service, own_labels: Mapping[str, str]) -> dict[str, str]:
-    """Return the labels of a Service plus `own_labels`, and the headless label if it applies."""
+    """Return a Service's labels for its endpoints, plus `own_labels` and any headless label."""
     labels = {**labels_of(service), **own_labels}
     labels.pop(_HEADLESS_LABEL, None)
     if service["spec"].get("clusterIP", "None") == "None":

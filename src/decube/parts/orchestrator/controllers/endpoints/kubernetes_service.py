@@ -49,16 +49,16 @@ class ApiServerAddress(Protocol):
 
     @property
     def host(self) -> str:
-        """The IP address or host name."""
+        """The IP address or host name of the API server."""
         ...
 
     @property
     def port(self) -> int:
-        """The HTTPS port."""
+        """The HTTPS port of the API server."""
         ...
 
 
-def _default_namespace(changed: CachedObject, _: Snapshot) -> Iterator[ObjectKey]:
+def _map_to_default_namespace(changed: CachedObject, _: Snapshot) -> Iterator[ObjectKey]:
     if changed.key in (("", _NAMESPACE), (_NAMESPACE, _NAME)):
         yield "", _NAMESPACE
 
@@ -69,7 +69,7 @@ class KubernetesServiceController(Controller[Namespace]):
     name = "kubernetes-service-controller"
     kind = NAMESPACES
     watches = tuple(
-        Watch(watched, _default_namespace)
+        Watch(watched, _map_to_default_namespace)
         for watched in (NAMESPACES, SERVICES, ENDPOINTS, ENDPOINT_SLICES)
     )
 
@@ -90,9 +90,9 @@ class KubernetesServiceController(Controller[Namespace]):
         )
         steps: list[Step] = []
         if snapshot.get(SERVICES, _NAMESPACE, _NAME) is None:
-            steps.append(Create(SERVICES, _service(port)))
-        steps += _create_or_update(ENDPOINTS, _endpoints(hosts, port), snapshot)
-        steps += _create_or_update(ENDPOINT_SLICES, _endpoint_slice(hosts, port), snapshot)
+            steps.append(Create(SERVICES, _new_kubernetes_service(port)))
+        steps += _create_or_update(ENDPOINTS, _new_endpoints(hosts, port), snapshot)
+        steps += _create_or_update(ENDPOINT_SLICES, _new_endpoint_slice(hosts, port), snapshot)
         return Plan(steps, _POLL_S)
 
 
@@ -117,29 +117,29 @@ def _is_routable(host: str) -> bool:
         return False
 
 
-def _metadata(labels: dict[str, str]) -> ObjectMeta:
+def _new_metadata(labels: dict[str, str]) -> ObjectMeta:
     return {"namespace": _NAMESPACE, "name": _NAME, "labels": labels}
 
 
-def _service(port: int) -> Service:
+def _new_kubernetes_service(port: int) -> Service:
     ports: list[ServicePort] = [{"name": "https", "port": _SERVICE_PORT, "targetPort": port}]
-    return {"metadata": _metadata(_LABELS), "spec": {"clusterIP": API_ADDRESS, "ports": ports}}
+    return {"metadata": _new_metadata(_LABELS), "spec": {"clusterIP": API_ADDRESS, "ports": ports}}
 
 
-def _endpoints(hosts: list[str], port: int) -> Endpoints:
+def _new_endpoints(hosts: list[str], port: int) -> Endpoints:
     subset: EndpointSubset = {
         "addresses": [{"ip": host} for host in hosts],
         "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
     }
     return {
-        "metadata": _metadata({SKIP_MIRROR_LABEL: "true"}),
+        "metadata": _new_metadata({SKIP_MIRROR_LABEL: "true"}),
         "subsets": [subset] if hosts else [],
     }
 
 
-def _endpoint_slice(hosts: list[str], port: int) -> EndpointSlice:
+def _new_endpoint_slice(hosts: list[str], port: int) -> EndpointSlice:
     return {
-        "metadata": _metadata({SERVICE_NAME: _NAME}),
+        "metadata": _new_metadata({SERVICE_NAME: _NAME}),
         "addressType": "IPv6" if any(":" in host for host in hosts) else "IPv4",
         "ports": [{"name": "https", "port": port, "protocol": "TCP"}] if hosts else [],
         "endpoints": [{"addresses": [host], "conditions": {"ready": True}} for host in hosts],

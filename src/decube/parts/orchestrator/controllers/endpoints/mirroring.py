@@ -89,7 +89,7 @@ class EndpointSliceMirroringController(Controller[Endpoints]):
 
 
 def _mirrored_endpoints(endpoints: Endpoints, family: str) -> Iterator[DesiredEndpoint]:
-    """Convert the addresses of one IP family, like `addressToEndpoint`."""
+    """Convert an Endpoints object's addresses of one IP family to EndpointSlice endpoints."""
     for subset in endpoints.get("subsets", ()):
         ports: list[EndpointPort] = [{"name": "", **port} for port in subset.get("ports", ())]
         ready, not_ready = subset.get("addresses", []), subset.get("notReadyAddresses", [])

@@ -53,7 +53,7 @@ class SliceTemplate(NamedTuple):
 
 
 class _PlannedSlice(NamedTuple):
-    """The desired content of a slice. `stored` is None for a slice that must be created."""
+    """The desired content of an EndpointSlice. `stored` is None if it has yet to be created."""
 
     stored: EndpointSlice | None
     ports: list[EndpointPort]
@@ -68,7 +68,7 @@ class _PlannedSlice(NamedTuple):
 def reconcile_slices(
     template: SliceTemplate, desired: Iterable[DesiredEndpoint], slices: list[EndpointSlice]
 ) -> list[Step]:
-    """Return the steps after which the slices contain exactly the desired endpoints."""
+    """Return the writes after which the EndpointSlices contain exactly the desired endpoints."""
     desired_by_ports: dict[bytes, list[DesiredEndpoint]] = {}
     for endpoint in desired:
         desired_by_ports.setdefault(_ports_key(endpoint.ports), []).append(endpoint)
@@ -79,7 +79,7 @@ def reconcile_slices(
     planned_slices = [
         planned
         for key, endpoints in desired_by_ports.items()
-        for planned in _distribute(endpoints, slices_by_ports[key], template.max_endpoints)
+        for planned in _pack_into_slices(endpoints, slices_by_ports[key], template.max_endpoints)
     ]
     unused += [
         planned.stored for planned in planned_slices if planned.stored and not planned.endpoints
@@ -94,7 +94,7 @@ def reconcile_slices(
 
 
 def reconcile_placeholder(template: SliceTemplate, slices: list[EndpointSlice]) -> list[Step]:
-    """Return the steps that leave one empty slice, for a Service without endpoints."""
+    """Return the writes that leave one empty EndpointSlice, for a Service without endpoints."""
     placeholder = _PlannedSlice(slices[0] if slices else None, [], [])
     return [*_write_slice(template, placeholder), *map(delete, slices[1:])]
 
@@ -107,7 +107,7 @@ def _endpoint_key(endpoint: Endpoint) -> tuple[str, str]:
     return endpoint["addresses"][0], endpoint.get("targetRef", {}).get("uid", "")
 
 
-def _distribute(
+def _pack_into_slices(
     desired: list[DesiredEndpoint], slices: list[EndpointSlice], max_endpoints: int
 ) -> list[_PlannedSlice]:
     """Assign endpoints with the same ports to existing slices, and to new ones if necessary."""
@@ -119,7 +119,7 @@ def _distribute(
         planned_slices.append(_PlannedSlice(stored, ports, [*filter(None, kept)]))
     unassigned = list(by_key.values())
 
-    def fill(planned: _PlannedSlice) -> None:
+    def fill_slice(planned: _PlannedSlice) -> None:
         capacity = max_endpoints - len(planned.endpoints)
         planned.endpoints.extend(unassigned[:capacity])
         del unassigned[:capacity]
@@ -127,18 +127,18 @@ def _distribute(
     fullest_first = sorted(planned_slices, key=lambda planned: -len(planned.endpoints))
     for planned in fullest_first:
         if planned.has_changed_endpoints and planned.endpoints:
-            fill(planned)
+            fill_slice(planned)
     for planned in fullest_first:
         if unassigned and len(unassigned) + len(planned.endpoints) <= max_endpoints:
-            fill(planned)
+            fill_slice(planned)
     while unassigned:
         planned_slices.append(_PlannedSlice(None, ports, []))
-        fill(planned_slices[-1])
+        fill_slice(planned_slices[-1])
     return planned_slices
 
 
 def _write_slice(template: SliceTemplate, planned: _PlannedSlice) -> list[Step]:
-    """Return the step that creates or updates a slice, or no step if it is up to date."""
+    """Return the create or update of an EndpointSlice, or nothing if it is up to date."""
     # Go encodes both fields as null when they are empty.
     content = cast(
         EndpointSlice, {"ports": planned.ports or None, "endpoints": planned.endpoints or None}

@@ -15,7 +15,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
     ControllerContext,
     RawController,
 )
-from decube.parts.orchestrator.controllers.runtime.plan import apply
+from decube.parts.orchestrator.controllers.runtime.plan import apply_steps
 from decube.reconcile.informer import EntryChange, list_and_watch
 from decube.store.types import Revision
 
@@ -30,7 +30,7 @@ _CONFLICT_RETRY_S: Final = 0.1
 
 
 class GarbageCollectorController(RawController[bytes]):
-    """Reconciles objects of any kind by their storage key, when an owner or dependent changes."""
+    """Deletes objects whose owners are gone, and carries out foreground and orphan deletion."""
 
     name = "garbage-collector-controller"
     runs_on_full_store = True
@@ -43,7 +43,7 @@ class GarbageCollectorController(RawController[bytes]):
     async def watch(self, context: ControllerContext, queue: WorkQueue[bytes]) -> None:
         def enqueue(changes: Iterable[EntryChange[GraphNode]]) -> None:
             for old, new in changes:
-                for key in _affected_keys(old, new, self._graph):
+                for key in _keys_affected_by_change(old, new, self._graph):
                     queue.add(key)
 
         await self._graph.wait_until(Revision(await context.registry.revision()))
@@ -63,7 +63,7 @@ class GarbageCollectorController(RawController[bytes]):
         if entry is None:
             return None
         steps = plan_collection(entry, self._graph)
-        result = await apply(context.registry, steps)
+        result = await apply_steps(context.registry, steps)
         if result.revisions:
             self._written_revisions[key] = max(result.revisions.values())
         result.raise_for_failure()
@@ -71,7 +71,7 @@ class GarbageCollectorController(RawController[bytes]):
         return _CONFLICT_RETRY_S if len(result.succeeded) < len(steps) else None
 
 
-def _affected_keys(
+def _keys_affected_by_change(
     old: Entry[GraphNode] | None, new: Entry[GraphNode] | None, graph: OwnerGraph
 ) -> Iterator[bytes]:
     """Return the objects to reconcile after a change, like upstream's `processGraphChanges`."""

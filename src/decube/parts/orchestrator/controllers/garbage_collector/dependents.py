@@ -48,7 +48,7 @@ class OwnerStates(NamedTuple):
 
 
 def plan_collection(entry: Entry[GraphNode], graph: OwnerGraph) -> list[Step]:
-    """Return the steps for an object. The graph must have reached the object's revision."""
+    """Return the writes that garbage-collect an object. `graph` must have reached its revision."""
     node = entry.view
     if node.is_terminating:
         return _plan_finalization(entry, graph)
@@ -60,7 +60,7 @@ def plan_collection(entry: Entry[GraphNode], graph: OwnerGraph) -> list[Step]:
         return [_update(entry, graph, partial(without_owners, uids=stale_uids))]
     if node.is_record:
         return []
-    return [_delete(entry, graph, has_waiting_owner=bool(owners.waiting))]
+    return [_delete_object(entry, graph, has_waiting_owner=bool(owners.waiting))]
 
 
 def _plan_finalization(entry: Entry[GraphNode], graph: OwnerGraph) -> list[Step]:
@@ -76,7 +76,7 @@ def _plan_finalization(entry: Entry[GraphNode], graph: OwnerGraph) -> list[Step]
 
 
 def classify_owners(node: GraphNode, graph: OwnerGraph) -> OwnerStates:
-    """Look up the owners of an object. Corrupt owners and those of unknown kinds are solid."""
+    """Classify an object's owners by state. Corrupt ones and unknown kinds count as existing."""
     states = OwnerStates(set(), set(), set())
     for reference in node.owners:
         key = graph.owner_key(reference, node.namespace)
@@ -111,7 +111,7 @@ def _has_blocking_dependents(node: GraphNode, graph: OwnerGraph) -> bool:
     )
 
 
-def _delete(entry: Entry[GraphNode], graph: OwnerGraph, *, has_waiting_owner: bool) -> Step:
+def _delete_object(entry: Entry[GraphNode], graph: OwnerGraph, *, has_waiting_owner: bool) -> Step:
     """Delete an object, in the foreground if its owner waits and it has dependents of its own.
 
     In an ownership cycle all objects would wait forever, so `blockOwnerDeletion` is cleared first.
@@ -120,7 +120,7 @@ def _delete(entry: Entry[GraphNode], graph: OwnerGraph, *, has_waiting_owner: bo
     dependents = list(graph.dependents(node.uid)) if has_waiting_owner else []
     blocks_owner = any(reference.block_owner_deletion for reference in node.owners)
     if blocks_owner and any(_is_deleting_dependents(dependent.view) for dependent in dependents):
-        return _update(entry, graph, _unblock_owners)
+        return _update(entry, graph, _without_block_owner_deletion)
     policy = "Background"
     if ORPHAN in node.finalizers:
         policy = "Orphan"
@@ -141,7 +141,7 @@ def _update(entry: Entry[GraphNode], graph: OwnerGraph, mutate: Callable[[Object
     return Update(kind, *kind.parse_key(entry.row.key), mutate_if_same_uid)
 
 
-def _unblock_owners(obj: Object) -> Object:
+def _without_block_owner_deletion(obj: Object) -> Object:
     references: list[OwnerReference] = [
         {**reference, "blockOwnerDeletion": False}
         for reference in metadata_of(obj).get("ownerReferences", ())

@@ -104,7 +104,7 @@ class JobController(Controller[Job]):
             remove_finalizer(pod, TRACKING_FINALIZER)
             for pod in tracker.pods_to_release(is_job_finishing=outcome is not None)
         ]
-        status = _new_status(tracker, actions, outcome, snapshot)
+        status = _new_job_status(tracker, actions, outcome, snapshot)
         if status != job.get("status"):
             steps.append(update_status(job, status))
         deadline_s = None if outcome else active_deadline_in_s(tracker, snapshot.now)
@@ -128,14 +128,14 @@ def _has_reached_completions(tracker: PodTracker, actions: PodActions) -> bool:
     return tracker.succeeded >= (1 if completions is None else completions)
 
 
-def _new_status(
+def _new_job_status(
     tracker: PodTracker, actions: PodActions, outcome: JobOutcome | None, snapshot: Snapshot
 ) -> JobStatus:
-    """Return the status that the Job has once the pod actions are applied."""
+    """Return the status that a Job has once the planned pods are created and deleted."""
     deleted_uids = {uid_of(pod) for pod in actions.deleted}
     active = [pod for pod in tracker.active if uid_of(pod) not in deleted_uids]
     counters = tracker.status_counters()
-    conditions = _conditions(tracker, outcome, counters["uncountedTerminatedPods"], snapshot)
+    conditions = _job_conditions(tracker, outcome, counters["uncountedTerminatedPods"], snapshot)
     optional: JobStatus = {
         **counters,
         "conditions": conditions,
@@ -157,7 +157,7 @@ def _new_status(
     return status
 
 
-def _conditions(
+def _job_conditions(
     tracker: PodTracker,
     outcome: JobOutcome | None,
     uncounted: UncountedTerminatedPods,
@@ -172,7 +172,7 @@ def _conditions(
         return conditions
     else:
         condition_type = outcome.final_type
-    new = _condition(snapshot, condition_type, "True", outcome.reason, outcome.message)
+    new = _new_condition(snapshot, condition_type, "True", outcome.reason, outcome.message)
     return [*conditions, new]
 
 
@@ -183,13 +183,13 @@ def _with_suspended_condition(
     if bool(spec.get("suspend")) == was_suspended:
         return conditions
     if was_suspended:
-        new = _condition(snapshot, _SUSPENDED, "False", "JobResumed", "Job resumed")
+        new = _new_condition(snapshot, _SUSPENDED, "False", "JobResumed", "Job resumed")
     else:
-        new = _condition(snapshot, _SUSPENDED, "True", "JobSuspended", "Job suspended")
+        new = _new_condition(snapshot, _SUSPENDED, "True", "JobSuspended", "Job suspended")
     return with_condition(conditions, new)
 
 
-def _condition(
+def _new_condition(
     snapshot: Snapshot, condition_type: str, status: str, reason: str, message: str
 ) -> JobCondition:
     return {
@@ -231,20 +231,20 @@ class JobPodFinalizerController(Controller[Pod]):
             return Plan([update(pod, _release_unless_adopted)])
         job_key = (namespace_of(pod), owner["name"])
 
-        def is_tracking(job: Job | None) -> bool:
+        def is_running_owner_job(job: Job | None) -> bool:
             return job is not None and uid_of(job) == owner["uid"] and not finished_condition(job)
 
-        async def is_untracked(registry: Registry) -> bool:
+        async def has_no_running_job(registry: Registry) -> bool:
             try:
-                return not is_tracking(await registry.get(JOBS, *job_key))
+                return not is_running_owner_job(await registry.get(JOBS, *job_key))
             except StatusError as error:
                 if error.reason != "NotFound":
                     raise
                 return True
 
-        if is_tracking(snapshot.get(JOBS, *job_key)):
+        if is_running_owner_job(snapshot.get(JOBS, *job_key)):
             return Plan()
-        return Plan([remove_finalizer(pod, TRACKING_FINALIZER, is_untracked)])
+        return Plan([remove_finalizer(pod, TRACKING_FINALIZER, has_no_running_job)])
 
 
 def _release_unless_adopted(pod: Pod) -> Pod:

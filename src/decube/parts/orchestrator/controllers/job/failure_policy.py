@@ -39,7 +39,7 @@ class FailureAction(NamedTuple):
 def match_pod_failure_policy(policy: PodFailurePolicy | None, pod: Pod) -> FailureAction:
     """Return the action of the first rule that matches a pod, like `matchPodFailurePolicy`."""
     for position, rule in enumerate((policy or {}).get("rules", ())):
-        if match := _describe_match(rule, pod):
+        if match := _describe_rule_match(rule, pod):
             action = rule["action"]
             if action == "FailJob":
                 message = f"{match} matching {action} rule at index {position}"
@@ -48,7 +48,7 @@ def match_pod_failure_policy(policy: PodFailurePolicy | None, pod: Pod) -> Failu
     return FailureAction()
 
 
-def _describe_match(rule: PodFailurePolicyRule, pod: Pod) -> str:
+def _describe_rule_match(rule: PodFailurePolicyRule, pod: Pod) -> str:
     """Describe the exit code or pod condition that matches a rule. Returns "" if none does."""
     pod_name = "/".join(key_of(pod))
     if (on_exit_codes := rule.get("onExitCodes")) is not None:

@@ -27,7 +27,7 @@ JOB_FAILED: Final = "Failed"
 
 
 class JobOutcome(NamedTuple):
-    """The type, reason and message of a Job's interim condition."""
+    """The type, reason and message of a Job's `SuccessCriteriaMet` or `FailureTarget` condition."""
 
     interim_type: str
     reason: str
@@ -62,7 +62,7 @@ def recorded_outcome(status: JobStatus) -> JobOutcome | None:
 
 
 def early_outcome(tracker: PodTracker, now: datetime) -> JobOutcome | None:
-    """Return the outcome of a Job that must stop its pods before it reaches `completions`."""
+    """Return why a Job fails or succeeds before it reaches `completions`, or else None."""
     return recorded_outcome(tracker.status) or _failure(tracker, now) or _indexed_outcome(tracker)
 
 

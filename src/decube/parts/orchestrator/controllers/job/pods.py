@@ -41,7 +41,7 @@ _INDEX_ENV_NAME: Final = "JOB_COMPLETION_INDEX"
 
 
 class PodActions(NamedTuple):
-    """The steps that create or delete a Job's pods, and their effect for the Job's status."""
+    """The pod creates and deletes that a Job needs, and their effect on the Job's status."""
 
     steps: Sequence[Step] = ()
     created_count: int = 0
@@ -67,7 +67,7 @@ def manage_pods(tracker: PodTracker, now: datetime) -> PodActions:
     if backoff_s := job_backoff_s(succeeded, filter(tracker.is_pod_failed, tracker.pods), now):
         return PodActions(requeue_after_s=backoff_s)
     if not tracker.is_indexed:
-        return PodActions([create_pods(_new_pod(tracker.job), missing)], missing)
+        return PodActions([create_pods(_new_job_pod(tracker.job), missing)], missing)
     indexes = _pending_indexes(tracker, missing)
     return PodActions(
         [create_pods(_new_indexed_pod(tracker.job, index)) for index in indexes], len(indexes)
@@ -103,7 +103,7 @@ def _pods_to_delete(tracker: PodTracker, count: int) -> list[Pod]:
 
 
 def _pending_indexes(tracker: PodTracker, count: int) -> list[int]:
-    """Return the lowest indexes neither finished nor running, like `firstPendingIndexes`."""
+    """Return a Job's lowest completion indexes that are neither finished nor running."""
     running = [*tracker.active, *(tracker.terminating if tracker.replaces_only_failed else ())]
     taken = {
         *tracker.completed_indexes,
@@ -140,7 +140,7 @@ def _create_with_backoff_per_index(tracker: PodTracker, count: int, now: datetim
     return PodActions(steps, len(steps), requeue_after_s=earliest(backoffs_s))
 
 
-def _new_pod(job: Job) -> Pod:
+def _new_job_pod(job: Job) -> Pod:
     pod = pod_from_template(job, job["spec"]["template"])
     pod["metadata"]["finalizers"].append(TRACKING_FINALIZER)
     return pod
@@ -148,18 +148,18 @@ def _new_pod(job: Job) -> Pod:
 
 def _new_indexed_pod(job: Job, index: int) -> Pod:
     """Return a pod with its completion index in its name, hostname, metadata and environment."""
-    pod, job_name, suffix = _new_pod(job), name_of(job), f"-{index}-"
+    pod, job_name, suffix = _new_job_pod(job), name_of(job), f"-{index}-"
     metadata, spec = pod["metadata"], pod["spec"]
     metadata["generateName"] = f"{job_name[: _GENERATE_NAME_LENGTH_MAX - len(suffix)]}{suffix}"
     metadata["labels"][COMPLETION_INDEX] = f"{index}"
     metadata["annotations"][COMPLETION_INDEX] = f"{index}"
     spec["hostname"] = f"{job_name}-{index}"
     for container in (*spec.get("initContainers", ()), *spec.get("containers", ())):
-        _add_index_env(container)
+        _add_completion_index_env(container)
     return pod
 
 
-def _add_index_env(container: Container) -> None:
+def _add_completion_index_env(container: Container) -> None:
     env = container.setdefault("env", [])
     if all(variable["name"] != _INDEX_ENV_NAME for variable in env):
         path = f"metadata.labels['{COMPLETION_INDEX}']"

@@ -84,9 +84,9 @@ class PodTracker:
         self.completed_indexes: set[int] = set()
         self.failed_indexes: set[int] = set()
         if self.is_indexed:
-            self._count_indexes(newly_failed)
+            self._count_finished_indexes(newly_failed)
 
-    def _count_indexes(self, newly_failed: list[Pod]) -> None:
+    def _count_finished_indexes(self, newly_failed: list[Pod]) -> None:
         completions = self.spec["completions"]
         self._recorded_indexes = parse_completion_indexes(
             self.status.get("completedIndexes", ""), completions
@@ -157,11 +157,11 @@ class PodTracker:
         return [
             pod
             for uid, pod in self.tracked.items()
-            if uid not in delayed_uids and self._is_accounted_for(pod)
+            if uid not in delayed_uids and self._is_pod_accounted_for(pod)
         ]
 
-    def _is_accounted_for(self, pod: Pod) -> bool:
-        """Return whether the stored status records a pod, or the pod will never be counted."""
+    def _is_pod_accounted_for(self, pod: Pod) -> bool:
+        """Return whether the Job's stored status already counts a pod, or will never count it."""
         if uid_of(pod) in self._uncounted:
             return True
         if phase_of(pod) == "Succeeded":
@@ -175,10 +175,10 @@ class PodTracker:
     def status_counters(self) -> JobStatus:
         """Return the new `succeeded`, `failed` and `uncountedTerminatedPods` of the status."""
         new_successes = [] if self.is_indexed else self._new_successes
-        succeeded = self._uncounted_uids(
+        succeeded = self._uncounted_pod_uids(
             self._uncounted_succeeded, new_successes, _UNCOUNTED_PODS_MAX
         )
-        failed = self._uncounted_uids(
+        failed = self._uncounted_pod_uids(
             self._uncounted_failed, self._new_failures, _UNCOUNTED_PODS_MAX - len(succeeded)
         )
         uncounted: UncountedTerminatedPods = {"succeeded": succeeded, "failed": failed}
@@ -192,8 +192,8 @@ class PodTracker:
             "uncountedTerminatedPods": omit_empty(uncounted),
         }
 
-    def _uncounted_uids(self, listed: set[str], new_pods: list[Pod], limit: int) -> list[str]:
-        """Return the listed uids that still have the finalizer, plus new ones up to the limit."""
+    def _uncounted_pod_uids(self, listed: set[str], new_pods: list[Pod], limit: int) -> list[str]:
+        """Return the pod uids for `uncountedTerminatedPods`: those still tracked, and new ones."""
         uids = sorted(listed & self.tracked.keys())
         return uids + [uid_of(pod) for pod in new_pods[: max(0, limit - len(uids))]]
 

@@ -46,8 +46,8 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 
 
-class _TroubledNode(msgspec.Struct):
-    """The in-memory state of a node that is unreachable or has a `NoExecute` taint, by pod uid.
+class _UnhealthyNodeState(msgspec.Struct):
+    """What is remembered about the pods of a node that is unreachable or tainted `NoExecute`.
 
     `tolerating_since` is the start of each pod's `tolerationSeconds`. Pods in `marked_not_ready`
     are not marked again, so that a kubelet that still works can report them as ready.
@@ -58,17 +58,17 @@ class _TroubledNode(msgspec.Struct):
 
 
 class NodeLifecycleController(Controller[Node]):
-    """Combines upstream's taint-by-condition pass, `MarkPodsNotReady` and taint eviction."""
+    """Taints a node by its conditions, marks its pods not ready, and evicts them for taints."""
 
     name = "node-lifecycle-controller"
     event_source = "taint-eviction-controller"
     kind = NODES
 
     def __init__(self) -> None:
-        self._troubled: dict[str, _TroubledNode] = {}
-        self.watches = (Watch(PODS, self._troubled_node_of),)
+        self._troubled: dict[str, _UnhealthyNodeState] = {}
+        self.watches = (Watch(PODS, self._unhealthy_state_of),)
 
-    def _troubled_node_of(self, pod: CachedObject[Pod], _: Snapshot) -> Iterator[ObjectKey]:
+    def _unhealthy_state_of(self, pod: CachedObject[Pod], _: Snapshot) -> Iterator[ObjectKey]:
         if pod.node_name in self._troubled:
             yield "", pod.node_name
 
@@ -87,7 +87,7 @@ class NodeLifecycleController(Controller[Node]):
         if not taints and not is_unreachable:
             self.forget(key_of(node))
             return plan
-        state = self._troubled.setdefault(name_of(node), _TroubledNode())
+        state = self._troubled.setdefault(name_of(node), _UnhealthyNodeState())
         bound_pods = [pod for pod in snapshot.pods_on(name_of(node)) if not is_record(pod)]
         pods = [pod for pod in bound_pods if not is_terminating(pod)]
         if is_out_of_service(node) and ready_status(node) != "True":
@@ -98,26 +98,26 @@ class NodeLifecycleController(Controller[Node]):
         if is_unreachable:
             plan.steps += _mark_pods_not_ready(pods, state, now)
         if taints:
-            _add_evictions(plan, pods, taints, state, snapshot)
+            _plan_due_evictions(plan, pods, taints, state, snapshot)
         else:
             state.tolerating_since = {}
         return plan
 
 
-def _mark_pods_not_ready(pods: list[Pod], state: _TroubledNode, now: str) -> Iterator[Step]:
+def _mark_pods_not_ready(pods: list[Pod], state: _UnhealthyNodeState, now: str) -> Iterator[Step]:
     """Set `Ready` to False on the pods of an unreachable node, so that Services drop them."""
     for pod in pods:
         if uid_of(pod) not in state.marked_not_ready and is_ready(pod):
             state.marked_not_ready.add(uid_of(pod))
-            yield _set_condition(
+            yield _set_pod_condition(
                 pod, {"type": "Ready", "status": "False", "lastTransitionTime": now}
             )
 
 
-def _add_evictions(
-    plan: Plan, pods: list[Pod], taints: list[Taint], state: _TroubledNode, snapshot: Snapshot
+def _plan_due_evictions(
+    plan: Plan, pods: list[Pod], taints: list[Taint], state: _UnhealthyNodeState, snapshot: Snapshot
 ) -> None:
-    """Add the evictions that are due to a plan, and requeue it for the next one."""
+    """Plan to evict the pods whose tolerations have expired, and requeue for the next one."""
     now, since = snapshot.now, state.tolerating_since
     state.tolerating_since = {uid_of(pod): since.get(uid_of(pod), now) for pod in pods}
     for pod in pods:
@@ -128,7 +128,7 @@ def _add_evictions(
         if remaining_s > 0:
             plan.requeue_after_s = earliest([plan.requeue_after_s, remaining_s])
         else:
-            plan.steps += _evict(pod, snapshot.timestamp)
+            plan.steps += _evict_pod(pod, snapshot.timestamp)
 
 
 def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
@@ -142,7 +142,7 @@ def _min_toleration_s(pod: Pod, taints: list[Taint]) -> float | None:
     return earliest(limits_s)
 
 
-def _evict(pod: Pod, now: str) -> Iterator[Step]:
+def _evict_pod(pod: Pod, now: str) -> Iterator[Step]:
     if not is_terminal(pod):
         disruption: PodCondition = {
             "type": "DisruptionTarget",
@@ -151,13 +151,13 @@ def _evict(pod: Pod, now: str) -> Iterator[Step]:
             "message": "Taint manager: deleting due to NoExecute taint",
             "lastTransitionTime": now,
         }
-        yield _set_condition(pod, disruption)
+        yield _set_pod_condition(pod, disruption)
     message = f"Marking for deletion Pod {namespace_of(pod)}/{name_of(pod)}"
     evicted = PlanEvent("TaintManagerEviction", message, involved_object=pod)
     yield with_events(delete(pod), on_success=evicted)
 
 
-def _set_condition(pod: Pod, condition: PodCondition) -> Step:
+def _set_pod_condition(pod: Pod, condition: PodCondition) -> Step:
     def mutate(current: Pod) -> Pod:
         status = current.get("status", {})
         conditions = with_condition(status.get("conditions"), condition)

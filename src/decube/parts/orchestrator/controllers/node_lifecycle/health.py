@@ -58,7 +58,7 @@ class NodeHealth(NamedTuple):
     needs_taint: bool
 
 
-class _Observation(NamedTuple):
+class _NodeObservation(NamedTuple):
     """The last seen state of a node and its Lease, with the time of its last heartbeat."""
 
     node_revision: int
@@ -79,23 +79,23 @@ class NodeHealthTracker:
     def __init__(self, grace_s: float = NODE_MONITOR_GRACE_S) -> None:
         self.next_expiry_s = math.inf
         self._grace_s = grace_s
-        self._observations: dict[str, _Observation] = {}
+        self._observations: dict[str, _NodeObservation] = {}
         self._limiter = ZoneEvictionLimiter()
 
     @property
     def node_names(self) -> KeysView[str]:
-        """The names of the nodes that the last `plan` saw."""
+        """The names of the nodes that the last heartbeat check saw."""
         return self._observations.keys()
 
     def plan(
         self, snapshot: Snapshot, now_s: float, lease_renewed_s: Callable[[str], float]
     ) -> Iterator[list[Step]]:
-        """Yield node updates in batches, so that the caller can let other tasks run in between.
+        """Check all heartbeats, and yield the resulting node status and taint updates in batches.
 
         `lease_renewed_s` returns when a node last renewed its Lease in memory, without a write.
         """
         next_expiry_s = math.inf
-        observations: dict[str, _Observation] = {}
+        observations: dict[str, _NodeObservation] = {}
         steps: list[Step] = []
         for count, cached in enumerate(snapshot.scan(NODES), 1):
             if count % _NODES_PER_BATCH == 0:
@@ -110,7 +110,7 @@ class NodeHealthTracker:
             revisions = (cached.revision, snapshot.revision_of(LEASES, *lease_key))
             seen = self._observations.get(name)
             if seen is None or (seen.node_revision, seen.lease_revision) != revisions:
-                seen = _observe(snapshot.decode(cached), seen, revisions[1], now_s)
+                seen = _observe_node(snapshot.decode(cached), seen, revisions[1], now_s)
             observations[name] = seen
             if seen.health.is_unreachable:
                 continue
@@ -137,10 +137,10 @@ class NodeHealthTracker:
                     yield update(node, without_eviction_taint)
 
 
-def _observe(
-    node: Node, previous: _Observation | None, lease_revision: int, now_s: float
-) -> _Observation:
-    """Read a changed node. Only a new Lease or `lastHeartbeatTime` counts as a heartbeat."""
+def _observe_node(
+    node: Node, previous: _NodeObservation | None, lease_revision: int, now_s: float
+) -> _NodeObservation:
+    """Record a node's state. Only a renewed Lease or `lastHeartbeatTime` is a heartbeat."""
     ready = find_condition(node.get("status", {}).get("conditions"), "Ready")
     status = ready.get("status", "")
     heartbeat_time = str(ready.get("lastHeartbeatTime", "")) if status else ""
@@ -152,7 +152,7 @@ def _observe(
     ):
         heartbeat_seen_s = previous.heartbeat_seen_s
     is_tainted = any(map(is_eviction_taint, taints_of(node)))
-    return _Observation(
+    return _NodeObservation(
         node_revision=int(node["metadata"]["resourceVersion"]),
         lease_revision=lease_revision,
         uid=uid_of(node),
@@ -209,7 +209,7 @@ def _with_unknown_conditions(node: Node, now: str) -> Node:
 
 
 class TaintDecision(NamedTuple):
-    """The nodes that get the `NoExecute` taint now. In a full disruption, all nodes lose it."""
+    """The nodes to taint `NoExecute` now, or that all lose the taint because no node is ready."""
 
     nodes_to_taint: tuple[str, ...] = ()
     is_full_disruption: bool = False
@@ -222,7 +222,7 @@ class ZoneEvictionLimiter:
         self._last_taint_s: dict[str, float] = {}
 
     def decide(self, nodes: Sequence[NodeHealth], now_s: float) -> TaintDecision:
-        """Choose at most one node in each zone to taint. Call it periodically with all nodes."""
+        """Choose at most one failed node per zone to taint `NoExecute`. Call it periodically."""
         if nodes and not any(node.is_ready for node in nodes):
             return TaintDecision(is_full_disruption=True)
         zones: dict[str, list[NodeHealth]] = {}
@@ -232,7 +232,7 @@ class ZoneEvictionLimiter:
             del self._last_taint_s[deleted_zone]
         names = []
         for zone, members in zones.items():
-            rate = _eviction_rate(members)
+            rate = _zone_eviction_rate(members)
             name = next((node.name for node in members if node.needs_taint), None)
             if name and rate and now_s - self._last_taint_s.get(zone, -math.inf) >= 1 / rate:
                 self._last_taint_s[zone] = now_s
@@ -240,7 +240,7 @@ class ZoneEvictionLimiter:
         return TaintDecision(tuple(names))
 
 
-def _eviction_rate(zone: list[NodeHealth]) -> float:
+def _zone_eviction_rate(zone: list[NodeHealth]) -> float:
     """Return how many nodes of a zone may be tainted per second, like `ComputeZoneState`."""
     unhealthy = sum(not node.is_ready for node in zone)
     is_partial_disruption = (

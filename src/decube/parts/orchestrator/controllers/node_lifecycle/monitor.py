@@ -16,7 +16,7 @@ from decube.parts.orchestrator.controllers.runtime.controller import (
 )
 from decube.parts.orchestrator.controllers.runtime.plan import (
     Step,
-    apply,
+    apply_steps,
     delete,
     is_deleted,
     update,
@@ -58,7 +58,7 @@ class NodeMonitorController(RawController[str]):
         for kind in (NODES, LEASES, PODS):
             await context.cache_of(kind).wait_until_loaded()
         try:
-            has_updated_nodes = await self._monitor(context)
+            has_updated_nodes = await self._check_all_nodes(context)
         except (StatusError, DecubeError) as error:
             _log.warning("cannot monitor nodes", error=str(error))
             return _MONITOR_PERIOD_S
@@ -67,8 +67,8 @@ class NodeMonitorController(RawController[str]):
         expiry_s = self._health.next_expiry_s - context.clock.monotonic_s()
         return min(_MONITOR_PERIOD_S, max(expiry_s, _MONITOR_PERIOD_S_MIN))
 
-    async def _monitor(self, context: ControllerContext) -> bool:
-        """Run one pass, and return whether it tried to update a node."""
+    async def _check_all_nodes(self, context: ControllerContext) -> bool:
+        """Check the heartbeats of all nodes once, and return whether a node update was tried."""
         registry, snapshot, now_s = (
             context.registry,
             context.snapshot(),
@@ -79,27 +79,27 @@ class NodeMonitorController(RawController[str]):
             steps += batch
             await asyncio.sleep(0)
         all_nodes_exist = context.cache_of(PODS).values("node") <= self._health.node_names
-        await _apply_and_log(registry, steps)
+        await _apply_logging_errors(registry, steps)
         if all_nodes_exist:
             # The usual case. Scanning all pods would delay API requests.
             self._orphans = OrphanedPodCollector()
             return bool(steps)
         for node_name, cleanup in self._orphans.plan(snapshot, now_s).items():
             if await is_deleted(registry, NODES, ("", node_name)):
-                await _apply_and_log(registry, cleanup.status_updates)
-                await _apply_and_log(registry, cleanup.deletions)
+                await _apply_logging_errors(registry, cleanup.status_updates)
+                await _apply_logging_errors(registry, cleanup.deletions)
         return bool(steps)
 
 
-async def _apply_and_log(registry: Registry, steps: list[Step]) -> None:
-    """Apply steps. A failure is only logged, because the next pass plans the step again."""
-    result = await apply(registry, steps)
+async def _apply_logging_errors(registry: Registry, steps: list[Step]) -> None:
+    """Run API writes, and only log failures, because the next node check repeats them."""
+    result = await apply_steps(registry, steps)
     if (error := result.error or result.rejection) is not None:
         _log.warning("cannot update a node or its pods", error=str(error))
 
 
 class OrphanCleanup(NamedTuple):
-    """The steps for the pods of a deleted node: first set the phase Failed, then force-delete."""
+    """The writes for the pods of a deleted node: first set the phase Failed, then force-delete."""
 
     status_updates: list[Step]
     deletions: list[Step]
@@ -130,11 +130,11 @@ class OrphanedPodCollector:
                 cleanup = cleanups.setdefault(orphan.node_name, OrphanCleanup([], []))
                 cleanup.deletions.append(delete(pod, grace_period_s=0))
                 if not is_terminal(pod):
-                    cleanup.status_updates.append(_mark_failed(pod, snapshot.timestamp))
+                    cleanup.status_updates.append(_mark_pod_failed(pod, snapshot.timestamp))
         return cleanups
 
 
-def _mark_failed(pod: Pod, now: str) -> Step:
+def _mark_pod_failed(pod: Pod, now: str) -> Step:
     disruption: PodCondition = {
         "type": "DisruptionTarget",
         "status": "True",

@@ -88,7 +88,7 @@ class BaseController:
 
 
 class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
-    """Reconciles the objects of one kind, like controller-runtime's `For().Owns().Watches()`."""
+    """The base of controllers that reconcile the objects of one kind, and watch related kinds."""
 
     kind: ResourceKind[AnyObjectT]
     """The reconciled kind. Each change of an object enqueues it, unless `watches` has this kind."""
@@ -106,13 +106,13 @@ class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
     async def reconcile(
         self, obj: AnyObjectT, snapshot: Snapshot, context: ControllerContext, /
     ) -> Plan:
-        """Return the steps that move an object towards its desired state."""
+        """Return the API writes that move an object towards its desired state."""
 
     def forget(self, key: ObjectKey) -> None:
         """Drop the in-memory state that the controller keeps for a deleted object."""
 
     def all_watches(self) -> list[Watch]:
-        """Return `watches` together with the watches that `kind` and `owns` imply."""
+        """Return the declared `watches`, plus those of the reconciled kind and the owned kinds."""
         watches = [*(Watch(kind, controller_key(self.kind)) for kind in self.owns), *self.watches]
         if all(watch.kind is not self.kind for watch in watches):
             watches.insert(0, Watch(self.kind, same_key))
@@ -124,11 +124,11 @@ class ObjectController(BaseController, ABC, Generic[AnyObjectT]):
 
 
 class Controller(ObjectController[AnyObjectT]):
-    """An `ObjectController` that decides from the caches alone."""
+    """A controller that plans its API writes from the watch caches alone, without I/O."""
 
     @abstractmethod
     def plan(self, obj: AnyObjectT, snapshot: Snapshot, /) -> Plan:
-        """Return the steps that move an object towards its desired state. Does no I/O."""
+        """Return the API writes that move an object towards its desired state. Does no I/O."""
 
     @override
     async def reconcile(
@@ -138,7 +138,7 @@ class Controller(ObjectController[AnyObjectT]):
 
 
 class RawController(BaseController, ABC, Generic[KeyT]):
-    """Has its own queue keys and its own source of them, like `WatchesRawSource`."""
+    """A controller that fills its work queue itself, with any keys, like `WatchesRawSource`."""
 
     @abstractmethod
     async def watch(self, context: ControllerContext, queue: WorkQueue[KeyT], /) -> None:

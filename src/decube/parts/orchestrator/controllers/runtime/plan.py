@@ -1,4 +1,4 @@
-"""Plans: the creates, updates and deletes that a controller asks for, and `apply`, which runs them.
+"""Plans: the creates, updates and deletes that a controller asks for, and the code that runs them.
 
 Steps are safe to repeat. NotFound, Conflict and AlreadyExists only mean that the cache was stale,
 and the next reconciliation plans again. Any other API error is a rejection, and becomes the step's
@@ -58,7 +58,7 @@ class PlanEvent(msgspec.Struct, frozen=True):
 
 
 def warning(reason: str, message: str) -> PlanEvent:
-    """Return an event of the type `Warning`."""
+    """Return a Kubernetes Event of the type `Warning`, for a controller to record."""
     return PlanEvent(reason, message, is_warning=True)
 
 
@@ -118,7 +118,7 @@ _StepT = TypeVar("_StepT", bound=Step)
 
 
 class Plan(msgspec.Struct):
-    """The result of a reconciliation: unordered steps, an optional requeue delay, and events.
+    """The result of a reconciliation: API writes (steps), an optional requeue delay, and Events.
 
     `events` describe a state, such as a claim that waits for a volume. They are recorded only when
     they differ from the events of the previous plan for the same object.
@@ -184,7 +184,7 @@ def delete(obj: AnyObject, *, grace_period_s: int | None = None, finalizer: str 
 def with_events(
     step: _StepT, *, on_success: PlanEvent | None = None, on_failure: PlanEvent | None = None
 ) -> _StepT:
-    """Return a copy of a step with the events to record when it succeeds or is rejected."""
+    """Return a copy of an API write with the Events to record when it succeeds or is rejected."""
     return msgspec.structs.replace(
         step, on_success=on_success or step.on_success, on_failure=on_failure or step.on_failure
     )
@@ -200,7 +200,7 @@ def _kind_of(obj: AnyObject) -> ResourceKind:
 
 
 class ApplyResult(msgspec.Struct):
-    """The result of applying a plan.
+    """Which API writes of a reconciliation succeeded, and which were rejected.
 
     `succeeded` pairs each step with the name of its object, once for each copy. `revisions` has the
     last revision written for each resource. `name_conflict` is set if a create got AlreadyExists.
@@ -215,7 +215,7 @@ class ApplyResult(msgspec.Struct):
 
     @property
     def rejection(self) -> StatusError | None:
-        """The error of the first rejected create or delete, or else of the first update."""
+        """The API error of the first rejected create or delete, or else of a rejected update."""
         ordered = sorted(self.rejected, key=lambda rejection: isinstance(rejection[0], Update))
         return ordered[0][1] if ordered else None
 
@@ -229,7 +229,7 @@ class ApplyResult(msgspec.Struct):
             self.rejected.append((step, error))
 
     def events(self) -> Iterator[PlanEvent]:
-        """Yield the `on_failure` and `on_success` events of the steps."""
+        """Yield the Events to record for the rejected and the successful API writes."""
         # One warning for each reason: the rejections of a plan usually have the same cause.
         first_rejections = {
             step.on_failure.reason: (step, error) for step, error in reversed(self.rejected)
@@ -247,7 +247,7 @@ class ApplyResult(msgspec.Struct):
                 yield event
 
     def raise_for_failure(self) -> None:
-        """Raise if a step failed or was rejected, so that the key is requeued with backoff."""
+        """Raise if an API write failed or was rejected, so that the key is retried with backoff."""
         if self.error is not None:
             raise self.error
         if self.rejection is not None:
@@ -264,10 +264,10 @@ def _is_namespace_terminating(error: StatusError) -> bool:
     return any(cause.get("reason") == "NamespaceTerminating" for cause in causes)
 
 
-async def apply(
+async def apply_steps(
     registry: Registry, steps: Sequence[Step], field_manager: str = FIELD_MANAGER
 ) -> ApplyResult:
-    """Run steps concurrently. Failures are returned in the result, not raised.
+    """Run a controller's API writes concurrently. Failures are returned, not raised.
 
     One create runs ahead of the others, as in upstream's `slowStartBatch`: if admission rejects it,
     the remaining creates of that kind are skipped.
@@ -280,7 +280,7 @@ async def apply(
             if isinstance(step, Create) and _should_skip_creates(result, step.kind):
                 return
             try:
-                revision, names = await _write(registry, step, field_manager)
+                revision, names = await _send_write(registry, step, field_manager)
             except StatusError as error:
                 result.add_api_error(step, error)
             except Exception as error:  # noqa: BLE001 - returned along with the successful writes
@@ -294,7 +294,7 @@ async def apply(
         create
         for step in steps
         if isinstance(step, Create)
-        for create in await _split_copies(registry, step)
+        for create in await _split_batch_creates(registry, step)
     ]
     updates_and_deletes = [step for step in steps if not isinstance(step, Create)]
     independent = [step for step in creates if not step.depends_on]
@@ -306,8 +306,8 @@ async def apply(
     return result
 
 
-async def _split_copies(registry: Registry, step: Create[Any]) -> list[Create[Any]]:
-    """Split a batch create into single ones if admission has to see each object."""
+async def _split_batch_creates(registry: Registry, step: Create[Any]) -> list[Create[Any]]:
+    """Split a create of several copies into single creates if admission must see each object."""
     if step.copies == 1 or await registry.can_copy(step.kind, namespace_of(step.obj)):
         return [step]
     return [
@@ -321,8 +321,8 @@ def _should_skip_creates(result: ApplyResult, kind: ResourceKind) -> bool:
     return result.error is not None or kind in rejected_kinds
 
 
-async def _write(registry: Registry, step: Step, field_manager: str) -> tuple[int, list[str]]:
-    """Run one step, and return its last revision and the names of the written objects."""
+async def _send_write(registry: Registry, step: Step, field_manager: str) -> tuple[int, list[str]]:
+    """Run one create, update or delete. Return its last revision and the written objects' names."""
     if isinstance(step, Create):
         options = WriteOptions(manager=field_manager)
         if step.copies > 1:
@@ -335,18 +335,18 @@ async def _write(registry: Registry, step: Step, field_manager: str) -> tuple[in
         key = (step.namespace, step.name)
         written = await registry.update(step.kind, key, step.mutate, options)
     else:
-        written = await _delete(registry, step, field_manager)
+        written = await _send_delete(registry, step, field_manager)
     return int(metadata_of(written)["resourceVersion"]), [name_of(written)]
 
 
-async def _delete(registry: Registry, step: Delete, field_manager: str) -> Object:
-    def release(current: Object) -> Object:
+async def _send_delete(registry: Registry, step: Delete, field_manager: str) -> Object:
+    def drop_finalizer(current: Object) -> Object:
         is_same_uid = uid_of(current) == step.uid
         return without_finalizer(current, step.finalizer) if is_same_uid else current
 
     key = (step.namespace, step.name)
     if step.finalizer:
-        await registry.update(step.kind, key, release, WriteOptions(manager=field_manager))
+        await registry.update(step.kind, key, drop_finalizer, WriteOptions(manager=field_manager))
     preconditions = {"uid": step.uid}
     if step.revision:
         preconditions["resourceVersion"] = f"{step.revision}"

@@ -31,7 +31,7 @@ from decube.parts.orchestrator.controllers.runtime.plan import (
     ApplyResult,
     Plan,
     PlanEvent,
-    apply,
+    apply_steps,
     warning,
 )
 from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
@@ -85,7 +85,7 @@ async def run_controller(
         tasks.create_task(loop.run(), name=name)
 
 
-class _KeyState(msgspec.Struct):
+class _ObjectState(msgspec.Struct):
     """The state that is carried from one reconciliation of an object to the next."""
 
     written_revisions: dict[str, int] = msgspec.field(default_factory=dict)
@@ -95,17 +95,17 @@ class _KeyState(msgspec.Struct):
     plan_events: list[PlanEvent] = msgspec.field(default_factory=list)
 
 
-_INITIAL_STATE: Final = _KeyState()
+_INITIAL_STATE: Final = _ObjectState()
 
 
 class ObjectReconciler(RawController[ObjectKey]):
-    """Drives an `ObjectController`: runs its declared watches, and applies its plans."""
+    """Runs a controller's watches, reconciles the queued objects, and sends its API writes."""
 
     def __init__(self, controller: ObjectController[Any]) -> None:
         self._controller = controller
         self._kinds = controller.cached_kinds()
         self._start_revision: int | None = None
-        self._states: dict[ObjectKey, _KeyState] = {}
+        self._states: dict[ObjectKey, _ObjectState] = {}
         self._needs_resync = asyncio.Event()
 
     @override
@@ -118,19 +118,19 @@ class ObjectReconciler(RawController[ObjectKey]):
             watches_by_kind.setdefault(watch.kind, []).append(watch)
         async with asyncio.TaskGroup() as tasks:
             for kind, watches in watches_by_kind.items():
-                handler = partial(self._enqueue, context, queue, watches)
+                handler = partial(self._enqueue_changes, context, queue, watches)
                 informer = list_and_watch(context.cache_of(kind), handler)
                 tasks.create_task(informer, name=f"{name}-{kind.resource}")
-            tasks.create_task(self._resync(context, queue), name=f"{name}-resync")
+            tasks.create_task(self._resync_queue(context, queue), name=f"{name}-resync")
 
-    def _enqueue(
+    def _enqueue_changes(
         self,
         context: ControllerContext,
         queue: WorkQueue[ObjectKey],
         watches: list[Watch],
         changes: Iterable[EntryChange[ObjectView]],
     ) -> None:
-        """Enqueue the keys to which the watches of one kind map a batch of changes."""
+        """Add the objects that a batch of watch events of one kind affects to the work queue."""
         kind, own_kind = watches[0].kind, self._controller.kind
         if kind is not own_kind and not context.cache_of(own_kind).row_count:
             return  # most controllers have no objects
@@ -139,13 +139,13 @@ class ObjectReconciler(RawController[ObjectKey]):
             old = None if old_entry is None else CachedObject(kind, old_entry)
             new = None if new_entry is None else CachedObject(kind, new_entry)
             try:
-                for key in _mapped_keys(watches, old, new, snapshot):
+                for key in _keys_to_reconcile(watches, old, new, snapshot):
                     queue.add(key, after_s=self._states.get(key, _INITIAL_STATE).debounce_s)
             except Exception:  # noqa: BLE001 - reconciling the malformed object reports the error
                 self._needs_resync.set()
 
-    async def _resync(self, context: ControllerContext, queue: WorkQueue[ObjectKey]) -> None:
-        """Enqueue all objects whenever a map function has failed."""
+    async def _resync_queue(self, context: ControllerContext, queue: WorkQueue[ObjectKey]) -> None:
+        """Enqueue all objects again whenever mapping a watch event to queue keys has failed."""
         kind = self._controller.kind
         while True:
             await self._needs_resync.wait()
@@ -158,7 +158,7 @@ class ObjectReconciler(RawController[ObjectKey]):
 
     @override
     async def reconcile(self, key: ObjectKey, context: ControllerContext) -> float | None:
-        state = self._states.setdefault(key, _KeyState())
+        state = self._states.setdefault(key, _ObjectState())
         try:
             await self._wait_for_own_writes(state, context)
             return await self._plan_and_apply(key, state, context)
@@ -166,8 +166,8 @@ class ObjectReconciler(RawController[ObjectKey]):
             if state == _INITIAL_STATE:
                 self._states.pop(key, None)
 
-    async def _wait_for_own_writes(self, state: _KeyState, context: ControllerContext) -> None:
-        """Wait until the caches have the previous plan's writes, and those of earlier leaders."""
+    async def _wait_for_own_writes(self, state: _ObjectState, context: ControllerContext) -> None:
+        """Wait until the caches show the last reconciliation's writes, and earlier leaders'."""
         if self._start_revision is None:
             self._start_revision = await context.registry.revision()
         minimum = self._start_revision
@@ -179,7 +179,7 @@ class ObjectReconciler(RawController[ObjectKey]):
         state.written_revisions, state.has_unknown_writes = {}, False
 
     async def _plan_and_apply(
-        self, key: ObjectKey, state: _KeyState, context: ControllerContext
+        self, key: ObjectKey, state: _ObjectState, context: ControllerContext
     ) -> float | None:
         controller, snapshot = self._controller, context.snapshot(state.last_rejection)
         if snapshot.is_unreadable(controller.kind, *key):
@@ -198,7 +198,7 @@ class ObjectReconciler(RawController[ObjectKey]):
         is_costly = snapshot.decode_count > _DEBOUNCE_OBJECTS_MIN
         state.debounce_s = snapshot.decode_count * _DEBOUNCE_S_PER_OBJECT if is_costly else 0.0
 
-        result = await apply(context.registry, plan.steps, controller.field_manager)
+        result = await apply_steps(context.registry, plan.steps, controller.field_manager)
         for event in self._events(plan, result, state):
             context.record_event(obj, event)
         state.plan_events = plan.events
@@ -215,7 +215,7 @@ class ObjectReconciler(RawController[ObjectKey]):
             return _NAME_CONFLICT_RETRY_S
         return controller.resync_period_s if plan.requeue_after_s is None else plan.requeue_after_s
 
-    def _events(self, plan: Plan, result: ApplyResult, state: _KeyState) -> Iterator[PlanEvent]:
+    def _events(self, plan: Plan, result: ApplyResult, state: _ObjectState) -> Iterator[PlanEvent]:
         if result.error is not None and not isinstance(result.error, DecubeError):
             yield self._failure_event(result.error)
         yield from result.events()
@@ -228,10 +228,10 @@ class ObjectReconciler(RawController[ObjectKey]):
         return warning("ReconcileFailed", message)
 
 
-def _mapped_keys(
+def _keys_to_reconcile(
     watches: list[Watch], old: CachedObject | None, new: CachedObject | None, snapshot: Snapshot
 ) -> Iterator[ObjectKey]:
-    """Yield the keys to which watches map one change."""
+    """Yield the keys of the objects to reconcile because of one watch event."""
     for watch in watches:
         if watch.predicate is not None and not watch.predicate(old, new):
             continue

@@ -49,15 +49,15 @@ class Indexer(Protocol):
         ...
 
     def get(self, key: bytes) -> Entry[ObjectView] | None:
-        """Return the entry with a storage key."""
+        """Return the cache entry of the object with this storage key, or None."""
         ...
 
     def entries(self) -> Iterator[Entry[ObjectView]]:
-        """Return all entries."""
+        """Return the cache entries of all objects of this kind."""
         ...
 
     def select(self, index: str, value: str) -> Iterator[Entry[ObjectView]]:
-        """Return the entries that an index lists under a value."""
+        """Return the cache entries with a value in an index, like client-go's `ByIndex`."""
         ...
 
 
@@ -72,27 +72,27 @@ class CachedObject(Generic[_ObjectT_co]):
 
     @property
     def key(self) -> ObjectKey:
-        """The namespace and name."""
+        """The namespace and name of the object."""
         return self.kind.parse_key(self.entry.row.key)
 
     @property
     def namespace(self) -> str:
-        """The namespace, "" for a cluster-scoped kind."""
+        """The namespace of the object, "" for a cluster-scoped kind."""
         return self.key[0]
 
     @property
     def name(self) -> str:
-        """`metadata.name`."""
+        """The object's `metadata.name`."""
         return self.key[1]
 
     @property
     def revision(self) -> int:
-        """`metadata.resourceVersion` as an integer."""
+        """The object's `metadata.resourceVersion` as an integer."""
         return self.entry.row.mod_revision
 
     @property
     def labels(self) -> dict[str, str]:
-        """`metadata.labels`."""
+        """The object's `metadata.labels`."""
         return self.entry.view.labels
 
     @property
@@ -106,7 +106,7 @@ class CachedObject(Generic[_ObjectT_co]):
         return self.entry.view.spec.node_name
 
     def decode_partial(self, decoder: Callable[[bytes], _PartialT]) -> _PartialT:
-        """Decode only a few fields, with a function from `partial_decoder`."""
+        """Decode only some fields of the cached object, with a function from `partial_decoder`."""
         return decoder(self.entry.row.value)
 
 
@@ -138,11 +138,11 @@ class Snapshot:
 
     @property
     def timestamp(self) -> str:
-        """`now` in RFC 3339, for fields such as `lastTransitionTime`."""
+        """The reconciliation's start time in RFC 3339, for fields like `lastTransitionTime`."""
         return rfc3339(self.now)
 
     def get(self, kind: ResourceKind[AnyObjectT], namespace: str, name: str) -> AnyObjectT | None:
-        """Return an object, or None if it does not exist.
+        """Return an object from the watch cache, or None if it does not exist.
 
         Raises `Corrupt` if it is unreadable, so that no controller mistakes it for deleted.
         """
@@ -190,7 +190,7 @@ class Snapshot:
         self, kind: ResourceKind[AnyObjectT], namespace: str | None = None
     ) -> Iterator[CachedObject[AnyObjectT]]:
         """Return the objects of a kind, optionally of one namespace, without decoding them."""
-        return (CachedObject(kind, entry) for entry in self._entries(kind, namespace))
+        return (CachedObject(kind, entry) for entry in self._cache_entries(kind, namespace))
 
     def keys_where(
         self,
@@ -200,14 +200,14 @@ class Snapshot:
         namespace: str | None = None,
     ) -> list[ObjectKey]:
         """Return the keys of the objects whose partially decoded fields satisfy a predicate."""
-        entries = self._entries(kind, namespace)
+        entries = self._cache_entries(kind, namespace)
         return [
             kind.parse_key(entry.row.key)
             for entry in entries
             if predicate(decoder(entry.row.value))
         ]
 
-    def _entries(self, kind: ResourceKind, namespace: str | None) -> list[Entry[ObjectView]]:
+    def _cache_entries(self, kind: ResourceKind, namespace: str | None) -> list[Entry[ObjectView]]:
         indexer = self._indexer_of(kind)
         return list(
             indexer.entries() if namespace is None else indexer.select("namespace", namespace)

@@ -32,7 +32,7 @@ Predicate: TypeAlias = Callable[[CachedObject | None, CachedObject | None], bool
 
 
 class Watch(NamedTuple):
-    """A watched kind, the function that maps its objects to keys, and an optional filter."""
+    """A kind that a controller watches, how its changes map to queue keys, and a filter."""
 
     kind: ResourceKind
     keys: MapFunc
@@ -57,7 +57,7 @@ def controller_key(owner_kind: ResourceKind) -> MapFunc:
 
 
 def all_keys(kind: ResourceKind) -> MapFunc:
-    """Map every change to all objects of a kind."""
+    """Return a watch handler that enqueues all objects of a kind on every change."""
     return lambda _, snapshot: (cached.key for cached in snapshot.scan(kind))
 
 
@@ -81,12 +81,12 @@ _RAW_SPEC: Final = partial_decoder(_RawSpec)
 
 
 def spec_changed(old: CachedObject | None, new: CachedObject | None) -> bool:
-    """Ignore updates that leave `spec`, labels and owners unchanged, such as status updates."""
+    """Filter watch events: ignore updates that leave `spec`, labels and owners unchanged."""
     if old is None or new is None or old.entry.view != new.entry.view:
         return True
     return bytes(old.decode_partial(_RAW_SPEC).spec) != bytes(new.decode_partial(_RAW_SPEC).spec)
 
 
 def created_or_deleted(old: CachedObject | None, new: CachedObject | None) -> bool:
-    """Ignore all updates."""
+    """Filter watch events: pass the creation and deletion of an object, but no updates."""
     return old is None or new is None

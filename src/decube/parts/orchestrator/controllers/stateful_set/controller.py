@@ -121,7 +121,7 @@ class _StatefulRollout:
         return pod is not None and not is_terminating(pod) and self.available_in_s(pod) == 0
 
     def next_steps(self) -> list[Step]:
-        """Create missing pods and delete condemned ones. If there are none, continue the update."""
+        """Create missing pods and delete surplus ones, or else continue the rolling update."""
         steps: list[Step] = []
         for ordinal in self._ordinals:
             pod = self._pods.get(ordinal)
@@ -172,7 +172,7 @@ class _StatefulRollout:
         return [*unavailable, *islice(filter(self._is_available, outdated), budget)]
 
     def _create_pod(self, ordinal: int) -> list[Step]:
-        """Create an ordinal's claims and then its pod, at the revision that `partition` selects."""
+        """Create a StatefulSet pod's claims, then the pod at the revision `partition` selects."""
         strategy, template = self._spec["updateStrategy"], self._spec["template"]
         rolling_update = strategy.get("rollingUpdate")
         partition = self._stateful_set.get("status", {}).get("currentReplicas", 0)
@@ -191,7 +191,7 @@ class _StatefulRollout:
         return self._with_pod_events(delete(pod), "delete")
 
     def _with_pod_events(self, step: Step, verb: str) -> Step:
-        """Attach the events of upstream's `recordPodEvent`."""
+        """Attach the success and failure Events to a pod's write, like `recordPodEvent`."""
         action = f"{verb} Pod {{name}} in StatefulSet {name_of(self._stateful_set)}"
         return with_events(
             step,
@@ -200,7 +200,7 @@ class _StatefulRollout:
         )
 
     def _create_missing_claims(self, ordinal: int) -> list[Create[PersistentVolumeClaim]]:
-        """Create the missing claims of an ordinal, with the events of `recordClaimEvent`."""
+        """Create the missing PersistentVolumeClaims of the StatefulSet pod with this ordinal."""
         name = name_of(self._stateful_set)
         pod = f"Pod {name}-{ordinal} in StatefulSet {name}"
         created = PlanEvent("SuccessfulCreate", f"create Claim {{name}} {pod} success")
@@ -223,10 +223,10 @@ class _StatefulRollout:
                 managed = [owner for owner in owners if owner["kind"] in ("StatefulSet", "Pod")]
                 if managed != desired:
                     foreign = [owner for owner in owners if owner not in managed]
-                    yield _set_owners(claim, [*foreign, *desired])
+                    yield _set_claim_owners(claim, [*foreign, *desired])
 
     def status(self) -> StatefulSetStatus:
-        """Return the new status. When an update completes, `updateRevision` becomes current."""
+        """Return the StatefulSet's new status. A finished update sets `currentRevision`."""
         pods = self._pods.values()
         ready = [pod for pod in pods if phase_of(pod) == "Running" and is_ready(pod)]
         revisions = Counter(revision_hash_of(pod) for pod in pods if not is_terminating(pod))
@@ -249,5 +249,5 @@ class _StatefulRollout:
         }
 
 
-def _set_owners(claim: PersistentVolumeClaim, owners: list[OwnerReference]) -> Step:
+def _set_claim_owners(claim: PersistentVolumeClaim, owners: list[OwnerReference]) -> Step:
     return update(claim, lambda current: with_metadata(current, {"ownerReferences": owners}))

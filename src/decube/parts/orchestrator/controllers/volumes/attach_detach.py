@@ -108,7 +108,7 @@ class AttachDetachController(Controller[PersistentVolume]):
             return Plan()
         desired_nodes: set[str] = set()
         if requires_attachment(snapshot.get(CSI_DRIVERS, "", source["driver"])):
-            desired_nodes = _nodes_using(volume, snapshot)
+            desired_nodes = _nodes_using_volume(volume, snapshot)
         plan, name = Plan(), name_of(volume)
         attachments = [
             snapshot.decode(attachment)
@@ -128,11 +128,11 @@ class AttachDetachController(Controller[PersistentVolume]):
         if _MULTI_NODE_ACCESS_MODES.isdisjoint(volume["spec"].get("accessModes", ())):
             # Two nodes would corrupt the file system.
             missing = [] if attachments else missing[:1]
-        plan.steps += [_attach(volume, node_name) for node_name in missing]
+        plan.steps += [_create_attachment(volume, node_name) for node_name in missing]
         return plan
 
 
-def _attach(volume: PersistentVolume, node_name: str) -> Step:
+def _create_attachment(volume: PersistentVolume, node_name: str) -> Step:
     source = volume["spec"]["csi"]
     attachment: VolumeAttachment = {
         "metadata": {"name": attachment_name(source, node_name)},
@@ -145,7 +145,7 @@ def _attach(volume: PersistentVolume, node_name: str) -> Step:
     return Create(VOLUME_ATTACHMENTS, attachment)
 
 
-def _nodes_using(volume: PersistentVolume, snapshot: Snapshot) -> set[str]:
+def _nodes_using_volume(volume: PersistentVolume, snapshot: Snapshot) -> set[str]:
     """Return the nodes of the non-terminal pods that mount a volume's claim."""
     reference = volume["spec"].get("claimRef", {})
     pods = scheduled_pods_using(

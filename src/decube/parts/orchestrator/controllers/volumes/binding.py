@@ -78,7 +78,7 @@ _PROVISIONER_ANNOTATIONS: Final = (
 
 
 def _unbound_claims_and_own_claim(changed: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
-    """Map a volume or class to the claims that are not bound, and a volume also to its claim."""
+    """Return the claims to reconcile when a volume or StorageClass changes: unbound or its own."""
     names = ("", changed.name) if changed.kind is PERSISTENT_VOLUMES else ("",)
     claims = snapshot.scan(PERSISTENT_VOLUME_CLAIMS)
     return (claim.key for claim in claims if bound_volume_name(claim) in names)
@@ -105,13 +105,13 @@ class ClaimBindingController(Controller[PersistentVolumeClaim]):
             return _sync_unbound_claim(claim, snapshot)
         if volume is None:
             return Plan()
-        if "claimRef" in volume["spec"] and not _is_reserved_for(volume, claim):
+        if "claimRef" in volume["spec"] and not _is_reserved_for_claim(volume, claim):
             message = f'volume "{volume_name}" already bound to a different claim.'
             return Plan(events=[warning("FailedBinding", message)])
-        if "claimRef" not in volume["spec"] and (mismatch := _mismatch(volume, claim)):
+        if "claimRef" not in volume["spec"] and (mismatch := _mismatch_reason(volume, claim)):
             message = f'Cannot bind to requested volume "{volume_name}": {mismatch}'
             return Plan(events=[warning("VolumeMismatch", message)])
-        return _bind(claim, volume)
+        return _bind_claim(claim, volume)
 
 
 def _sync_unbound_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Plan:
@@ -121,7 +121,7 @@ def _sync_unbound_claim(claim: PersistentVolumeClaim, snapshot: Snapshot) -> Pla
     is_delayed = (storage_class or {}).get("volumeBindingMode") == "WaitForFirstConsumer"
     volume = _find_matching_volume(claim, snapshot.all(PERSISTENT_VOLUMES), is_delayed=is_delayed)
     if volume is not None:
-        return _bind(claim, volume)
+        return _bind_claim(claim, volume)
     if is_delayed and SELECTED_NODE not in annotations_of(claim):
         message = "waiting for first consumer to be created before binding"
         return Plan(events=[PlanEvent("WaitForFirstConsumer", message)])
@@ -152,13 +152,13 @@ def _request_provisioning(claim: PersistentVolumeClaim, provisioner: str) -> Pla
 
 
 def _sync_bound_claim(claim: PersistentVolumeClaim, volume: PersistentVolume | None) -> Plan:
-    """Finish the binding of a claim with `bind-completed`, or set the phase Lost."""
+    """Finish binding a claim that is annotated `bind-completed`, or set its phase to Lost."""
     if volume is None:
         lost = "its" if claim["spec"].get("volumeName") else "reference to"
         message = f"Bound claim has lost {lost} PersistentVolume. Data on the volume is lost!"
         event = warning("ClaimLost", message)
-    elif "claimRef" not in volume["spec"] or _is_reserved_for(volume, claim):
-        return _bind(claim, volume)
+    elif "claimRef" not in volume["spec"] or _is_reserved_for_claim(volume, claim):
+        return _bind_claim(claim, volume)
     else:
         message = "Two claims are bound to the same volume, this one is bound incorrectly"
         event = warning("ClaimMisbound", message)
@@ -170,7 +170,7 @@ def _sync_bound_claim(claim: PersistentVolumeClaim, volume: PersistentVolume | N
     return Plan([update_status(claim, status)], events=[event])
 
 
-def _bind(claim: PersistentVolumeClaim, volume: PersistentVolume) -> Plan:
+def _bind_claim(claim: PersistentVolumeClaim, volume: PersistentVolume) -> Plan:
     """Return the next write that binds a claim to a volume that is free or reserved for it."""
     if volume["spec"].get("claimRef", {}).get("uid") != uid_of(claim):
         return Plan([update(volume, partial(_with_claim_ref, claim=claim))])
@@ -199,7 +199,7 @@ def _bind(claim: PersistentVolumeClaim, volume: PersistentVolume) -> Plan:
 def _with_claim_ref(volume: PersistentVolume, claim: PersistentVolumeClaim) -> PersistentVolume:
     """Point a volume's `claimRef` to a claim, unless it already points to another one."""
     old_reference = volume["spec"].get("claimRef")
-    if old_reference is not None and not _is_reserved_for(volume, claim):
+    if old_reference is not None and not _is_reserved_for_claim(volume, claim):
         return volume
     reference: ObjectReference = {
         **object_reference(claim),
@@ -211,7 +211,7 @@ def _with_claim_ref(volume: PersistentVolume, claim: PersistentVolumeClaim) -> P
     return {**volume, "spec": {**volume["spec"], "claimRef": reference}}
 
 
-def _is_reserved_for(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
+def _is_reserved_for_claim(volume: PersistentVolume, claim: PersistentVolumeClaim) -> bool:
     """Return whether `claimRef` names a claim, ignoring an empty uid."""
     reference = volume["spec"].get("claimRef")
     return (
@@ -221,13 +221,13 @@ def _is_reserved_for(volume: PersistentVolume, claim: PersistentVolumeClaim) -> 
     )
 
 
-def _mismatch(volume: PersistentVolume, claim: PersistentVolumeClaim) -> str:
+def _mismatch_reason(volume: PersistentVolume, claim: PersistentVolumeClaim) -> str:
     """Return why a volume does not satisfy a claim, or "". Like `checkVolumeSatisfyClaim`."""
     requested, offered = claim["spec"], volume["spec"]
     requested_size = parse_quantity(requested["resources"]["requests"]["storage"]).nano
     mismatches = {
         f'the volume is marked for deletion "{name_of(volume)}"': is_terminating(volume),
-        "requested PV is too small": _capacity_nano(volume) < requested_size,
+        "requested PV is too small": _volume_capacity_nano(volume) < requested_size,
         "storageClassName does not match": storage_class_of(volume) != storage_class_of(claim),
         "volumeAttributesClassName does not match": (
             offered.get("volumeAttributesClassName") != requested.get("volumeAttributesClassName")
@@ -248,29 +248,29 @@ def _find_matching_volume(
     selector = read_selector(claim["spec"].get("selector") or {})
     candidates = []
     for volume in volumes:
-        if _is_reserved_for(volume, claim):
-            if not _mismatch(volume, claim):
+        if _is_reserved_for_claim(volume, claim):
+            if not _mismatch_reason(volume, claim):
                 return volume
         elif (
             not is_delayed
             and "claimRef" not in volume["spec"]
             and volume.get("status", {}).get("phase") == "Available"
             and selector.matches(labels_of(volume))
-            and not _mismatch(volume, claim)
+            and not _mismatch_reason(volume, claim)
         ):
             candidates.append(volume)
-    return min(candidates, key=_fewest_modes_then_smallest, default=None)
+    return min(candidates, key=_best_fit_sort_key, default=None)
 
 
-def _fewest_modes_then_smallest(volume: PersistentVolume) -> tuple[int, int, str]:
-    return len(volume["spec"]["accessModes"]), _capacity_nano(volume), name_of(volume)
+def _best_fit_sort_key(volume: PersistentVolume) -> tuple[int, int, str]:
+    return len(volume["spec"]["accessModes"]), _volume_capacity_nano(volume), name_of(volume)
 
 
-def _capacity_nano(volume: PersistentVolume) -> int:
+def _volume_capacity_nano(volume: PersistentVolume) -> int:
     return parse_quantity(volume["spec"]["capacity"].get("storage", "0")).nano
 
 
-def _volumes_referring_to(claim: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
+def _volumes_referring_to_claim(claim: CachedObject, snapshot: Snapshot) -> Iterable[ObjectKey]:
     key = claim.key
     return (
         volume.key for volume in snapshot.scan(PERSISTENT_VOLUMES) if claim_key_of(volume) == key
@@ -283,37 +283,37 @@ class VolumeStatusController(Controller[PersistentVolume]):
     name = "persistentvolume-status-controller"
     event_source = _EVENT_SOURCE
     kind = PERSISTENT_VOLUMES
-    watches = (Watch(PERSISTENT_VOLUME_CLAIMS, _volumes_referring_to),)
+    watches = (Watch(PERSISTENT_VOLUME_CLAIMS, _volumes_referring_to_claim),)
 
     @override
     def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
         reference = volume["spec"].get("claimRef", {})
         if not reference.get("uid"):
-            return _set_phase(volume, "Available", snapshot)
+            return _set_volume_phase(volume, "Available", snapshot)
         claim = snapshot.get(PERSISTENT_VOLUME_CLAIMS, reference["namespace"], reference["name"])
         if claim is None or uid_of(claim) != reference["uid"]:
-            return _release(volume, reference, snapshot)
+            return _release_pv(volume, reference, snapshot)
         claimed_name = claim["spec"].get("volumeName", "")
         if claimed_name == name_of(volume):
-            return _set_phase(volume, "Bound", snapshot)
+            return _set_volume_phase(volume, "Bound", snapshot)
         if not claimed_name:
             return Plan()
         # The claim is bound to another volume.
         is_provisioned = PROVISIONED_BY in annotations_of(volume)
         if is_provisioned and volume["spec"]["persistentVolumeReclaimPolicy"] == "Delete":
-            return _set_phase(volume, "Released", snapshot)
-        return Plan([update(volume, _unbind)])
+            return _set_volume_phase(volume, "Released", snapshot)
+        return Plan([update(volume, _unbind_volume)])
 
 
-def _set_phase(volume: PersistentVolume, phase: str, snapshot: Snapshot) -> Plan:
+def _set_volume_phase(volume: PersistentVolume, phase: str, snapshot: Snapshot) -> Plan:
     if volume["status"].get("phase") == phase:
         return Plan()
     status: PersistentVolumeStatus = {"phase": phase, "lastPhaseTransitionTime": snapshot.timestamp}
     return Plan([update_status(volume, status)])
 
 
-def _release(volume: PersistentVolume, claim_ref: ObjectReference, snapshot: Snapshot) -> Plan:
-    """Set the phase Released, or Failed if nothing can carry out the volume's reclaim policy."""
+def _release_pv(volume: PersistentVolume, claim_ref: ObjectReference, snapshot: Snapshot) -> Plan:
+    """Set a volume's phase to Released, or Failed if nothing can carry out its reclaim policy."""
     if volume["status"].get("phase") in ("Released", "Failed"):
         return Plan()
     events = []
@@ -336,7 +336,7 @@ def _release(volume: PersistentVolume, claim_ref: ObjectReference, snapshot: Sna
     return Plan([update_status(volume, status, is_claim_deleted)], events=events)
 
 
-def _unbind(volume: PersistentVolume) -> PersistentVolume:
+def _unbind_volume(volume: PersistentVolume) -> PersistentVolume:
     """Clear `claimRef`, or only its uid if a user pre-bound the volume. Like `unbindVolume`."""
     volume = copy.deepcopy(volume)
     if annotations_of(volume).pop(BOUND_BY_CONTROLLER, None) is None:

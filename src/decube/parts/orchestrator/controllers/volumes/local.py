@@ -123,7 +123,7 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
     def plan(self, volume: PersistentVolume, snapshot: Snapshot) -> Plan:
         if not is_local(volume):
             return Plan()
-        if _can_delete_object(volume, snapshot):
+        if _can_delete_volume_object(volume, snapshot):
             return Plan([delete(volume, finalizer=FINALIZER)])
         plan = Plan()
         if _with_label_and_finalizer(volume) != volume:
@@ -135,7 +135,7 @@ class LocalVolumeCleanupController(Controller[PersistentVolume]):
         return plan
 
 
-def _can_delete_object(volume: PersistentVolume, snapshot: Snapshot) -> bool:
+def _can_delete_volume_object(volume: PersistentVolume, snapshot: Snapshot) -> bool:
     """Return whether the PersistentVolume object can be deleted, which never deletes files."""
     state = state_of(volume)
     if is_terminating(volume) and not has_finalizer(volume, FINALIZER):

@@ -82,12 +82,12 @@ class ClaimProtectionController(Controller[PersistentVolumeClaim]):
                 message = f"the claim stays, because the unreadable pod {pod_name} may use it"
                 return Plan(steps, _UNREADABLE_POD_RETRY_S, [warning("UnreadablePod", message)])
 
-        async def is_still_unused(registry: Registry) -> bool:
+        async def is_claim_unused(registry: Registry) -> bool:
             revision = Revision(await registry.revision())
             await self._caches.of(PODS).cache.wait_until(revision)
             return not any(scheduled_pods_using(key_of(claim), snapshot))
 
-        return Plan([*steps, remove_finalizer(claim, CLAIM_FINALIZER, is_still_unused)])
+        return Plan([*steps, remove_finalizer(claim, CLAIM_FINALIZER, is_claim_unused)])
 
 
 def _record_deletion_on_volume(claim: PersistentVolumeClaim) -> list[Step]:

@@ -26,54 +26,54 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.metadata import ObjectKey
 
 
-class _Partial(msgspec.Struct, frozen=True, rename="camel"):
-    """The base of the partial types. An instance of it stands for a field that is only present."""
+class _PartialObject(msgspec.Struct, frozen=True, rename="camel"):
+    """The base of structs that decode only some fields of an object. Alone it decodes none."""
 
 
-class _ClaimSource(_Partial, frozen=True):
+class _ClaimSource(_PartialObject, frozen=True):
     claim_name: str = ""
 
 
-class _PodVolume(_Partial, frozen=True):
+class _PodVolume(_PartialObject, frozen=True):
     name: str = ""
     persistent_volume_claim: _ClaimSource | None = None
-    ephemeral: _Partial | None = None
+    ephemeral: _PartialObject | None = None
 
 
-class _PodSpec(_Partial, frozen=True):
+class _PodSpec(_PartialObject, frozen=True):
     volumes: tuple[_PodVolume, ...] | None = None
 
 
-class _Pod(_Partial, frozen=True):
+class _Pod(_PartialObject, frozen=True):
     spec: _PodSpec = _PodSpec()
 
 
-class _ClaimRef(_Partial, frozen=True):
+class _ClaimRef(_PartialObject, frozen=True):
     namespace: str = ""
     name: str = ""
 
 
-class _CsiSource(_Partial, frozen=True):
+class _CsiSource(_PartialObject, frozen=True):
     driver: str = ""
 
 
-class _AttachmentSource(_Partial, frozen=True):
+class _AttachmentSource(_PartialObject, frozen=True):
     persistent_volume_name: str = ""
 
 
-class _StorageSpec(_Partial, frozen=True):
+class _StorageSpec(_PartialObject, frozen=True):
     volume_name: str = ""
     claim_ref: _ClaimRef = _ClaimRef()
     csi: _CsiSource = _CsiSource()
     source: _AttachmentSource = _AttachmentSource()
 
 
-class _StorageStatus(_Partial, frozen=True):
+class _StorageStatus(_PartialObject, frozen=True):
     phase: str = ""
 
 
-class _StorageObject(_Partial, frozen=True):
-    """The references of a PersistentVolumeClaim, PersistentVolume or VolumeAttachment."""
+class _StorageObject(_PartialObject, frozen=True):
+    """The fields by which a claim, volume or VolumeAttachment refers to other objects."""
 
     spec: _StorageSpec = _StorageSpec()
     status: _StorageStatus = _StorageStatus()
@@ -83,7 +83,7 @@ _POD: Final = partial_decoder(_Pod)
 _STORAGE_OBJECT: Final = partial_decoder(_StorageObject, memoize=True)
 
 
-def _volumes_of(pod: CachedObject[Pod]) -> tuple[_PodVolume, ...]:
+def _volumes_of_pod(pod: CachedObject[Pod]) -> tuple[_PodVolume, ...]:
     try:
         return pod.decode_partial(_POD).spec.volumes or ()
     except msgspec.ValidationError:
@@ -93,7 +93,7 @@ def _volumes_of(pod: CachedObject[Pod]) -> tuple[_PodVolume, ...]:
 def claim_names_of(pod: CachedObject[Pod]) -> list[str]:
     """Return the names of the claims that a pod mounts, including generic ephemeral volumes."""
     names = []
-    for volume in _volumes_of(pod):
+    for volume in _volumes_of_pod(pod):
         if volume.persistent_volume_claim is not None:
             names.append(volume.persistent_volume_claim.claim_name)
         if volume.ephemeral is not None:
@@ -103,7 +103,7 @@ def claim_names_of(pod: CachedObject[Pod]) -> list[str]:
 
 def has_ephemeral_volume(pod: CachedObject[Pod]) -> bool:
     """Return whether a pod has a generic ephemeral volume."""
-    return any(volume.ephemeral is not None for volume in _volumes_of(pod))
+    return any(volume.ephemeral is not None for volume in _volumes_of_pod(pod))
 
 
 def scheduled_pods_using(claim_key: ObjectKey, snapshot: Snapshot) -> Iterator[CachedObject[Pod]]:

@@ -103,17 +103,17 @@ def claim_objects(
         if selector.matches(labels_of(obj)):
             claimed.append(obj)
         elif not is_terminating(owner):
-            steps.append(_release(obj, owner, finalizer))
+            steps.append(_release_from_owner(obj, owner, finalizer))
     if is_terminating(owner) or selector.is_everything:
         return claimed, steps
     for orphan in snapshot.orphans(kind, namespace_of(owner), selector):
         if not is_terminating(orphan) and not (kind is PODS and is_record(cast(Pod, orphan))):
             claimed.append(orphan)
-            steps.append(_adopt(orphan, owner, selector, finalizer))
+            steps.append(_adopt_orphan(orphan, owner, selector, finalizer))
     return claimed, steps
 
 
-def _adopt(orphan: AnyObjectT, owner: AnyObject, selector: Selector, finalizer: str) -> Step:
+def _adopt_orphan(orphan: AnyObjectT, owner: AnyObject, selector: Selector, finalizer: str) -> Step:
     def mutate(current: AnyObjectT) -> AnyObjectT:
         is_orphan = controller_of(current) is None and not is_terminating(current)
         if not is_orphan or not selector.matches(labels_of(current)):
@@ -130,7 +130,7 @@ def _adopt(orphan: AnyObjectT, owner: AnyObject, selector: Selector, finalizer: 
     return update(orphan, mutate, precondition=can_adopt)
 
 
-def _release(obj: AnyObjectT, owner: AnyObject, finalizer: str) -> Step:
+def _release_from_owner(obj: AnyObjectT, owner: AnyObject, finalizer: str) -> Step:
     return update(
         obj, lambda current: without_finalizer(without_owners(current, {uid_of(owner)}), finalizer)
     )

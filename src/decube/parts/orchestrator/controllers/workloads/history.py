@@ -43,7 +43,7 @@ _SORTED_ENCODER: Final = msgspec.json.Encoder(order="sorted")
 
 
 class RevisionHistory:
-    """The ControllerRevisions of one owner, and the `steps` that bring them up to date.
+    """The ControllerRevisions of a DaemonSet or StatefulSet, and the writes that update them.
 
     `latest` has the owner's current template, and may be created by `steps`. `collision_count` is
     the new `status.collisionCount`: it grows if another object has the name of a new revision.
@@ -59,9 +59,9 @@ class RevisionHistory:
         if matching:
             self.latest = matching[-1]
             if _revision_number(self.latest) < highest:
-                self.steps.append(_renumber(self.latest, highest + 1))
+                self.steps.append(_set_revision_number(self.latest, highest + 1))
         else:
-            self.latest = _new_revision(owner, patch, highest + 1, self.collision_count)
+            self.latest = _new_controller_revision(owner, patch, highest + 1, self.collision_count)
             if snapshot.get(CONTROLLER_REVISIONS, *key_of(self.latest)) is None:
                 self.steps.append(Create(CONTROLLER_REVISIONS, self.latest))
             else:
@@ -106,11 +106,11 @@ def _revision_number(revision: ControllerRevision) -> int:
     return revision.get("revision", 0)
 
 
-def _renumber(revision: ControllerRevision, number: int) -> Update[ControllerRevision]:
+def _set_revision_number(revision: ControllerRevision, number: int) -> Update[ControllerRevision]:
     return update(revision, lambda current: {**current, "revision": number})
 
 
-def _new_revision(
+def _new_controller_revision(
     owner: DaemonSet | StatefulSet, patch: object, number: int, collision_count: int
 ) -> ControllerRevision:
     template = owner["spec"]["template"]

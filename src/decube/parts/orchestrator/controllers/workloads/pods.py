@@ -91,7 +91,7 @@ def sort_for_scale_down(pods: list[Pod]) -> list[Pod]:
     """
     ready_pods_by_node = Counter(pod["spec"].get("nodeName", "") for pod in pods if is_ready(pod))
 
-    def rank(pod: Pod) -> tuple[object, ...]:
+    def deletion_rank(pod: Pod) -> tuple[object, ...]:
         node_name, phase = pod["spec"].get("nodeName", ""), phase_of(pod)
         return (
             bool(node_name),
@@ -99,12 +99,12 @@ def sort_for_scale_down(pods: list[Pod]) -> list[Pod]:
             is_ready(pod),
             _deletion_cost(pod),
             -ready_pods_by_node[node_name],
-            _newest_first(ready_condition(pod).get("lastTransitionTime", "")),
+            _newest_first_sort_key(ready_condition(pod).get("lastTransitionTime", "")),
             -_max_restart_count(pod),
-            _newest_first(pod["metadata"]["creationTimestamp"]),
+            _newest_first_sort_key(pod["metadata"]["creationTimestamp"]),
         )
 
-    return sorted(pods, key=rank)
+    return sorted(pods, key=deletion_rank)
 
 
 def _deletion_cost(pod: Pod) -> int:
@@ -117,6 +117,6 @@ def _max_restart_count(pod: Pod) -> int:
     return max((status.get("restartCount", 0) for status in statuses), default=0)
 
 
-def _newest_first(timestamp: str) -> str:
+def _newest_first_sort_key(timestamp: str) -> str:
     """Return a sort key that orders RFC 3339 timestamps from newest to oldest."""
     return "".join(chr(ord("9") - int(digit)) for digit in timestamp if digit.isdigit())
