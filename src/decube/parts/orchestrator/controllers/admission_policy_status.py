@@ -26,7 +26,7 @@ from decube.parts.orchestrator.model.api import (
 from decube.parts.orchestrator.model.kinds import VALIDATING_ADMISSION_POLICIES, ResourceKind
 from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 from decube.parts.orchestrator.registry.cel.protocol import TypeCheckRequest
-from decube.parts.orchestrator.registry.custom.type_outlines import outline_of
+from decube.parts.orchestrator.registry.custom.type_outlines import cel_type_outline
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -81,12 +81,12 @@ async def _check_cel_types(
         if expression
     }
     param_kind = _find_param_kind(spec.get("paramKind") or {}, catalogue)
-    variables = {} if param_kind is None else {"params": outline_of(param_kind)}
+    variables = {} if param_kind is None else {"params": cel_type_outline(param_kind)}
     kinds = islice(dict.fromkeys(_kinds_matched_by_policy(spec, catalogue)), _KINDS_TO_CHECK_MAX)
     errors: dict[str, list[str]] = {}
     for kind in sorted(kinds, key=lambda kind: (kind.group, kind.version, kind.kind)):
         check = TypeCheckRequest(
-            tuple(expressions.values()), {**variables, "object": outline_of(kind)}
+            tuple(expressions.values()), {**variables, "object": cel_type_outline(kind)}
         )
         for path, result in zip(expressions, await evaluator.check_types(check), strict=True):
             if result.error:

@@ -8,7 +8,7 @@ from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.kinds import CUSTOM_RESOURCE_DEFINITIONS, ResourceKind
 from decube.parts.orchestrator.registry.admission.expressions import (
-    expressions_in,
+    cel_expressions_in,
     validate_expressions,
 )
 from decube.parts.orchestrator.registry.custom.compiled_schema import compiled_schema
@@ -33,7 +33,7 @@ class CelValidator:
         if kind.custom is not None:
             await validate_rules(self._cel, item, old, compiled_schema(kind.custom).root, errors)
         elif kind.group == _ADMISSION_GROUP:
-            await validate_expressions(self._cel, expressions_in(item), errors)
+            await validate_expressions(self._cel, cel_expressions_in(item), errors)
         elif kind is CUSTOM_RESOURCE_DEFINITIONS and (old is None or old["spec"] != item["spec"]):
             await compile_rules(self._cel, item, errors)
         if errors:

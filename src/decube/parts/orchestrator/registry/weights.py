@@ -24,6 +24,6 @@ async def cpu_cost_of(kind: ResourceKind, item: AnyObject | bytes) -> int:
         # Even a small definition can have patterns that are slow to compile.
         return weight + LARGE if kind is CUSTOM_RESOURCE_DEFINITIONS else weight
     schema = compiled_schema(custom)
-    if not schema.is_prepared:
-        await offload(LARGE + len(custom.schema_json) // 100, schema.prepare)
+    if not schema.is_precomputed:
+        await offload(LARGE + len(custom.schema_json) // 100, schema.precompute)
     return weight * schema.cost

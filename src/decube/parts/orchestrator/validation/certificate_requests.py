@@ -18,7 +18,7 @@ CLIENT_SIGNER: Final = "kubernetes.io/kube-apiserver-client"
 
 
 def parse_client_csr(encoded: str) -> CertificateSigningRequest:
-    """Parse a `spec.request`. Raises `Invalid`, also if it asks for `system:masters`."""
+    """Parse a CSR's `spec.request`. Raises `Invalid`, also if it asks for `system:masters`."""
     try:
         request = read_csr(base64.b64decode(encoded))
     except ValueError as error:
@@ -29,6 +29,6 @@ def parse_client_csr(encoded: str) -> CertificateSigningRequest:
 
 
 def requested_groups(request: CertificateSigningRequest) -> list[str]:
-    """Return the groups that a request asks for: the organizations of its subject."""
+    """Return the user groups that a certificate request asks for: its subject's organizations."""
     organizations = request.subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)
     return [str(organization.value) for organization in organizations]

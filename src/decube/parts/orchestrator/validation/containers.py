@@ -46,7 +46,7 @@ _FORBIDDEN_FOR_EPHEMERAL: Final = ("ports", *PROBES, "lifecycle", "resizePolicy"
 
 
 class PodContext(NamedTuple):
-    """The pod that a container is validated against: valid volumes by name, spec, claim names."""
+    """What validating a container needs from its pod: valid volumes, spec, resource claim names."""
 
     volumes: Mapping[str, Volume]
     spec: PodSpec

@@ -27,7 +27,7 @@ def decode_object(
     stored: Object | None = None,
     decode_custom: Callable[[Object, UnknownFields], Object] | None = None,
 ) -> tuple[Object, list[str]]:
-    """Return an object in canonical form, and a message per unknown field. Raises `StatusError`.
+    """Decode an object; return it with a message for each unknown field. Raises `StatusError`.
 
     Top-level fields that equal those of the `stored` object are canonical already and are skipped,
     except in custom resources, whose schema may have changed. These need `decode_custom`.
@@ -66,7 +66,7 @@ def _decoding_error(kind: ResourceKind, detail: str) -> StatusError:
 
 
 def _unchanged_fields(sent: Object, stored: Object) -> Object:
-    """Return the top-level fields that are equal in both, compared as JSON: true is not 1."""
+    """Return the top-level fields that an update leaves unchanged, compared as JSON."""
     return {
         name: value
         for name, value in sent.items()

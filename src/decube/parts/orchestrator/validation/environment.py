@@ -73,7 +73,7 @@ def default_env(container: Container | EphemeralContainer) -> None:
                 source["fileKeyRef"].setdefault("optional", False)
 
 
-def _env_var_name(name: str) -> str:
+def _env_var_name_error(name: str) -> str:
     """Return the error message for the name of an environment variable, "" if it is valid."""
     if re.fullmatch(r"[ -<>-~]+", name):
         return ""
@@ -87,13 +87,15 @@ def validate_env(container: Container | EphemeralContainer, path: str, errors: F
     """Validate a container's `env` and `envFrom`, like `ValidateEnv` and `ValidateEnvFrom`."""
     for index, variable in enumerate(container.get("env", ())):
         variable_path = f"{path}.env[{index}]"
-        validate_required_format(variable["name"], _env_var_name, f"{variable_path}.name", errors)
+        validate_required_format(
+            variable["name"], _env_var_name_error, f"{variable_path}.name", errors
+        )
         if "valueFrom" in variable:
-            _validate_value_from(variable, f"{variable_path}.valueFrom", errors)
+            _validate_env_value_from(variable, f"{variable_path}.valueFrom", errors)
     for index, source in enumerate(container.get("envFrom", ())):
         source_path = f"{path}.envFrom[{index}]"
         if source.get("prefix"):
-            validate_format(source["prefix"], _env_var_name, f"{source_path}.prefix", errors)
+            validate_format(source["prefix"], _env_var_name_error, f"{source_path}.prefix", errors)
         references = 0
         for field in ("configMapRef", "secretRef"):
             if field in source:
@@ -110,7 +112,7 @@ def validate_env(container: Container | EphemeralContainer, path: str, errors: F
             errors.invalid(f"{path}.envFrom", "", detail)
 
 
-def _validate_value_from(variable: EnvVar, path: str, errors: FieldErrors) -> None:
+def _validate_env_value_from(variable: EnvVar, path: str, errors: FieldErrors) -> None:
     source: Mapping[str, object] = variable["valueFrom"]
     present = [name for name in _SOURCE_VALIDATORS if name in source]
     for name in present:
@@ -189,7 +191,7 @@ def _validate_key_ref(
 
 
 def _validate_file_key_ref(reference: FileKeySelector, path: str, errors: FieldErrors) -> None:
-    validate_required_format(reference["key"], _env_var_name, f"{path}.key", errors)
+    validate_required_format(reference["key"], _env_var_name_error, f"{path}.key", errors)
     validate_required_format(
         reference["volumeName"], formats.dns_label, f"{path}.volumeName", errors
     )

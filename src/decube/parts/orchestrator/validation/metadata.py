@@ -118,7 +118,7 @@ def _validate_object_meta(
 def raise_if_invalid(
     kind: ResourceKind, obj: Object, validate_name: Callable[[str], str], errors: FieldErrors
 ) -> None:
-    """Validate the metadata. Raise `StatusError` with its errors and `errors`, if there are any."""
+    """Validate an object's metadata, and raise `StatusError` if it or `errors` has any error."""
     all_errors = FieldErrors()
     _validate_object_meta(kind, obj["metadata"], validate_name, all_errors)
     all_errors += errors
@@ -161,7 +161,7 @@ def _validate_owner_references(
 def validate_object_meta_update(
     metadata: dict[str, Any], old: dict[str, Any], errors: FieldErrors
 ) -> None:
-    """Validate that uid, name and namespace are unchanged, and no finalizer follows a deletion."""
+    """Validate that an update keeps uid, name and namespace, and adds no finalizer once deleted."""
     for name in ("uid", "name", "namespace"):
         if metadata.get(name) != old.get(name):
             errors.invalid(f"metadata.{name}", metadata.get(name, ""), IMMUTABLE)

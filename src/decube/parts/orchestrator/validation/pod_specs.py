@@ -187,13 +187,13 @@ def _validate_dns_config(spec: PodSpec, path: str, errors: FieldErrors) -> None:
         errors.invalid(f"{path}.nameservers", servers, detail)
     for index, server in enumerate(servers):
         validate_ip(server, f"{path}.nameservers[{index}]", errors)
-    _validate_searches(config.get("searches", []), f"{path}.searches", errors)
+    _validate_dns_search_domains(config.get("searches", []), f"{path}.searches", errors)
     for index, option in enumerate(config.get("options", ())):
         if not option.get("name"):
             errors.required(f"{path}.options[{index}]", "must not be empty")
 
 
-def _validate_searches(searches: list[str], path: str, errors: FieldErrors) -> None:
+def _validate_dns_search_domains(searches: list[str], path: str, errors: FieldErrors) -> None:
     """Validate the DNS search domains."""
     if len(searches) > _SEARCHES_MAX:
         errors.invalid(path, searches, f"must not have more than {_SEARCHES_MAX} search paths")

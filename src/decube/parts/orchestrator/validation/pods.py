@@ -89,7 +89,7 @@ def prepare_pod_for_create(pod: Pod) -> None:
     """Set the initial status and the default tolerations, and resolve `matchLabelKeys`."""
     pod["status"] = {"phase": "Pending"}
     add_default_tolerations(pod["spec"])
-    _apply_label_keys(pod)
+    _merge_label_keys_into_selectors(pod)
     if pod["spec"].get("schedulingGates"):
         pod["status"]["conditions"] = [
             _scheduling_gated_condition(pod["metadata"]["creationTimestamp"])
@@ -173,7 +173,7 @@ def _scheduling_gated_condition(now: str) -> PodCondition:
     }
 
 
-def _apply_label_keys(pod: Pod) -> None:
+def _merge_label_keys_into_selectors(pod: Pod) -> None:
     """Merge `matchLabelKeys` and `mismatchLabelKeys` into the selectors, with the pod's values."""
     labels, spec = labels_of(pod), pod["spec"]
     terms: list[Mapping[str, Any]] = list(spec.get("topologySpreadConstraints", ()))
@@ -198,7 +198,7 @@ def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrors) -> None:
         if len(new.get(field) or ()) != len(old.get(field) or ()):
             errors.forbidden(f"spec.{field}", "pod updates may not add or remove containers")
             return
-    _validate_deadline_update(new, old, errors)
+    _validate_active_deadline_update(new, old, errors)
     _validate_only_added_tolerations(new, old, errors)
     gates = {gate["name"] for gate in old.get("schedulingGates", ())}
     for index, gate in enumerate(new.get("schedulingGates", ())):
@@ -213,7 +213,7 @@ def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrors) -> None:
 
 
 def _immutable_fields(spec: PodSpec, *, is_gated: bool) -> Object:
-    """Return the immutable fields of a spec. A gated pod may change its node selection."""
+    """Return the fields of a pod spec that may not change, which scheduling gates make fewer."""
     fields: Object = {name: value for name, value in spec.items() if name not in _MUTABLE_FIELDS}
     if is_gated:
         fields.pop("nodeSelector", None)
@@ -225,7 +225,7 @@ def _immutable_fields(spec: PodSpec, *, is_gated: bool) -> Object:
     return fields
 
 
-def _validate_deadline_update(new: PodSpec, old: PodSpec, errors: FieldErrors) -> None:
+def _validate_active_deadline_update(new: PodSpec, old: PodSpec, errors: FieldErrors) -> None:
     name: Final = "activeDeadlineSeconds"
     path = f"spec.{name}"
     if name not in old:
@@ -237,13 +237,13 @@ def _validate_deadline_update(new: PodSpec, old: PodSpec, errors: FieldErrors) -
 
 
 def _validate_only_added_tolerations(new: PodSpec, old: PodSpec, errors: FieldErrors) -> None:
-    def without_seconds(spec: PodSpec) -> set[frozenset[tuple[str, object]]]:
+    def tolerations_without_seconds(spec: PodSpec) -> set[frozenset[tuple[str, object]]]:
         return {
             frozenset(field for field in toleration.items() if field[0] != "tolerationSeconds")
             for toleration in spec.get("tolerations", ())
         }
 
-    if not without_seconds(old) <= without_seconds(new):
+    if not tolerations_without_seconds(old) <= tolerations_without_seconds(new):
         detail = "existing toleration can not be modified except its tolerationSeconds"
         errors.forbidden("spec.tolerations", detail)
 

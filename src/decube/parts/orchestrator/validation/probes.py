@@ -49,14 +49,14 @@ def default_probes(container: Container | EphemeralContainer) -> None:
             probe.setdefault("periodSeconds", 10)
             probe.setdefault("successThreshold", 1)
             probe.setdefault("failureThreshold", 3)
-            _default_http_get(probe)
+            _set_http_get_defaults(probe)
             if "grpc" in probe:
                 probe["grpc"]["service"] = probe["grpc"].get("service") or ""
     for hook in _HOOKS:
-        _default_http_get(container.get("lifecycle", {}).get(hook, {}))
+        _set_http_get_defaults(container.get("lifecycle", {}).get(hook, {}))
 
 
-def _default_http_get(handler: Probe | LifecycleHandler) -> None:
+def _set_http_get_defaults(handler: Probe | LifecycleHandler) -> None:
     if "httpGet" in handler:
         handler["httpGet"].setdefault("path", "/")
         handler["httpGet"].setdefault("scheme", "HTTP")
@@ -69,14 +69,14 @@ def validate_probes(
     hooks = container.get("lifecycle", {})
     for hook in _HOOKS:
         if hook in hooks:
-            _validate_handler(hooks[hook], grace_s, f"{path}.lifecycle.{hook}", errors)
+            _validate_probe_handler(hooks[hook], grace_s, f"{path}.lifecycle.{hook}", errors)
     for name in PROBES:
         if name in container:
             _validate_probe(container[name], name, f"{path}.{name}", errors)
 
 
 def _validate_probe(probe: Probe, name: str, path: str, errors: FieldErrors) -> None:
-    _validate_handler(probe, None, path, errors)
+    _validate_probe_handler(probe, None, path, errors)
     validate_non_negative(probe, _NUMERIC_FIELDS, path, errors)
     grace_s = probe.get("terminationGracePeriodSeconds")
     if grace_s is not None:
@@ -89,7 +89,7 @@ def _validate_probe(probe: Probe, name: str, path: str, errors: FieldErrors) -> 
         errors.invalid(f"{path}.successThreshold", probe["successThreshold"], "must be 1")
 
 
-def _validate_handler(
+def _validate_probe_handler(
     handler: Mapping[str, object], grace_s: int | None, path: str, errors: FieldErrors
 ) -> None:
     """Validate that a probe or hook has exactly one action, and validate that action."""

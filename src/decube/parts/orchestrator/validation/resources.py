@@ -60,7 +60,7 @@ def is_native_resource(name: str) -> bool:
     return "/" not in name or "kubernetes.io/" in name
 
 
-def _is_extended(name: str) -> bool:
+def _is_extended_resource(name: str) -> bool:
     return (
         not is_native_resource(name)
         and not name.startswith("requests.")
@@ -101,7 +101,7 @@ def validate_container_resource_name(name: str, path: str, errors: FieldErrors) 
     if "/" not in name:
         if name not in _CONTAINER_RESOURCES and not name.startswith(_HUGE_PAGES_PREFIX):
             errors.invalid(path, name, "must be a standard resource for containers")
-    elif not is_native_resource(name) and not _is_extended(name):
+    elif not is_native_resource(name) and not _is_extended_resource(name):
         errors.invalid(path, name, "doesn't follow extended resource name standard")
 
 
@@ -110,7 +110,7 @@ def validate_quantity(name: str, value: str, path: str, errors: FieldErrors) -> 
     quantity = parse_quantity(value)
     if quantity.nano < 0:
         errors.invalid(path, value, NOT_NEGATIVE)
-    if quantity.milli % 1000 and (name in _OBJECT_COUNT_RESOURCES or _is_extended(name)):
+    if quantity.milli % 1000 and (name in _OBJECT_COUNT_RESOURCES or _is_extended_resource(name)):
         errors.invalid(path, value, "must be an integer")
 
 
@@ -130,13 +130,13 @@ def validate_resource_requirements(
             if name.startswith(_HUGE_PAGES_PREFIX):
                 _validate_huge_pages(name, quantity, field_path, errors)
     for name, quantity in requests.items():
-        _validate_request(name, quantity, limits.get(name), path, errors)
+        _validate_request_against_limit(name, quantity, limits.get(name), path, errors)
     names = limits.keys() | requests.keys()
     if any(name.startswith(_HUGE_PAGES_PREFIX) for name in names) and not names & _CPU_AND_MEMORY:
         errors.forbidden(path, "HugePages require cpu or memory")
 
 
-def _validate_request(
+def _validate_request_against_limit(
     name: str, request: str, limit: str | None, path: str, errors: FieldErrors
 ) -> None:
     """Validate a request against its limit."""

@@ -48,7 +48,7 @@ def validate_affinity(affinity: Affinity, path: str, errors: FieldErrors) -> Non
             validate_node_selector(node_affinity[REQUIRED], f"{affinity_path}.{REQUIRED}", errors)
         for index, preferred in enumerate(node_affinity.get(PREFERRED, ())):
             term_path = f"{affinity_path}.{PREFERRED}[{index}]"
-            _validate_weight(preferred["weight"], term_path, errors)
+            _validate_affinity_weight(preferred["weight"], term_path, errors)
             _validate_node_selector_term(
                 preferred["preference"], f"{term_path}.preference", errors, allow_any_value=True
             )
@@ -58,7 +58,7 @@ def validate_affinity(affinity: Affinity, path: str, errors: FieldErrors) -> Non
             _validate_pod_affinity_term(term, f"{affinity_path}.{REQUIRED}[{index}]", errors)
         for index, weighted in enumerate(pod_affinity.get(PREFERRED, ())):
             term_path = f"{affinity_path}.{PREFERRED}[{index}]"
-            _validate_weight(weighted["weight"], term_path, errors)
+            _validate_affinity_weight(weighted["weight"], term_path, errors)
             _validate_pod_affinity_term(
                 weighted["podAffinityTerm"], f"{term_path}.podAffinityTerm", errors
             )
@@ -73,7 +73,7 @@ def validate_node_selector(selector: NodeSelector, path: str, errors: FieldError
         _validate_node_selector_term(term, f"{path}.nodeSelectorTerms[{index}]", errors)
 
 
-def _validate_weight(weight: int, path: str, errors: FieldErrors) -> None:
+def _validate_affinity_weight(weight: int, path: str, errors: FieldErrors) -> None:
     if not 0 < weight <= _WEIGHT_MAX:
         errors.invalid(f"{path}.weight", weight, f"must be in the range 1-{_WEIGHT_MAX}")
 

@@ -35,7 +35,7 @@ _PERCENT_MAX: Final = 100
 def validate_format(
     value: str, format_check: Callable[[str], str], path: str, errors: FieldErrors
 ) -> None:
-    """Validate a string with a function of `formats`."""
+    """Add a field error if a string does not have a format, such as that of a DNS label."""
     if problem := format_check(value):
         errors.invalid(path, value, problem)
 
@@ -43,7 +43,7 @@ def validate_format(
 def validate_required_format(
     value: str | None, format_check: Callable[[str], str], path: str, errors: FieldErrors
 ) -> None:
-    """Validate that a string is set and has a format."""
+    """Add a field error if a string is empty or does not have the given format."""
     if value:
         validate_format(value, format_check, path, errors)
     else:

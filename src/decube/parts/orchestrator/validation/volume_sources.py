@@ -83,7 +83,7 @@ def validate_volume_source(
     errors: FieldErrors,
     validators: Mapping[str, SourceValidator],
 ) -> None:
-    """Validate that a volume has exactly one of `source_names`, and validate that source.
+    """Validate that a volume has exactly one source, such as `hostPath`, and validate that source.
 
     `validators` adds to and overrides the validators of this module.
     """
@@ -112,7 +112,7 @@ def _validate_host_path(source: HostPathVolumeSource, path: str, errors: FieldEr
         errors.unsupported(f"{path}.type", source["type"], _HOST_PATH_TYPES)
 
 
-def _validate_nfs(source: NFSVolumeSource, path: str, errors: FieldErrors) -> None:
+def _validate_nfs_source(source: NFSVolumeSource, path: str, errors: FieldErrors) -> None:
     for name in ("server", "path"):
         if not source[name]:
             errors.required(f"{path}.{name}")
@@ -130,7 +130,7 @@ def validate_csi_driver_name(name: str, path: str, errors: FieldErrors) -> None:
         errors.invalid(path, name, problem)
 
 
-def _validate_csi(source: CSIVolumeSource, path: str, errors: FieldErrors) -> None:
+def _validate_csi_source(source: CSIVolumeSource, path: str, errors: FieldErrors) -> None:
     validate_csi_driver_name(source["driver"], f"{path}.driver", errors)
     if "nodePublishSecretRef" in source:
         name = source["nodePublishSecretRef"].get("name", "")
@@ -142,6 +142,6 @@ def _validate_csi(source: CSIVolumeSource, path: str, errors: FieldErrors) -> No
 
 _VALIDATORS: Final[dict[str, SourceValidator]] = {
     "hostPath": _validate_host_path,
-    "nfs": _validate_nfs,
-    "csi": _validate_csi,
+    "nfs": _validate_nfs_source,
+    "csi": _validate_csi_source,
 }

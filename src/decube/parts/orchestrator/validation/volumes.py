@@ -70,9 +70,9 @@ def default_volume(volume: Volume) -> None:
     for name in _SOURCES_WITH_MODE:
         if name in volume:
             volume[name].setdefault("defaultMode", _DEFAULT_FILE_MODE)
-    _default_downward_api(volume.get("downwardAPI", {}))
+    _set_downward_api_defaults(volume.get("downwardAPI", {}))
     for source in volume.get("projected", {}).get("sources") or ():
-        _default_downward_api(source.get("downwardAPI", {}))
+        _set_downward_api_defaults(source.get("downwardAPI", {}))
         if "serviceAccountToken" in source:
             source["serviceAccountToken"].setdefault("expirationSeconds", _TOKEN_EXPIRATION_S)
     if "image" in volume:
@@ -82,7 +82,7 @@ def default_volume(volume: Volume) -> None:
         default_claim_spec(template["spec"])
 
 
-def _default_downward_api(source: DownwardAPIVolumeSource | DownwardAPIProjection) -> None:
+def _set_downward_api_defaults(source: DownwardAPIVolumeSource | DownwardAPIProjection) -> None:
     for file in source.get("items", ()):
         if "fieldRef" in file:
             file["fieldRef"].setdefault("apiVersion", "v1")
@@ -108,7 +108,7 @@ def _validate_empty_dir(source: EmptyDirVolumeSource, path: str, errors: FieldEr
         errors.forbidden(f"{path}.sizeLimit", detail)
 
 
-def _validate_secret(source: SecretVolumeSource, path: str, errors: FieldErrors) -> None:
+def _validate_secret_volume(source: SecretVolumeSource, path: str, errors: FieldErrors) -> None:
     if not source.get("secretName"):
         errors.required(f"{path}.secretName")
     validate_file_mode(source, "defaultMode", path, errors)
@@ -218,7 +218,7 @@ def _validate_ephemeral(source: EphemeralVolumeSource, path: str, errors: FieldE
     validate_claim_spec(template["spec"], f"{field_path}.spec", errors)
 
 
-def _validate_image(source: ImageVolumeSource, path: str, errors: FieldErrors) -> None:
+def _validate_image_volume(source: ImageVolumeSource, path: str, errors: FieldErrors) -> None:
     if not source.get("reference"):
         errors.required(f"{path}.reference")
     validate_enum(source["pullPolicy"], PULL_POLICIES, f"{path}.pullPolicy", errors)
@@ -226,10 +226,10 @@ def _validate_image(source: ImageVolumeSource, path: str, errors: FieldErrors) -
 
 _VALIDATORS: Final[dict[str, SourceValidator]] = {
     "emptyDir": _validate_empty_dir,
-    "secret": _validate_secret,
+    "secret": _validate_secret_volume,
     "configMap": _validate_named_source,
     "downwardAPI": _validate_downward_api,
     "projected": _validate_projected,
     "ephemeral": _validate_ephemeral,
-    "image": _validate_image,
+    "image": _validate_image_volume,
 }

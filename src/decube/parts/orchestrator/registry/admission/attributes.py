@@ -23,7 +23,7 @@ _CONTROLLER_MANAGER: Final = User(
 
 
 class AdmissionAttributes(msgspec.Struct, kw_only=True):
-    """A request under admission, like `admission.Attributes`.
+    """An API request that admission checks, like Kubernetes' `admission.Attributes`.
 
     `new` is None for a DELETE and `old` for a CREATE. For a CONNECT, `new` holds the options, such
     as `PodExecOptions`, and `connect_metadata` the namespace and name of the target.
@@ -39,25 +39,25 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
 
     @property
     def name(self) -> str:
-        """The name of the object."""
-        return str(self._metadata.get("name", ""))
+        """The name of the object that the request is about."""
+        return str(self._object_metadata.get("name", ""))
 
     @property
     def namespace(self) -> str:
         """The namespace of the object; for a Namespace, its own name."""
         if self.kind.group_resource == "namespaces":
             return self.name
-        return str(self._metadata.get("namespace", ""))
+        return str(self._object_metadata.get("namespace", ""))
 
     @property
-    def _metadata(self) -> Object:
+    def _object_metadata(self) -> Object:
         metadata: Object = (
             self.connect_metadata or (self.new or self.old or {"metadata": {}})["metadata"]
         )
         return metadata
 
     def to_request(self, uid: str, kind: ResourceKind) -> Object:
-        """Return the `request` of an AdmissionReview, for the version `kind`."""
+        """Return the `request` field of an AdmissionReview, in the API version of `kind`."""
         user, request_kind = self.options.user or _CONTROLLER_MANAGER, self.kind
         extra = {name: list(values) for name, values in user.extra}
         subresource = self.options.subresource
@@ -86,7 +86,7 @@ class AdmissionAttributes(msgspec.Struct, kw_only=True):
         return {name: value for name, value in request.items() if value != ""}
 
     def _group_version_kind(self, kind: ResourceKind) -> dict[str, str]:
-        """Return the `GroupVersionKind` of the body, such as `Scale` for that subresource."""
+        """Return the `GroupVersionKind` of the request body, such as `Scale` for `/scale`."""
         subresource = kind.subresources.get(self.options.subresource)
         if subresource is None:
             return {"group": kind.group, "version": kind.version, "kind": kind.kind}
@@ -130,11 +130,11 @@ def _with_api_version(item: Object | None, kind: ResourceKind) -> Object | None:
 async def convert_attributes(
     attributes: AdmissionAttributes, kind: ResourceKind, converter: Converter
 ) -> AdmissionAttributes:
-    """Return the attributes converted to the version that a webhook or policy matched.
+    """Return an admission request converted to the API version that a webhook or policy matched.
 
     Only custom resources with a conversion webhook change. Raises `StatusError`.
     """
-    if not _needs_conversion(kind, attributes.new or attributes.old):
+    if not _needs_conversion_webhook(kind, attributes.new or attributes.old):
         return attributes
     new, old = [
         None if source is None else (await converter.convert(kind, [source], kind.api_version))[0]
@@ -145,12 +145,12 @@ async def convert_attributes(
 
 async def convert_object(item: Object, kind: ResourceKind, converter: Converter) -> Object:
     """Convert a mutated object back to the version of the request. Raises `StatusError`."""
-    if _needs_conversion(kind, item):
+    if _needs_conversion_webhook(kind, item):
         (item,) = await converter.convert(kind, [item], kind.api_version)
     return _with_api_version(item, kind) or item
 
 
-def _needs_conversion(kind: ResourceKind, item: Object | None) -> bool:
+def _needs_conversion_webhook(kind: ResourceKind, item: Object | None) -> bool:
     if kind.custom is None or kind.custom.conversion is None or item is None:
         return False
     return bool(item["kind"] == kind.kind and item["apiVersion"] != kind.api_version)

@@ -134,7 +134,7 @@ class Mutator(Protocol):
         *,
         is_first_pass: bool,
     ) -> bool:
-        """Mutate `attributes.new`, and return whether it changed. Raises `StatusError`."""
+        """Mutate a request's new object, and return whether it changed. Raises `StatusError`."""
         ...
 
 
@@ -143,12 +143,12 @@ class _DynamicAdmission:
 
     def __init__(self, listers: Listers, cel: CelEvaluator) -> None:
         self._listers = listers
-        self._webhooks = WebhookDispatcher(listers, cel, _default_mutated)
-        self._mutating_policies = MutatingPolicyDispatcher(listers, cel, _default_mutated)
+        self._webhooks = WebhookDispatcher(listers, cel, _default_mutated_object)
+        self._mutating_policies = MutatingPolicyDispatcher(listers, cel, _default_mutated_object)
         self._validating_policies = ValidatingPolicyDispatcher(listers, cel)
 
     async def may_match(self, kind: ResourceKind, user: User | None) -> bool:
-        """Return whether a webhook or policy may match a write. `user` None is a controller."""
+        """Return whether a webhook or policy may match a write by `user` (None: a controller)."""
         if kind.group == _ADMISSION_GROUP:
             return False
         if user is None and kind.group_resource in _ESSENTIAL_KINDS:
@@ -156,7 +156,7 @@ class _DynamicAdmission:
         return await self._listers.has_any(_DYNAMIC_ADMISSION_KINDS)
 
     async def mutate(self, attributes: AdmissionAttributes) -> None:
-        """Run all mutators, and a second pass if one of them changed the object."""
+        """Run the mutating policies and webhooks, and reinvoke them if the object changed."""
         exposed = _subresource_attributes(attributes)
         mutators: list[tuple[Mutator, ReinvocationContext]] = [
             (self._mutating_policies, ReinvocationContext()),
@@ -171,7 +171,7 @@ class _DynamicAdmission:
             await _run_create_plugins(attributes.kind, attributes.new, self._listers)
         for mutator, reinvocation in mutators:
             await mutator.mutate(exposed, reinvocation, is_first_pass=False)
-        _copy_back_scale(attributes, exposed)
+        _copy_scale_replicas(attributes, exposed)
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run the validating policies and webhooks."""
@@ -200,7 +200,7 @@ class Admission:
         return attributes.new or {}
 
     async def has_dynamic_admission(self, kind: ResourceKind) -> bool:
-        """Return whether a webhook or policy may see the controllers' writes of a kind."""
+        """Return whether an admission webhook or policy may match controllers' writes of a kind."""
         return self._dynamic is not None and await self._dynamic.may_match(kind, None)
 
     async def validate(self, attributes: AdmissionAttributes) -> None:
@@ -216,7 +216,7 @@ class Admission:
             await self._dynamic.validate(attributes)
 
 
-def _default_mutated(attributes: AdmissionAttributes, patched: Object) -> Object:
+def _default_mutated_object(attributes: AdmissionAttributes, patched: Object) -> Object:
     """Decode and default an object that a webhook or policy patched. Raises `StatusError`."""
     if patched.get("kind", attributes.kind.kind) != attributes.kind.kind:
         return _decode_subresource(patched)
@@ -232,13 +232,13 @@ def _default_mutated(attributes: AdmissionAttributes, patched: Object) -> Object
 
 
 async def _run_create_plugins(kind: ResourceKind, item: Object, listers: Listers | None) -> None:
-    """Run the built-in plugins on a new object. Raises `StatusError`."""
+    """Run the built-in admission plugins on a new object. Raises `StatusError`."""
     for plugin in _CREATE_PLUGINS.get(kind.group_resource, ()):
         await plugin(item, listers)
 
 
 def _subresource_attributes(attributes: AdmissionAttributes) -> AdmissionAttributes:
-    """Return the attributes as webhooks see them: with Scale objects for `scale`."""
+    """Return an admission request as webhooks see it: with Scale objects for `/scale`."""
     if attributes.options.subresource != _SCALE or attributes.new is None or attributes.old is None:
         return attributes
     custom = attributes.kind.custom
@@ -246,7 +246,7 @@ def _subresource_attributes(attributes: AdmissionAttributes) -> AdmissionAttribu
     return msgspec.structs.replace(attributes, new=new, old=old)
 
 
-def _copy_back_scale(attributes: AdmissionAttributes, mutated: AdmissionAttributes) -> None:
+def _copy_scale_replicas(attributes: AdmissionAttributes, mutated: AdmissionAttributes) -> None:
     """Copy `spec.replicas` from a mutated Scale to the object of the request."""
     if mutated is attributes or attributes.new is None or mutated.new is None:
         return

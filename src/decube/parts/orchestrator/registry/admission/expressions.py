@@ -47,17 +47,17 @@ def cel_variables(attributes: AdmissionAttributes, kind: ResourceKind) -> dict[s
 async def evaluate_match_conditions(
     cel: CelEvaluator, conditions: Sequence[MatchCondition], variables: dict[str, Any]
 ) -> tuple[bool, str]:
-    """Return whether one of the `matchConditions` is false and, if none is, their errors."""
+    """Evaluate `matchConditions`. Return whether one is false and, if none is, their errors."""
     if not conditions:
         return False, ""
     expressions = tuple(condition["expression"] for condition in conditions)
     results = await cel.evaluate(EvaluationRequest(expressions, variables))
     if any(result.value is False for result in results):
         return True, ""
-    return False, ", ".join(error for result in results if (error := _error_of(result)))
+    return False, ", ".join(error for result in results if (error := _condition_error(result)))
 
 
-def _error_of(result: CelResult) -> str:
+def _condition_error(result: CelResult) -> str:
     if result.error or result.value is True:
         return result.error
     return "the value of a match condition is true or false"
@@ -74,7 +74,7 @@ class FieldExpression(NamedTuple):
 async def validate_expressions(
     cel: CelEvaluator, expressions: Sequence[FieldExpression], errors: FieldErrors
 ) -> None:
-    """Add a field error for each expression that does not compile."""
+    """Add a field error for each CEL expression that does not compile."""
     for result_type in dict.fromkeys(expression.result_type for expression in expressions):
         group = [expression for expression in expressions if expression.result_type == result_type]
         texts = tuple(expression.text for expression in group)
@@ -86,7 +86,7 @@ async def validate_expressions(
                 errors.invalid(expression.field, expression.text, result.error)
 
 
-def expressions_in(item: Object) -> list[FieldExpression]:
+def cel_expressions_in(item: Object) -> list[FieldExpression]:
     """Return all CEL expressions in a webhook configuration or admission policy."""
     spec = item.get("spec") or {}
     sections = [

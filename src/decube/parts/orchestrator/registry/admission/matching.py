@@ -34,7 +34,7 @@ class RequestMatcher:
     async def matched_kind(
         self, attributes: AdmissionAttributes, listers: Listers
     ) -> ResourceKind | None:
-        """Return the version of the kind that the rules match, or None if they do not match.
+        """Return the API version in which a webhook's or policy's rules match a request, or None.
 
         Raises `StatusError` if the request's namespace does not exist.
         """
@@ -68,7 +68,7 @@ class RequestMatcher:
 
 
 async def namespace_object(attributes: AdmissionAttributes, listers: Listers) -> AnyObject:
-    """Return the request's Namespace, in its new state if it is written. Raises `StatusError`."""
+    """Return a request's Namespace, or its new state if it is written. Raises `StatusError`."""
     writes_namespace = attributes.kind is NAMESPACES and not attributes.options.subresource
     namespace: AnyObject | None = attributes.new if writes_namespace else None
     namespace = namespace or await listers.get(NAMESPACES, "", attributes.namespace)
@@ -80,19 +80,19 @@ async def namespace_object(attributes: AdmissionAttributes, listers: Listers) ->
 def _matches_rule(
     rule: Mapping[str, Any], attributes: AdmissionAttributes, kind: ResourceKind
 ) -> bool:
-    """Return whether a rule matches a request in the version `kind`, like `rules.Matcher`."""
+    """Return whether an admission rule matches a request in the API version of `kind`."""
     names = rule.get("resourceNames")
     return (
-        _matches_value(rule["apiGroups"], kind.group)
-        and _matches_value(rule["apiVersions"], kind.version)
-        and _matches_value(rule["operations"], attributes.operation)
+        _contains_value_or_wildcard(rule["apiGroups"], kind.group)
+        and _contains_value_or_wildcard(rule["apiVersions"], kind.version)
+        and _contains_value_or_wildcard(rule["operations"], attributes.operation)
         and rule.get("scope", "*") in ("*", "Namespaced" if kind.is_namespaced else "Cluster")
         and any(_matches_resource(resource, attributes) for resource in rule["resources"])
         and (not names or attributes.name in names)
     )
 
 
-def _matches_value(values: Sequence[str], value: str) -> bool:
+def _contains_value_or_wildcard(values: Sequence[str], value: str) -> bool:
     return "*" in values or value in values
 
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 class ReinvocationContext:
-    """Tracks which mutators must run again, like `webhookReinvokeContext`.
+    """Tracks which mutating webhooks or policies must be reinvoked, like `webhookReinvokeContext`.
 
     `invoked` holds the `IfNeeded` mutators that have run since the last mutation. The next mutation
     moves them to `to_reinvoke`.
@@ -24,15 +24,15 @@ class ReinvocationContext:
         self._last_output: Object | None = None
 
     def mark_mutated(self) -> None:
-        """Record a mutation: all `IfNeeded` mutators that ran before it must run again."""
+        """Record that the object changed, so earlier `IfNeeded` webhooks or policies run again."""
         self.to_reinvoke.update(self.invoked)
         self.invoked.clear()
 
     def end_pass(self, item: Object | None) -> None:
-        """Remember the object at the end of a pass, to detect later mutations."""
+        """Remember the object after a round of mutating admission, to detect later changes."""
         self._last_output = copy.deepcopy(item) if self.invoked else None
 
     def begin_second_pass(self, item: Object | None) -> None:
-        """Record a mutation if another plugin has changed the object since `end_pass`."""
+        """Start reinvocation, noting whether another admission plugin has changed the object."""
         if self.invoked and item != self._last_output:
             self.mark_mutated()

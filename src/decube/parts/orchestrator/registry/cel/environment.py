@@ -59,17 +59,17 @@ _FORMATS: Final[dict[str, Callable[[str], str]]] = {
 def compile_expression(
     expression: str, variables: tuple[str, ...], *, has_types: bool = False
 ) -> cel.Expression:
-    """Compile an expression, with a cache. Raises `RuntimeError`.
+    """Compile a CEL expression, and cache the result. Raises `RuntimeError`.
 
     `has_types` declares the constructors from `object_literals`, which only serve type checking.
     """
-    return _environment(variables, has_types=has_types).compile(expression)
+    return _cel_environment_for(variables, has_types=has_types).compile(expression)
 
 
 @cache
-def _environment(variables: tuple[str, ...], *, has_types: bool) -> cel.Env:
+def _cel_environment_for(variables: tuple[str, ...], *, has_types: bool) -> cel.Env:
     types = (
-        _declare(name, cel.Type.AbstractType(name), dict, _MAP, is_member=False)
+        _cel_function(name, cel.Type.AbstractType(name), dict, _MAP, is_member=False)
         for name in ("Object", "JSONPatch")
     )
     return new_environment(dict.fromkeys(variables, _ANY), *(types if has_types else ()))
@@ -82,19 +82,19 @@ def new_environment(
 ) -> cel.Env:
     """Return a CEL environment with Kubernetes' libraries, these variables and extra functions."""
     kubernetes_functions = [
-        _declare("isSorted", _BOOL, lambda items: list(items) == sorted(items), _LIST),
-        _declare("sum", _ANY, sum, _LIST),
-        _declare("min", _ANY, min, _LIST),
-        _declare("max", _ANY, max, _LIST),
-        _declare("find", _STRING, _regex_find, _STRING, _STRING),
-        _declare("findAll", _LIST, _regex_find_all, _STRING, _STRING),
-        _declare("indexOf", _INT, _index_of, _LIST, _ANY),
-        _declare("lastIndexOf", _INT, _last_index_of, _LIST, _ANY),
-        _declare("sets.contains", _BOOL, _set_contains, _LIST, _LIST, is_member=False),
-        _declare("sets.equivalent", _BOOL, _is_equivalent, _LIST, _LIST, is_member=False),
-        _declare("sets.intersects", _BOOL, _intersects, _LIST, _LIST, is_member=False),
-        _declare("jsonpatch.escapeKey", _STRING, _escape_key, _STRING, is_member=False),
-        *_type_functions(),
+        _cel_function("isSorted", _BOOL, lambda items: list(items) == sorted(items), _LIST),
+        _cel_function("sum", _ANY, sum, _LIST),
+        _cel_function("min", _ANY, min, _LIST),
+        _cel_function("max", _ANY, max, _LIST),
+        _cel_function("find", _STRING, _regex_find, _STRING, _STRING),
+        _cel_function("findAll", _LIST, _regex_find_all, _STRING, _STRING),
+        _cel_function("indexOf", _INT, _index_of, _LIST, _ANY),
+        _cel_function("lastIndexOf", _INT, _last_index_of, _LIST, _ANY),
+        _cel_function("sets.contains", _BOOL, _set_contains, _LIST, _LIST, is_member=False),
+        _cel_function("sets.equivalent", _BOOL, _sets_equal, _LIST, _LIST, is_member=False),
+        _cel_function("sets.intersects", _BOOL, _sets_intersect, _LIST, _LIST, is_member=False),
+        _cel_function("jsonpatch.escapeKey", _STRING, _escape_key, _STRING, is_member=False),
+        *_cel_library_functions(),
     ]
     # Only an extension can add overloads to the functions of other ones.
     extensions = [ext_strings.ExtStrings(), ext_optional.ExtOptional(), ext_lists.ExtLists()]
@@ -123,11 +123,11 @@ def _set_contains(items: list[Any], other_items: list[Any]) -> bool:
     return all(element in items for element in other_items)
 
 
-def _is_equivalent(items: list[Any], other_items: list[Any]) -> bool:
+def _sets_equal(items: list[Any], other_items: list[Any]) -> bool:
     return _set_contains(items, other_items) and _set_contains(other_items, items)
 
 
-def _intersects(items: list[Any], other_items: list[Any]) -> bool:
+def _sets_intersect(items: list[Any], other_items: list[Any]) -> bool:
     return any(element in items for element in other_items)
 
 
@@ -139,14 +139,14 @@ def _escape_key(key: str) -> str:
     return key.replace("~", "~0").replace("/", "~1")
 
 
-def _declare(
+def _cel_function(
     name: str,
     return_type: cel.Type,
     body: Callable[..., Any],
     *parameters: cel.Type,
     is_member: bool = True,
 ) -> cel.FunctionDecl:
-    """Declare a function with one overload, which `body` implements."""
+    """Declare a CEL function with one overload, which the Python function `body` implements."""
     overload = cel.Overload(
         f"kubernetes_{name}_{'member' if is_member else 'free'}_{len(parameters)}",
         return_type=return_type,
@@ -157,7 +157,7 @@ def _declare(
     return cel.FunctionDecl(name, [overload])
 
 
-def _type_functions() -> Iterator[cel.FunctionDecl]:
+def _cel_library_functions() -> Iterator[cel.FunctionDecl]:
     """Yield the constructors and methods of quantities, versions, URLs, IPs, CIDRs and formats."""
     for name, predicate_name, parse in (
         ("quantity", "isQuantity", _parse_quantity),
@@ -166,11 +166,11 @@ def _type_functions() -> Iterator[cel.FunctionDecl]:
         ("ip", "isIP", _parse_ip),
         ("cidr", "isCIDR", _parse_cidr),
     ):
-        yield _declare(name, _MAP, parse, _STRING, is_member=False)
-        yield _declare(predicate_name, _BOOL, parses_with(parse), _STRING, is_member=False)
+        yield _cel_function(name, _MAP, parse, _STRING, is_member=False)
+        yield _cel_function(predicate_name, _BOOL, parses_with(parse), _STRING, is_member=False)
     for name in _FORMATS:
-        yield _declare(f"format.{name}", _MAP, _constant({"format": name}), is_member=False)
-    yield _declare(
+        yield _cel_function(f"format.{name}", _MAP, _constant({"format": name}), is_member=False)
+    yield _cel_function(
         "ip.isCanonical",
         _BOOL,
         lambda text: _parse_ip(text)["ip"] == text,
@@ -178,9 +178,9 @@ def _type_functions() -> Iterator[cel.FunctionDecl]:
         is_member=False,
     )
     for name, (return_type, body) in _PROPERTIES.items():
-        yield _declare(name, return_type, body, _MAP)
+        yield _cel_function(name, return_type, body, _MAP)
     for name, (return_type, combine) in _OPERATIONS.items():
-        yield _declare(name, return_type, combine, _MAP, _ANY)
+        yield _cel_function(name, return_type, combine, _MAP, _ANY)
 
 
 def _constant(value: _Value) -> Callable[[], _Value]:
@@ -195,12 +195,12 @@ def _nano_units(value: _Value | int) -> int:
     return value * _NANO if isinstance(value, int) else int(value["nano"])
 
 
-def _is_integer(value: _Value) -> bool:
+def _quantity_is_integer(value: _Value) -> bool:
     return not _nano_units(value) % _NANO and abs(_nano_units(value)) // _NANO < 1 << 63
 
 
-def _as_integer(value: _Value) -> int:
-    if not _is_integer(value):
+def _quantity_as_integer(value: _Value) -> int:
+    if not _quantity_is_integer(value):
         raise ValueError("cannot convert value to integer")
     return _nano_units(value) // _NANO
 
@@ -224,7 +224,7 @@ def _sort_key(value: _Value) -> tuple[object, ...]:
     return (list(value["numbers"]), not value["prerelease"], prerelease)
 
 
-def _compare(first: _Value, second: _Value) -> int:
+def _compare_quantity_or_semver(first: _Value, second: _Value) -> int:
     return (_sort_key(first) > _sort_key(second)) - (_sort_key(first) < _sort_key(second))
 
 
@@ -256,12 +256,12 @@ def _parse_cidr(text: str) -> _Value:
     return {"cidr": str(ip_interface(f"{_parse_ip(address)['ip']}/{length}"))}
 
 
-def _address(value: _Value) -> IPv4Address | IPv6Address:
+def _to_ip_address(value: _Value) -> IPv4Address | IPv6Address:
     return ip_address(value["ip"])
 
 
 def _is_global_unicast(value: _Value) -> bool:
-    address = _address(value)
+    address = _to_ip_address(value)
     is_special = address.is_unspecified or address.is_loopback or address.is_link_local
     return not (is_special or address.is_multicast or value["ip"] == "255.255.255.255")
 
@@ -282,9 +282,9 @@ def _validate_format(named_format: _Value, text: str) -> _Value:
 
 
 _PROPERTIES: Final[dict[str, tuple[cel.Type, Callable[[_Value], Any]]]] = {
-    "sign": (_INT, lambda value: _compare(value, {"nano": "0"})),
-    "isInteger": (_BOOL, _is_integer),
-    "asInteger": (_INT, _as_integer),
+    "sign": (_INT, lambda value: _compare_quantity_or_semver(value, {"nano": "0"})),
+    "isInteger": (_BOOL, _quantity_is_integer),
+    "asInteger": (_INT, _quantity_as_integer),
     "asApproximateFloat": (cel.Type.DOUBLE, lambda value: _nano_units(value) / _NANO),
     "major": (_INT, lambda value: value["numbers"][0]),
     "minor": (_INT, lambda value: value["numbers"][1]),
@@ -295,10 +295,10 @@ _PROPERTIES: Final[dict[str, tuple[cel.Type, Callable[[_Value], Any]]]] = {
     "getPort": (_STRING, lambda value: value["port"]),
     "getEscapedPath": (_STRING, lambda value: value["path"]),
     "getQuery": (_MAP, lambda value: parse_qs(value["query"], keep_blank_values=True)),
-    "family": (_INT, lambda value: _address(value).version),
-    "isUnspecified": (_BOOL, lambda value: _address(value).is_unspecified),
-    "isLoopback": (_BOOL, lambda value: _address(value).is_loopback),
-    "isLinkLocalUnicast": (_BOOL, lambda value: _address(value).is_link_local),
+    "family": (_INT, lambda value: _to_ip_address(value).version),
+    "isUnspecified": (_BOOL, lambda value: _to_ip_address(value).is_unspecified),
+    "isLoopback": (_BOOL, lambda value: _to_ip_address(value).is_loopback),
+    "isLinkLocalUnicast": (_BOOL, lambda value: _to_ip_address(value).is_link_local),
     "isGlobalUnicast": (_BOOL, _is_global_unicast),
     "ip": (_MAP, lambda value: {"ip": str(ip_interface(value["cidr"]).ip)}),
     "masked": (_MAP, lambda value: {"cidr": str(ip_interface(value["cidr"]).network)}),
@@ -308,9 +308,9 @@ _PROPERTIES: Final[dict[str, tuple[cel.Type, Callable[[_Value], Any]]]] = {
     "value": (_LIST, lambda value: value["errors"]),
 }
 _OPERATIONS: Final[dict[str, tuple[cel.Type, Callable[[_Value, Any], Any]]]] = {
-    "compareTo": (_INT, _compare),
-    "isGreaterThan": (_BOOL, lambda first, second: _compare(first, second) > 0),
-    "isLessThan": (_BOOL, lambda first, second: _compare(first, second) < 0),
+    "compareTo": (_INT, _compare_quantity_or_semver),
+    "isGreaterThan": (_BOOL, lambda first, second: _compare_quantity_or_semver(first, second) > 0),
+    "isLessThan": (_BOOL, lambda first, second: _compare_quantity_or_semver(first, second) < 0),
     "add": (_MAP, lambda first, second: {"nano": str(_nano_units(first) + _nano_units(second))}),
     "sub": (_MAP, lambda first, second: {"nano": str(_nano_units(first) - _nano_units(second))}),
     "containsIP": (

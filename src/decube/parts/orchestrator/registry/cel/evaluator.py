@@ -29,7 +29,7 @@ _RESPONSE_TIMEOUT_S: Final = 60.0
 
 
 class CelEvaluator:
-    """The client of one CEL worker, which serves one request at a time.
+    """Evaluates CEL expressions by sending them to a worker process, one request at a time.
 
     Every method raises a 403 `StatusError` if the worker exceeds its CPU or memory limit.
     """
@@ -41,21 +41,21 @@ class CelEvaluator:
     async def validate(self, request: RuleRequest) -> tuple[RuleFailure, ...]:
         """Evaluate `x-kubernetes-validations` rules, and return the failures."""
         async with self._lock:
-            return FAILURES_DECODER.decode(await asyncio.to_thread(self._round_trip, request))
+            return FAILURES_DECODER.decode(await asyncio.to_thread(self._ask_worker, request))
 
     async def evaluate(self, request: EvaluationRequest) -> tuple[CelResult, ...]:
-        """Evaluate admission expressions, and return one result for each."""
+        """Evaluate the CEL expressions of admission, and return one result for each."""
         async with self._lock:
-            return RESULTS_DECODER.decode(await asyncio.to_thread(self._round_trip, request))
+            return RESULTS_DECODER.decode(await asyncio.to_thread(self._ask_worker, request))
 
     async def check_types(self, request: TypeCheckRequest) -> tuple[CelResult, ...]:
         """Type-check a policy's expressions, and return one result for each."""
         async with self._lock:
-            return RESULTS_DECODER.decode(await asyncio.to_thread(self._round_trip, request))
+            return RESULTS_DECODER.decode(await asyncio.to_thread(self._ask_worker, request))
 
-    def _round_trip(self, request: RuleRequest | EvaluationRequest | TypeCheckRequest) -> bytes:
+    def _ask_worker(self, request: RuleRequest | EvaluationRequest | TypeCheckRequest) -> bytes:
         for _ in range(2):
-            process = self._ensure_worker()
+            process = self._ensure_worker_started()
             if process.stdin is None or process.stdout is None:
                 break
             try:
@@ -71,7 +71,7 @@ class CelEvaluator:
                 break
         raise StatusError("Forbidden", "the rules in CEL need too much time or memory")
 
-    def _ensure_worker(self) -> subprocess.Popen[bytes]:
+    def _ensure_worker_started(self) -> subprocess.Popen[bytes]:
         if self._process is None:
             command = [sys.executable, "-m", _WORKER]
             pipe = subprocess.PIPE

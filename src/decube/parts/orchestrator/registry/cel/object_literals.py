@@ -29,7 +29,7 @@ _TOKEN: Final = re.compile(
 
 
 def rewrite_literals(expression: str, *, for_type_check: bool = False) -> str:
-    """Rewrite object literals to maps, or to typed function calls with `for_type_check`."""
+    """Rewrite CEL literals such as `Object{…}` to maps, or to function calls for type checking."""
     pieces, position = [], 0
     open_types: list[bool] = []
     is_field = False
@@ -54,7 +54,7 @@ def rewrite_literals(expression: str, *, for_type_check: bool = False) -> str:
 
 
 def strip_type_names(value: JsonValue, path: str) -> JsonValue:
-    """Remove the type names from an evaluated literal. Raises `TypeError` if one is wrong.
+    """Remove the type names from the value of a CEL `Object{…}`. Raises `TypeError` if wrong.
 
     A type name must equal the literal's path: `Object.spec` for the field `spec`, and
     `Object.spec.template` below it, also inside lists.

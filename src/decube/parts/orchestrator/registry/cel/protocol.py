@@ -29,7 +29,7 @@ class CelRule(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RuleTarget(msgspec.Struct, frozen=True, array_like=True):
-    """A value (`self`) with its rules. `old` holds `oldSelf`, or is empty if there is none."""
+    """A value (`self`) and the CEL rules to check on it. `old` holds `oldSelf`, if there is one."""
 
     rules: tuple[CelRule, ...]
     value: Any = None
@@ -44,7 +44,7 @@ class RuleRequest(msgspec.Struct, frozen=True, tag=True):
 
 
 class RuleFailure(msgspec.Struct, frozen=True, array_like=True):
-    """A rule that is false or has an `error`. `position` indexes the target and its rule."""
+    """A CEL validation rule that was false or raised `error`. `position` identifies it."""
 
     position: tuple[int, int]
     message: str = ""
@@ -73,7 +73,7 @@ class TypeCheckRequest(msgspec.Struct, frozen=True, tag=True):
 
 
 class CelResult(msgspec.Struct, frozen=True, array_like=True):
-    """The value of an expression, or its error."""
+    """The result of a CEL expression: its value or its error."""
 
     value: Any = None
     error: str = ""

@@ -31,17 +31,17 @@ _NOISE: Final = re.compile(
 
 
 def type_check(request: TypeCheckRequest) -> Iterator[CelResult]:
-    """Yield the type error of each expression in Kubernetes' words, or an empty result."""
+    """Type-check CEL expressions, and yield for each its type error or an empty result."""
     types: dict[str, cel.Type] = dict.fromkeys(ADMISSION_VARIABLES, cel.Type.DYN)
     pool = DescriptorPool()
     source = FileDescriptorProto()
     struct_pb2.DESCRIPTOR.CopyToProto(source)
     pool.AddSerializedFile(source.SerializeToString())
     for variable, outline in request.outlines.items():
-        pool.AddSerializedFile(_proto_file(variable, outline).SerializeToString())
+        pool.AddSerializedFile(_build_protobuf_file(variable, outline).SerializeToString())
     for variable, outline in request.outlines.items():
         names = {"object": ("object", "oldObject")}.get(variable, (variable,))
-        cel_type = cel.Type(f"{variable}.{_message_names(outline)[ROOT_STRUCT]}")
+        cel_type = cel.Type(f"{variable}.{_protobuf_message_names(outline)[ROOT_STRUCT]}")
         types.update(dict.fromkeys(names, cel_type))
     compiler = new_environment(types, descriptor_pool=pool)
     for expression in request.expressions:
@@ -53,14 +53,14 @@ def type_check(request: TypeCheckRequest) -> Iterator[CelResult]:
             yield CelResult()
 
 
-def _message_names(outline: TypeOutline) -> dict[str, str]:
+def _protobuf_message_names(outline: TypeOutline) -> dict[str, str]:
     """Map struct names, which can contain any character, to valid protobuf message names."""
     return {name: f"Type{index}" for index, name in enumerate(outline)}
 
 
-def _proto_file(package: str, outline: TypeOutline) -> FileDescriptorProto:
-    """Return a protobuf file with one message for each struct of an outline."""
-    names = _message_names(outline)
+def _build_protobuf_file(package: str, outline: TypeOutline) -> FileDescriptorProto:
+    """Return a protobuf file descriptor with one message for each struct in a kind's type."""
+    names = _protobuf_message_names(outline)
     proto_file = FileDescriptorProto(
         name=f"{package}.proto",
         package=package,
@@ -70,11 +70,11 @@ def _proto_file(package: str, outline: TypeOutline) -> FileDescriptorProto:
     for struct, fields in outline.items():
         message = proto_file.message_type.add(name=names[struct])
         for number, (name, field_type) in enumerate(fields.items(), 1):
-            _add_field(message, (name, number), field_type, (package, names))
+            _add_protobuf_field(message, (name, number), field_type, (package, names))
     return proto_file
 
 
-def _add_field(
+def _add_protobuf_field(
     message: Any,  # noqa: ANN401 - a DescriptorProto
     name_and_number: tuple[str, int],
     field_type: str,
@@ -90,8 +90,8 @@ def _add_field(
         entry_name = "".join(part[:1].upper() + part[1:] for part in name.split("_")) + "Entry"
         entry = message.nested_type.add(name=entry_name)
         entry.options.map_entry = True
-        _add_field(entry, ("key", 1), "string", scope)
-        _add_field(entry, ("value", 2), element_type, scope)
+        _add_protobuf_field(entry, ("key", 1), "string", scope)
+        _add_protobuf_field(entry, ("value", 2), element_type, scope)
         type_name = f".{package}.{message.name}.{entry_name}"
         message.field.add(
             name=name, number=number, label=label, type=Field.TYPE_MESSAGE, type_name=type_name

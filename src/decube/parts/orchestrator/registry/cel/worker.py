@@ -50,17 +50,17 @@ def main() -> None:
     """Serve requests until the server closes the pipe, or the worker has been idle for a minute."""
     resource.setrlimit(resource.RLIMIT_AS, (_MEMORY_BYTES, _MEMORY_BYTES))
     decoder = msgspec.msgpack.Decoder(
-        RuleRequest | EvaluationRequest | TypeCheckRequest, ext_hook=_decode_time
+        RuleRequest | EvaluationRequest | TypeCheckRequest, ext_hook=_decode_timestamp_or_duration
     )
     requests, responses = sys.stdin.buffer, sys.stdout.buffer
     while select.select([requests], [], [], _IDLE_S)[0] and (payload := read_message(requests)):
         signal.setitimer(signal.ITIMER_PROF, _CPU_TIME_S)
-        response = tuple(_handle(decoder.decode(payload)))
+        response = tuple(_handle_request(decoder.decode(payload)))
         signal.setitimer(signal.ITIMER_PROF, 0)
         write_message(responses, response)
 
 
-def _handle(
+def _handle_request(
     request: RuleRequest | EvaluationRequest | TypeCheckRequest,
 ) -> Iterator[RuleFailure] | Iterator[CelResult]:
     if isinstance(request, EvaluationRequest):
@@ -73,7 +73,7 @@ def _handle(
     return type_check(request)
 
 
-def _decode_time(code: int, data: memoryview) -> Timestamp | Duration:
+def _decode_timestamp_or_duration(code: int, data: memoryview) -> Timestamp | Duration:
     """Decode a MessagePack extension to a CEL timestamp or duration."""
     value = Timestamp() if code == TIMESTAMP else Duration()
     value.FromNanoseconds(int(bytes(data)))
@@ -107,19 +107,19 @@ def _evaluate_rules(request: RuleRequest) -> Iterator[RuleFailure]:
 def _evaluate_expressions(request: EvaluationRequest) -> Iterator[CelResult]:
     if request.compile_only:
         result_type = request.result_type
-        yield from (_compile(expression, result_type) for expression in request.expressions)
+        yield from (_check_compiles(expression, result_type) for expression in request.expressions)
         return
     values: dict[str, Any] = {}
     data, failures = {**request.data, "variables": values}, {}
     for name, expression in _referenced_variables(request):
-        value, error = _evaluate(expression, data)
+        value, error = _evaluate_expression(expression, data)
         if error:
             failures[name] = error
         else:
             values[name] = value
     for expression in request.expressions:
         source = rewrite_literals(expression) if request.result_type else expression
-        value, error = _evaluate(source, data)
+        value, error = _evaluate_expression(source, data)
         # A variable without a value is missing, which matters only if the expression reads it.
         variable_errors = [
             failures[name] for name in _VARIABLE.findall(expression) if name in failures
@@ -127,7 +127,7 @@ def _evaluate_expressions(request: EvaluationRequest) -> Iterator[CelResult]:
         if error:
             yield CelResult(error=(variable_errors or [error])[0])
         else:
-            yield CelResult(_to_json(value))
+            yield CelResult(_cel_value_to_json(value))
 
 
 def _referenced_variables(request: EvaluationRequest) -> list[tuple[str, str]]:
@@ -141,8 +141,8 @@ def _referenced_variables(request: EvaluationRequest) -> list[tuple[str, str]]:
     return variables[::-1]
 
 
-def _compile(expression: str, result_type: ResultType) -> CelResult:
-    """Compile an expression and check its result type. The result holds only an error, if any."""
+def _check_compiles(expression: str, result_type: ResultType) -> CelResult:
+    """Compile a CEL expression and check its result type. Return the error or an empty result."""
     source = rewrite_literals(expression, for_type_check=True) if result_type else expression
     try:
         program = compile_expression(source, ADMISSION_VARIABLES, has_types=bool(result_type))
@@ -156,8 +156,8 @@ def _compile(expression: str, result_type: ResultType) -> CelResult:
     return CelResult()
 
 
-def _evaluate(expression: str, data: dict[str, Any]) -> tuple[Any, str]:
-    """Return the value of an expression and "", or None and its error."""
+def _evaluate_expression(expression: str, data: dict[str, Any]) -> tuple[Any, str]:
+    """Evaluate a CEL expression. Return its value and "", or None and its error."""
     try:
         result = compile_expression(expression, ADMISSION_VARIABLES).eval(data=data)
         value = result.plain_value()
@@ -166,12 +166,12 @@ def _evaluate(expression: str, data: dict[str, Any]) -> tuple[Any, str]:
     return (None, str(value)) if result.type() == cel.Type.ERROR else (value, "")
 
 
-def _to_json(value: Any) -> Any:  # noqa: ANN401 - any value of CEL
+def _cel_value_to_json(value: Any) -> Any:  # noqa: ANN401 - any value of CEL
     """Convert a CEL value to JSON types."""
     if isinstance(value, dict):
-        return {str(name): _to_json(child) for name, child in value.items()}
+        return {str(name): _cel_value_to_json(child) for name, child in value.items()}
     if isinstance(value, list):
-        return [_to_json(child) for child in value]
+        return [_cel_value_to_json(child) for child in value]
     return value if value is None or isinstance(value, (str, int, float, bool)) else str(value)
 
 

@@ -13,7 +13,7 @@ from decube.kit.documents.limits import TooLarge
 from decube.kit.offload import HUGE
 from decube.parts.orchestrator.model.schema.types import META
 from decube.parts.orchestrator.model.schema.values import WrongType
-from decube.parts.orchestrator.registry.custom.schema.string_formats import program_size
+from decube.parts.orchestrator.registry.custom.schema.string_formats import regex_program_size
 from decube.parts.orchestrator.registry.custom.schema.structural import (
     StructuralSchema,
     prune_and_default_object,
@@ -35,12 +35,12 @@ _compiled: WeakKeyDictionary[CustomType, CompiledSchema] = WeakKeyDictionary()
 
 
 def compiled_schema(custom: CustomType) -> CompiledSchema:
-    """Return the schema of a custom kind. It is cached until the definition changes."""
+    """Return the compiled schema of a custom resource, cached until its CRD changes."""
     return _compiled.get(custom) or _compiled.setdefault(custom, CompiledSchema(custom.schema_json))
 
 
 class CompiledSchema:
-    """An `openAPIV3Schema` whose parts are computed on first use."""
+    """A CRD's `openAPIV3Schema`, with the data derived from it, which is computed on first use."""
 
     def __init__(self, schema_json: msgspec.Raw) -> None:
         self._schema_json = schema_json
@@ -52,15 +52,15 @@ class CompiledSchema:
 
     @cached_property
     def cost(self) -> int:
-        """The factor by which the schema multiplies the CPU time for an object; see `cost_of`."""
+        """The estimated CPU cost of validating against this schema; a plain schema costs 1."""
         try:
-            return cost_of(self.root)
+            return schema_cpu_cost(self.root)
         except (TooLarge, WrongType):  # an object that needs this default is rejected
             return HUGE
 
     @cached_property
     def object_type(self) -> ObjectType:
-        """The type with which `managedFields` are tracked."""
+        """The type that server-side apply uses to track this custom resource's `managedFields`."""
         implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": shape_of(META)}
         shape = self.root.shape
         return ObjectType(
@@ -68,11 +68,11 @@ class CompiledSchema:
         )
 
     @property
-    def is_prepared(self) -> bool:
-        """Whether `prepare` has been called."""
+    def is_precomputed(self) -> bool:
+        """Whether the schema's cached properties, which are slow to derive, have been computed."""
         return "cost" in vars(self)
 
-    def prepare(self) -> None:
+    def precompute(self) -> None:
         """Compute every property that walks the whole schema, and compile the `pattern`s."""
         _ = self.root.has_rules, self.root.has_defaults, self.object_type, self.cost
 
@@ -81,15 +81,15 @@ class CompiledSchema:
         return prune_and_default_object({"metadata": {}, **item}, self.root, unknown)
 
 
-def cost_of(schema: StructuralSchema) -> int:
-    """Return the cost of the most expensive value in a schema, relative to a plain value.
+def schema_cpu_cost(schema: StructuralSchema) -> int:
+    """Estimate the CPU cost of validating a schema's costliest value; a plain value costs 1.
 
     `anyOf`, patterns and defaults multiply the work, so a small object can be expensive.
     """
     default_bytes = sum(len(child.default_json) for child in schema.defaulted_fields.values())
     default_bytes += len(schema.default_json)
     own_cost = default_bytes / _DEFAULT_BYTES_PER_VALUE + _validation_cost(schema.source)
-    return max(1 + int(own_cost), *map(cost_of, schema.children), 1)
+    return max(1 + int(own_cost), *map(schema_cpu_cost, schema.children), 1)
 
 
 def _validation_cost(schema: Object, *, is_subschema: bool = False) -> float:
@@ -97,7 +97,7 @@ def _validation_cost(schema: Object, *, is_subschema: bool = False) -> float:
     cost = entry_count / _ENUM_ENTRIES_PER_VALUE
     if pattern := schema.get("pattern"):
         with suppress(ValueError):
-            cost += program_size(pattern) / _REGEX_INSTRUCTIONS_PER_VALUE
+            cost += regex_program_size(pattern) / _REGEX_INSTRUCTIONS_PER_VALUE
     nested = [child for name in ("allOf", "anyOf", "oneOf") for child in schema.get(name) or ()]
     nested.append(schema.get("not"))
     if is_subschema:

@@ -34,7 +34,7 @@ _STABILITY: Final = {None: 2, "beta": 1, "alpha": 0}
 _log = structlog.get_logger("decube.kubernetes")
 
 
-class _Names(msgspec.Struct, rename="camel"):
+class _CrdNames(msgspec.Struct, rename="camel"):
     plural: str = ""
     kind: str = ""
     singular: str = ""
@@ -43,11 +43,11 @@ class _Names(msgspec.Struct, rename="camel"):
     categories: tuple[str, ...] = ()
 
 
-class _Validation(msgspec.Struct):
+class _CrdValidation(msgspec.Struct):
     schema: msgspec.Raw = msgspec.field(default=msgspec.Raw(b"{}"), name="openAPIV3Schema")
 
 
-class _Subresources(msgspec.Struct):
+class _CrdSubresources(msgspec.Struct):
     status: dict[str, Any] | None = None
     scale: ScalePaths | None = None
 
@@ -56,55 +56,55 @@ class _SelectableField(msgspec.Struct):
     path: str = msgspec.field(name="jsonPath")
 
 
-class _Version(msgspec.Struct, rename="camel"):
+class _CrdVersion(msgspec.Struct, rename="camel"):
     name: str
     served: bool = False
     storage: bool = False
     deprecated: bool = False
     deprecation_warning: str = ""
-    schema: _Validation | None = None
-    subresources: _Subresources = msgspec.field(default_factory=_Subresources)
+    schema: _CrdValidation | None = None
+    subresources: _CrdSubresources = msgspec.field(default_factory=_CrdSubresources)
     additional_printer_columns: tuple[PrinterColumn, ...] = ()
     selectable_fields: tuple[_SelectableField, ...] = ()
 
 
-class _Conversion(msgspec.Struct, frozen=True):
+class _CrdConversion(msgspec.Struct, frozen=True):
     webhook: dict[str, Any] | None = None
 
 
-class _Spec(msgspec.Struct):
+class _CrdSpec(msgspec.Struct):
     group: str
     scope: str
-    versions: tuple[_Version, ...]
-    conversion: _Conversion = _Conversion()
+    versions: tuple[_CrdVersion, ...]
+    conversion: _CrdConversion = _CrdConversion()
 
 
-class _Condition(msgspec.Struct):
+class _CrdCondition(msgspec.Struct):
     type: str
     status: str
 
 
-class _Status(msgspec.Struct, rename="camel"):
-    accepted_names: _Names = msgspec.field(default_factory=_Names)
-    conditions: tuple[_Condition, ...] | None = ()
+class _CrdStatus(msgspec.Struct, rename="camel"):
+    accepted_names: _CrdNames = msgspec.field(default_factory=_CrdNames)
+    conditions: tuple[_CrdCondition, ...] | None = ()
 
 
-class _Metadata(msgspec.Struct, rename="camel"):
+class _CrdMetadata(msgspec.Struct, rename="camel"):
     name: str
     deletion_timestamp: str = ""
 
 
 class _Definition(msgspec.Struct):
-    metadata: _Metadata
-    spec: _Spec
-    status: _Status = msgspec.field(default_factory=_Status)
+    metadata: _CrdMetadata
+    spec: _CrdSpec
+    status: _CrdStatus = msgspec.field(default_factory=_CrdStatus)
 
 
 _DECODER: Final = msgspec.json.Decoder(_Definition)
 
 
 class CustomKinds:
-    """The kinds of the CRDs in a watch cache. A CRD is parsed again only after it changes."""
+    """The kinds that the cached CRDs define. A CRD is parsed again only after it changes."""
 
     def __init__(self, cache: Cache[Any]) -> None:
         self.cache = cache
@@ -113,7 +113,7 @@ class CustomKinds:
         self._parsed: dict[bytes, tuple[Revision, tuple[ResourceKind, ...]]] = {}
 
     async def wait_until(self, revision: Revision) -> None:
-        """Wait up to a second for the cache to reach a revision."""
+        """Wait up to a second for the cache of CRDs to reach a `resourceVersion`."""
         # Some releases of etcd report their progress only every 10 minutes.
         with suppress(TimeoutError):
             async with asyncio.timeout(_WAIT_S_MAX):
@@ -129,7 +129,7 @@ class CustomKinds:
                 key, revision = entry.row.key, entry.row.mod_revision
                 parsed = previous.get(key)
                 if parsed is None or parsed[0] != revision:
-                    parsed = revision, tuple(_kinds_of(entry.row))
+                    parsed = revision, tuple(_served_kinds_of_crd(entry.row))
                 self._parsed[key] = parsed
             all_kinds = (kind for _, kinds in self._parsed.values() for kind in kinds)
             self._kinds = tuple(
@@ -150,8 +150,8 @@ def _version_priority(version: str) -> tuple[Any, ...]:
     return 0, -_STABILITY[stage], -int(major), -int(minor or 0)
 
 
-def _kinds_of(row: KeyValue) -> Iterator[ResourceKind]:
-    """Yield a kind for each served version, if the CRD is `Established`."""
+def _served_kinds_of_crd(row: KeyValue) -> Iterator[ResourceKind]:
+    """Yield a kind for each served version of a CRD, if the CRD is `Established`."""
     try:
         definition = _DECODER.decode(row.value)
     except msgspec.DecodeError as error:
@@ -175,15 +175,15 @@ def _kinds_of(row: KeyValue) -> Iterator[ResourceKind]:
                 verbs=_VERBS,
                 short_names=names.short_names,
                 categories=names.categories,
-                subresources=dict(_subresources(version, names.kind, api_version)),
+                subresources=dict(_subresources_of_version(version, names.kind, api_version)),
                 singular=names.singular,
                 list_kind=names.list_kind,
                 custom=_custom_type(definition, version, api_version),
             )
 
 
-def _subresources(
-    version: _Version, kind: str, api_version: str
+def _subresources_of_version(
+    version: _CrdVersion, kind: str, api_version: str
 ) -> Iterator[tuple[str, Subresource]]:
     if version.subresources.status is not None:
         yield "status", Subresource("status", kind, api_version, _SUBRESOURCE_VERBS)
@@ -191,7 +191,7 @@ def _subresources(
         yield "scale", Subresource("scale", "Scale", "autoscaling/v1", _SUBRESOURCE_VERBS)
 
 
-def _replacement_version(spec: _Spec, version: _Version) -> str:
+def _replacement_version(spec: _CrdSpec, version: _CrdVersion) -> str:
     """Return the version to recommend instead of a deprecated one, or ""."""
     usable = [
         candidate.name
@@ -202,7 +202,7 @@ def _replacement_version(spec: _Spec, version: _Version) -> str:
     return best if best and _version_priority(best) < _version_priority(version.name) else ""
 
 
-def _custom_type(definition: _Definition, version: _Version, api_version: str) -> CustomType:
+def _custom_type(definition: _Definition, version: _CrdVersion, api_version: str) -> CustomType:
     warning = ""
     if version.deprecated:
         kind = definition.status.accepted_names.kind
@@ -210,7 +210,7 @@ def _custom_type(definition: _Definition, version: _Version, api_version: str) -
         newer = _replacement_version(definition.spec, version)
         if newer and not version.deprecation_warning:
             warning += f"; use {definition.spec.group}/{newer} {kind}"
-    schema, webhook = version.schema or _Validation(), definition.spec.conversion.webhook
+    schema, webhook = version.schema or _CrdValidation(), definition.spec.conversion.webhook
     storage_version = next(
         (candidate.name for candidate in definition.spec.versions if candidate.storage),
         version.name,

@@ -50,7 +50,7 @@ def parse_path(path: str) -> tuple[Step, ...]:
         match = _TOKEN.match(path, position)
         if match is None:
             raise ValueError(f"unrecognized characters at {position + 1}: {path[position:]}")
-        steps.append(_step(match))
+        steps.append(_parse_path_step(match))
         position = match.end()
     return tuple(steps)
 
@@ -63,34 +63,36 @@ def find_values(item: JsonValue, path: str) -> list[Any]:
     return values
 
 
-def _step(match: re.Match[str]) -> Step:
+def _parse_path_step(match: re.Match[str]) -> Step:
     if match["field"]:
-        return _filter_step(match)
+        return _parse_filter_step(match)
     number = match["number"]
     if number == "*":
-        return lambda value: value.values() if isinstance(value, dict) else _items(value)
+        return lambda value: value.values() if isinstance(value, dict) else _items_of(value)
     if number is not None:
         index = int(number)
-        return lambda value: _items(value)[index : index + 1 or None]
+        return lambda value: _items_of(value)[index : index + 1 or None]
     name = re.sub(r"\\(.)", r"\1", match["name"] or match["quoted"])
     return lambda value: (value[name],) if isinstance(value, dict) and name in value else ()
 
 
-def _items(value: JsonValue) -> list[Any]:
+def _items_of(value: JsonValue) -> list[Any]:
     return value if isinstance(value, list) else []
 
 
-def _filter_step(match: re.Match[str]) -> Step:
+def _parse_filter_step(match: re.Match[str]) -> Step:
     field, literal = match["field"], match["value"]
     if literal is None:
-        return lambda value: [element for element in _items(value) if find_values(element, field)]
+        return lambda value: [
+            element for element in _items_of(value) if find_values(element, field)
+        ]
     operand = re.sub(r"\\(.)", r"\1", literal[1:-1]) if literal[0] in "'\"" else json.loads(literal)
     compare = _OPERATORS[match["operator"]]
 
-    def matches(item: JsonValue) -> bool:
+    def matches_filter(item: JsonValue) -> bool:
         try:
             return any(compare(value, operand) for value in find_values(item, field))
         except TypeError:
             return False
 
-    return lambda value: [element for element in _items(value) if matches(element)]
+    return lambda value: [element for element in _items_of(value) if matches_filter(element)]

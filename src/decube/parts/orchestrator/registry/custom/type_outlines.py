@@ -25,34 +25,34 @@ _SCALAR_TYPES: Final = {
 }  # fmt: skip
 
 
-def outline_of(kind: ResourceKind) -> TypeOutline:
-    """Return the outline of a kind. The object itself is the struct `ROOT_STRUCT`."""
+def cel_type_outline(kind: ResourceKind) -> TypeOutline:
+    """Return a kind's structs and field types, for CEL type checking. The root is `ROOT_STRUCT`."""
     outline: TypeOutline = {}
     if kind.custom is None:
-        _add_built_in(type_of(kind.api_version, kind.kind), ROOT_STRUCT, outline)
+        _add_built_in_struct(type_of(kind.api_version, kind.kind), ROOT_STRUCT, outline)
         return outline
-    _add_built_in(META, META, outline)
-    _add_custom(compiled_schema(kind.custom).root, ROOT_STRUCT, outline)
+    _add_built_in_struct(META, META, outline)
+    _add_crd_struct(compiled_schema(kind.custom).root, ROOT_STRUCT, outline)
     type_and_metadata = {"apiVersion": "string", "kind": "string", "metadata": f"struct {META}"}
     outline[ROOT_STRUCT] = {**outline[ROOT_STRUCT], **type_and_metadata}
     return outline
 
 
-def _add_built_in(struct: str, name: str, outline: TypeOutline) -> None:
-    """Add a built-in struct and, recursively, the structs in its fields."""
+def _add_built_in_struct(struct: str, name: str, outline: TypeOutline) -> None:
+    """Add a built-in API struct, and the structs in its fields, to a kind's type description."""
     fields = {name: field.type for name, field in fields_of(struct).items()}
     outline[name] = {
-        field: _built_in_type(field_type)
+        field: _built_in_field_type(field_type)
         for field, field_type in fields.items()
         if _IDENTIFIER.fullmatch(field)
     }
     for field_type in fields.values():
         element_type = field_type.removeprefix("[]").removeprefix("map ")
         if "/" in element_type and " " not in element_type and element_type not in outline:
-            _add_built_in(element_type, element_type, outline)
+            _add_built_in_struct(element_type, element_type, outline)
 
 
-def _built_in_type(type_name: str) -> str:
+def _built_in_field_type(type_name: str) -> str:
     for prefix in ("[]", "map "):
         if type_name.startswith(prefix):
             return prefix + _element_type(type_name.removeprefix(prefix))
@@ -64,27 +64,27 @@ def _element_type(type_name: str) -> str:
     return f"struct {type_name}" if is_struct else _SCALAR_TYPES.get(type_name, _ANY)
 
 
-def _add_custom(schema: StructuralSchema, name: str, outline: TypeOutline) -> str:
-    """Add a schema with `properties` as a struct, and return its type."""
+def _add_crd_struct(schema: StructuralSchema, name: str, outline: TypeOutline) -> str:
+    """Add a CRD's object schema to a kind's type description, and return the struct's type."""
     fields = schema.fields
     if name != ROOT_STRUCT and (
         schema.preserves_unknown or not all(map(_IDENTIFIER.fullmatch, fields))
     ):
         return _ANY
     outline[name] = {
-        field: _custom_type(child, f"{name}.{field}", outline)
+        field: _crd_field_type(child, f"{name}.{field}", outline)
         for field, child in fields.items()
         if _IDENTIFIER.fullmatch(field)
     }
     return f"struct {name}"
 
 
-def _custom_type(schema: StructuralSchema, name: str, outline: TypeOutline) -> str:
+def _crd_field_type(schema: StructuralSchema, name: str, outline: TypeOutline) -> str:
     if schema.fields:
-        return _add_custom(schema, name, outline)
+        return _add_crd_struct(schema, name, outline)
     for prefix, child in (("[]", schema.items), ("map ", schema.entries)):
         if child is not None:
-            element_type = _custom_type(child, name, outline)
+            element_type = _crd_field_type(child, name, outline)
             return prefix + (_ANY if element_type.startswith(("[]", "map ")) else element_type)
     return (
         _ANY

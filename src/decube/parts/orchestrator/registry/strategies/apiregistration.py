@@ -33,16 +33,16 @@ class APIServiceStrategy(Strategy[APIService]):
             api_service["spec"]["service"].setdefault("port", 443)
 
     def prepare_for_create(self, api_service: APIService) -> None:
-        """Set the `Available` condition."""
-        api_service["status"] = _status(api_service)
+        """Set the `Available` condition of a new APIService."""
+        api_service["status"] = _build_status(api_service)
 
     def prepare_for_update(self, api_service: APIService, old: APIService) -> None:
-        """Keep the status, unless `spec.service` was added or removed."""
+        """Keep an APIService's status, unless `spec.service` was added or removed."""
         is_same = ("service" in api_service["spec"]) == ("service" in old["spec"])
-        api_service["status"] = old.get("status", {}) if is_same else _status(api_service)
+        api_service["status"] = old.get("status", {}) if is_same else _build_status(api_service)
 
     def validate(self, api_service: APIService, errors: FieldErrors) -> None:
-        """Validate that the name is `VERSION.GROUP`."""
+        """Validate that an APIService's name is `VERSION.GROUP`."""
         name, spec = api_service["metadata"].get("name", ""), api_service["spec"]
         expected = f"{spec.get('version', '')}.{spec.get('group', '')}"
         if name != expected:
@@ -69,10 +69,10 @@ def local_api_service(group: str, version: str, now: str) -> Object:
         "metadata": {"name": f"{version}.{group}", "creationTimestamp": now},
         "spec": {name: value for name, value in spec.items() if value},
     }
-    return {**api_service, "status": _status(cast(APIService, api_service))}
+    return {**api_service, "status": _build_status(cast(APIService, api_service))}
 
 
-def _status(api_service: APIService) -> APIServiceStatus:
+def _build_status(api_service: APIService) -> APIServiceStatus:
     status, reason, message = "True", "Local", "Local APIServices are always available"
     if "service" in api_service["spec"]:
         status, reason, message = "False", "NotSupported", _NOT_PROXIED

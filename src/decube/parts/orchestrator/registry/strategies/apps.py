@@ -18,7 +18,7 @@ from decube.parts.orchestrator.registry.strategies.base import StatuslessStrateg
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
     WorkloadStrategy,
     update_strategy_as_go,
-    validate_long_running,
+    validate_always_restarts,
     validate_selector_and_template,
 )
 from decube.parts.orchestrator.validation import formats
@@ -62,7 +62,7 @@ class ReplicaSetStrategy(WorkloadStrategy[ReplicaSet]):
         spec = replica_set["spec"]
         validate_non_negative(spec, ("replicas", "minReadySeconds"), "spec", errors)
         validate_selector_and_template(spec, "deployment", errors)
-        validate_long_running(spec["template"], "ReplicaSet", errors)
+        validate_always_restarts(spec["template"], "ReplicaSet", errors)
 
 
 class DeploymentStrategy(WorkloadStrategy[Deployment]):
@@ -84,14 +84,14 @@ class DeploymentStrategy(WorkloadStrategy[Deployment]):
             rolling.setdefault("maxSurge", "25%")
 
     def prepare_for_update(self, deployment: Deployment, old: Deployment) -> None:
-        """Increment the generation if annotations changed, because ReplicaSets inherit them."""
+        """Increment a Deployment's generation if its annotations changed: ReplicaSets copy them."""
         super().prepare_for_update(deployment, old)
         metadata, old_metadata = deployment["metadata"], old["metadata"]
         if metadata.get("annotations") != old_metadata.get("annotations"):
             metadata["generation"] = old_metadata.get("generation", 0) + 1
 
     def prepare_for_status_update(self, deployment: Deployment, old: Deployment) -> None:
-        """Restore the spec and the labels."""
+        """Keep a Deployment's stored spec and labels on a status update."""
         super().prepare_for_status_update(deployment, old)
         copy_field(deployment["metadata"], old["metadata"], "labels")
 
@@ -100,7 +100,7 @@ class DeploymentStrategy(WorkloadStrategy[Deployment]):
         spec = deployment["spec"]
         validate_non_negative(spec, ("replicas",), "spec", errors)
         validate_selector_and_template(spec, "deployment", errors)
-        validate_long_running(spec["template"], "ReplicaSet", errors)
+        validate_always_restarts(spec["template"], "ReplicaSet", errors)
         _validate_deployment_strategy(spec["strategy"], "spec.strategy", errors)
         fields = ("minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds")
         validate_non_negative(spec, fields, "spec", errors)
@@ -146,12 +146,12 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
             rolling.setdefault("maxSurge", 0)
 
     def prepare_for_create(self, daemon_set: DaemonSet) -> None:
-        """Reset the status, and set the template generation to 1."""
+        """Reset a new DaemonSet's status, and set its pod template generation to 1."""
         super().prepare_for_create(daemon_set)
         _set_template_generation(daemon_set, 1)
 
     def prepare_for_update(self, daemon_set: DaemonSet, old: DaemonSet) -> None:
-        """Restore the status, and increment the template generation if the template changed."""
+        """Keep a DaemonSet's status, and increment its template generation on a template change."""
         super().prepare_for_update(daemon_set, old)
         generation = int(annotations_of(old).get(DAEMON_SET_GENERATION, "1"))
         is_new = daemon_set["spec"]["template"] != old["spec"]["template"]
@@ -161,7 +161,7 @@ class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
         """Validate the spec, like `ValidateDaemonSetSpec`."""
         spec = daemon_set["spec"]
         validate_selector_and_template(spec, "daemonset", errors)
-        validate_long_running(spec["template"], "DaemonSet", errors)
+        validate_always_restarts(spec["template"], "DaemonSet", errors)
         validate_non_negative(spec, ("minReadySeconds",), "spec", errors)
         _validate_daemon_set_update_strategy(spec["updateStrategy"], "spec.updateStrategy", errors)
         validate_non_negative(spec, ("revisionHistoryLimit",), "spec", errors)
@@ -193,7 +193,7 @@ class ControllerRevisionStrategy(StatuslessStrategy[ControllerRevision]):
     """The strategy of ControllerRevisions, the template history of DaemonSets and StatefulSets."""
 
     def validate(self, revision: ControllerRevision, errors: FieldErrors) -> None:
-        """Validate `revision`, and that `data` is a JSON object."""
+        """Validate a ControllerRevision's `revision`, and that its `data` is a JSON object."""
         validate_non_negative(revision, ("revision",), "", errors)
         if revision.get("data") is None:
             errors.required("data", "data is mandatory")
@@ -203,7 +203,7 @@ class ControllerRevisionStrategy(StatuslessStrategy[ControllerRevision]):
     def validate_transition(
         self, revision: ControllerRevision, old: ControllerRevision, errors: FieldErrors
     ) -> None:
-        """Validate that `data` is unchanged."""
+        """Validate that a ControllerRevision's `data` is unchanged."""
         if revision.get("data") != old.get("data"):
             errors.invalid("data", revision.get("data"), IMMUTABLE)
 
@@ -254,18 +254,18 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
         if service := spec.get("serviceName"):
             validate_format(service, formats.dns_label, "spec.serviceName", errors)
         validate_selector_and_template(
-            {**spec, "template": _template_with_claims(spec)}, "statefulset", errors
+            {**spec, "template": _pod_template_with_claim_volumes(spec)}, "statefulset", errors
         )
-        validate_long_running(spec["template"], "StatefulSet", errors)
+        validate_always_restarts(spec["template"], "StatefulSet", errors)
 
     def validate_create(self, stateful_set: StatefulSet, errors: FieldErrors) -> None:
-        """Also validate `volumeClaimTemplates`, which are immutable afterwards."""
+        """Validate a new StatefulSet, including its `volumeClaimTemplates`, which are immutable."""
         self.validate(stateful_set, errors)
         for index, claim in enumerate(stateful_set["spec"].get("volumeClaimTemplates", ())):
             validate_claim_spec(claim["spec"], f"spec.volumeClaimTemplates[{index}].spec", errors)
 
 
-def _template_with_claims(spec: StatefulSetSpec) -> PodTemplateSpec:
+def _pod_template_with_claim_volumes(spec: StatefulSetSpec) -> PodTemplateSpec:
     """Return the pod template with a volume for each of the `volumeClaimTemplates`."""
     names = [claim["metadata"].get("name", "") for claim in spec.get("volumeClaimTemplates", ())]
     pod_spec = spec["template"]["spec"]

@@ -21,7 +21,7 @@ ObjectT = TypeVar("ObjectT", default=Any)
 
 
 class Strategy(Generic[ObjectT]):
-    """The behaviour of a kind on writes, like `RESTCreateStrategy` and `RESTUpdateStrategy`.
+    """How a kind is defaulted and validated, like `RESTCreateStrategy` and `RESTUpdateStrategy`.
 
     The registry calls `set_defaults`, then one `prepare_for_*` method, then the matching
     `validate_*` method. The first two modify the new object in place. This base class suits a kind
@@ -64,7 +64,7 @@ class Strategy(Generic[ObjectT]):
         self.prepare_for_update(obj, old)
 
     def prepare_for_status_update(self, obj: ObjectT, old: ObjectT, /) -> None:
-        """Restore everything except the status and, if allowed, the metadata."""
+        """Undo a status update's changes to all but the status and, if allowed, the metadata."""
         fields, old_fields = cast(Object, obj), cast(Object, old)
         status, metadata = fields.get("status"), fields["metadata"]
         if not self.status_updates_metadata:
@@ -91,7 +91,7 @@ class Strategy(Generic[ObjectT]):
         self.validate_update(obj, old, errors)
 
     def validate_transition(self, obj: ObjectT, old: ObjectT, errors: FieldErrors, /) -> None:
-        """Validate the rules that compare an object with the stored one, such as immutability."""
+        """Validate an updated object against the stored one, such as its immutable fields."""
 
     def validate_status_update(self, obj: ObjectT, old: ObjectT, errors: FieldErrors, /) -> None:
         """Validate an update through the status subresource."""
@@ -123,7 +123,7 @@ class CoreStrategy(Strategy[ObjectT]):
     has_generation = False
 
     def prepare_for_status_update(self, obj: ObjectT, old: ObjectT, /) -> None:
-        """Restore the spec and the owner references. Other metadata may change with the status."""
+        """Keep the stored spec and owner references when the status is updated."""
         fields, old_fields = cast(Object, obj), cast(Object, old)
         copy_field(fields, old_fields, "spec")
         copy_field(fields["metadata"], old_fields["metadata"], "ownerReferences")
@@ -140,7 +140,7 @@ def copy_field(target: Mapping[str, object], source: Mapping[str, object], field
 def default_fields(
     target: Mapping[str, object], source: Mapping[str, object], *fields: str
 ) -> None:
-    """Copy each named field from `source`, unless `target` has it or `source` does not."""
+    """Copy the named fields that `target` lacks from `source`, where it has them."""
     for field in fields:
         if field in source:
             cast(Object, target).setdefault(field, source[field])

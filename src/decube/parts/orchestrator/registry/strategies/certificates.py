@@ -59,7 +59,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
     def prepare_for_update(
         self, csr: CertificateSigningRequest, old: CertificateSigningRequest
     ) -> None:
-        """Restore the spec and the status: only metadata may change."""
+        """Keep a CSR's stored spec and status on an update: only metadata may change."""
         super().prepare_for_update(csr, old)
         copy_field(csr, old, "spec")
 
@@ -108,7 +108,7 @@ class ClusterTrustBundleStrategy(StatuslessStrategy[ClusterTrustBundle]):
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment)
 
     def validate(self, bundle: ClusterTrustBundle, errors: FieldErrors) -> None:
-        """Validate that the name starts with `spec.signerName`, with colons for its slashes."""
+        """Validate that a bundle's name starts with `spec.signerName`, with colons for slashes."""
         name, signer = bundle["metadata"].get("name", ""), bundle["spec"].get("signerName", "")
         prefix = f"{signer.replace('/', ':')}:" if signer else ""
         if not signer and ":" in name:
@@ -123,7 +123,7 @@ class ClusterTrustBundleStrategy(StatuslessStrategy[ClusterTrustBundle]):
             errors.invalid("metadata.name", name, problem)
 
     def validate_create(self, bundle: ClusterTrustBundle, errors: FieldErrors) -> None:
-        """Validate the name and the certificates."""
+        """Validate the name and the certificates of a new ClusterTrustBundle."""
         super().validate_create(bundle, errors)
         if problem := _trust_bundle_error(bundle["spec"].get("trustBundle", "")):
             errors.invalid("spec.trustBundle", _OMITTED, problem)
@@ -149,14 +149,14 @@ def _trust_bundle_error(pem: str) -> str:
     except ValueError:
         return "an entry does not parse as X.509"
     for index, certificate, is_repeated in enumerate_duplicates(certificates):
-        if not _is_ca(certificate):
+        if not _is_ca_certificate(certificate):
             return f"entry {index} does not have the CA bit set"
         if is_repeated:
             return f"duplicate trust anchor (indices [{certificates.index(certificate)} {index}])"
     return ""
 
 
-def _is_ca(certificate: x509.Certificate) -> bool:
+def _is_ca_certificate(certificate: x509.Certificate) -> bool:
     try:
         constraints = certificate.extensions.get_extension_for_class(x509.BasicConstraints)
     except (x509.ExtensionNotFound, ValueError):

@@ -49,7 +49,7 @@ _SELECTABLE_TYPES: Final = ("string", "boolean", "integer")
 
 
 class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
-    """Validates CRDs. Their controller accepts the names, and deletes the custom resources."""
+    """The strategy of CRDs: defaults and validates them, and tracks `status.storedVersions`."""
 
     finalizer = CLEANUP_FINALIZER
 
@@ -78,19 +78,19 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
         _add_stored_version(crd)
 
     def validate(self, crd: CustomResourceDefinition, errors: FieldErrors) -> None:
-        """Validate the spec, and that the name is `PLURAL.GROUP`."""
+        """Validate a CRD's spec, and that its name is `PLURAL.GROUP`."""
         spec = crd["spec"]
-        _validate_spec(spec, errors)
+        _validate_crd_spec(spec, errors)
         expected_name = f"{spec['names']['plural']}.{spec['group']}"
         if crd["metadata"].get("name") != expected_name:
             detail = 'must be spec.names.plural+"."+spec.group'
             errors.invalid("metadata.name", crd["metadata"].get("name", ""), detail)
 
     def validate_create(self, crd: CustomResourceDefinition, errors: FieldErrors) -> None:
-        """Also require the approval annotation for Kubernetes' own API groups."""
+        """Validate a new CRD, which needs an approval annotation in Kubernetes' own API groups."""
         self.validate(crd, errors)
         if crd["spec"]["group"].endswith(_PROTECTED_GROUPS):
-            _validate_approval(crd, errors)
+            _validate_api_approval_annotation(crd, errors)
 
     def validate_transition(
         self, crd: CustomResourceDefinition, old: CustomResourceDefinition, errors: FieldErrors
@@ -116,7 +116,7 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
                 errors.invalid(f"status.storedVersions[{index}]", name, detail)
 
 
-def _validate_approval(crd: CustomResourceDefinition, errors: FieldErrors) -> None:
+def _validate_api_approval_annotation(crd: CustomResourceDefinition, errors: FieldErrors) -> None:
     """Validate the `api-approved.kubernetes.io` annotation of a CRD in a protected group."""
     approval = annotations_of(crd).get(_APPROVAL_ANNOTATION, "")
     if approval.startswith(("unapproved", "https://", "http://")):
@@ -140,11 +140,11 @@ def _add_stored_version(crd: CustomResourceDefinition) -> None:
     status["storedVersions"] = [*stored, *(name for name in new if name not in stored)]
 
 
-def _validate_spec(spec: CustomResourceDefinitionSpec, errors: FieldErrors) -> None:
+def _validate_crd_spec(spec: CustomResourceDefinitionSpec, errors: FieldErrors) -> None:
 
     _validate_group_and_scope(spec["group"], spec["scope"], errors)
-    _validate_names(spec["names"], errors)
-    _validate_versions(spec["versions"] or [], errors)
+    _validate_crd_names(spec["names"], errors)
+    _validate_crd_versions(spec["versions"] or [], errors)
     if spec.get("preserveUnknownFields"):
         detail = (
             "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in "
@@ -187,11 +187,11 @@ def _validate_group_and_scope(group: str, scope: str, errors: FieldErrors) -> No
         errors.unsupported("spec.scope", scope, ["Cluster", "Namespaced"])
 
 
-def _validate_versions(
+def _validate_crd_versions(
     versions: list[CustomResourceDefinitionVersion], errors: FieldErrors
 ) -> None:
     for index, version in enumerate(versions):
-        _validate_version(version, f"spec.versions[{index}]", errors)
+        _validate_crd_version(version, f"spec.versions[{index}]", errors)
     if len({version["name"] for version in versions}) < len(versions):
         errors.invalid("spec.versions", versions, "must contain unique version names")
     if sum(version["storage"] for version in versions) != 1:
@@ -199,7 +199,7 @@ def _validate_versions(
         errors.invalid("spec.versions", versions, detail)
 
 
-def _validate_names(names: Mapping[str, Any], errors: FieldErrors) -> None:
+def _validate_crd_names(names: Mapping[str, Any], errors: FieldErrors) -> None:
     for field in ("plural", "singular", "kind", "listKind"):
         name, path = names.get(field, ""), f"spec.names.{field}"
         problem = formats.dns_1035_label(name.lower() if "ind" in field else name)
@@ -219,7 +219,7 @@ def _validate_names(names: Mapping[str, Any], errors: FieldErrors) -> None:
         errors.invalid("spec.names.listKind", names["listKind"], detail)
 
 
-def _validate_version(
+def _validate_crd_version(
     version: CustomResourceDefinitionVersion, path: str, errors: FieldErrors
 ) -> None:
     if problem := formats.dns_1035_label(version["name"]):
@@ -244,12 +244,12 @@ def _validate_version(
             errors.forbidden(f"{path}.schema.openAPIV3Schema", detail)
         validate_schema(cast("Object", schema), f"{path}.schema.openAPIV3Schema", errors)
     if "scale" in subresources:
-        _validate_scale(subresources["scale"], f"{path}.subresources.scale", errors)
+        _validate_scale_subresource(subresources["scale"], f"{path}.subresources.scale", errors)
     for index, column in enumerate(version.get("additionalPrinterColumns", ())):
-        _validate_column(column, f"{path}.additionalPrinterColumns[{index}]", errors)
+        _validate_printer_column(column, f"{path}.additionalPrinterColumns[{index}]", errors)
 
 
-def _validate_scale(scale: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
+def _validate_scale_subresource(scale: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
     for field, roots in (
         ("specReplicasPath", (".spec",)),
         ("statusReplicasPath", (".status",)),
@@ -269,7 +269,7 @@ def _validate_scale(scale: Mapping[str, Any], path: str, errors: FieldErrors) ->
             errors.invalid(field_path, json_path, "must be a json path in the dot notation")
 
 
-def _validate_column(
+def _validate_printer_column(
     column: CustomResourceColumnDefinition, path: str, errors: FieldErrors
 ) -> None:
     if not column["name"]:
@@ -309,7 +309,7 @@ def validate_selectable_fields(
             errors.invalid(field_path, field, "is an invalid path: must be names after dots")
         elif field.startswith(".metadata."):
             errors.invalid(field_path, field, "must not point to fields in metadata")
-        elif _type_at(schema, field) not in _SELECTABLE_TYPES:
+        elif _schema_type_at_path(schema, field) not in _SELECTABLE_TYPES:
             detail = (
                 "must point to a field of type string, boolean or integer. Enum string fields and "
                 "strings with formats are allowed."
@@ -321,7 +321,7 @@ def validate_selectable_fields(
         errors.too_many(path, len(set(fields)), _SELECTABLE_FIELDS_MAX)
 
 
-def _type_at(schema: JsonValue, field: str) -> str:
+def _schema_type_at_path(schema: JsonValue, field: str) -> str:
     """Return the `type` at a field path, or "" if the schema does not have the field."""
     for name in field.split(".")[1:]:
         schema = (schema.get("properties") or {}).get(name) or {}

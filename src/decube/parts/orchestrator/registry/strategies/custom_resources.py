@@ -31,17 +31,17 @@ class CustomResourceStrategy(Strategy[Object]):
         self.status_bumps_generation = not custom.has_status
 
     def prepare_for_create(self, obj: Object) -> None:
-        """Drop `status` if it is a subresource."""
+        """Drop a new custom resource's `status` if its CRD has the status subresource."""
         if self._custom.has_status:
             obj.pop("status", None)
 
     def prepare_for_update(self, obj: Object, old: Object) -> None:
-        """Keep the old `status` if it is a subresource."""
+        """Keep a custom resource's stored `status` if its CRD has the status subresource."""
         if self._custom.has_status:
             copy_field(obj, old, "status")
 
     def prepare_for_status_update(self, obj: Object, old: Object) -> None:
-        """Reset every field but `status`, which may be missing or have any type."""
+        """Undo a status update's changes to every field of a custom resource except `status`."""
         status: JsonValue = obj.get("status")
         super().prepare_for_status_update(obj, old)
         if status is None:
@@ -50,10 +50,10 @@ class CustomResourceStrategy(Strategy[Object]):
             obj["status"] = status
 
     def validate_create(self, obj: Object, errors: FieldErrors) -> None:
-        """Validate a new object against the schema."""
+        """Validate a new custom resource against its CRD's schema."""
         schema = compiled_schema(self._custom).root
         SchemaValidator(errors).validate(obj, schema.source)
-        self._validate_scale(obj, errors)
+        self._validate_scale_fields(obj, errors)
         validate_embedded_resources(obj, schema, "", errors)
         validate_list_types(obj, schema, "", errors)
 
@@ -61,7 +61,7 @@ class CustomResourceStrategy(Strategy[Object]):
         """Validate an update with ratcheting: values that were invalid before may stay so."""
         schema, old_errors = compiled_schema(self._custom).root, FieldErrors()
         SchemaValidator(errors).validate(obj, schema.source, old=old)
-        self._validate_scale(obj, errors)
+        self._validate_scale_fields(obj, errors)
         validate_embedded_resources(obj, schema, "", errors)
         validate_list_types(old, schema, "", old_errors)
         if not old_errors:
@@ -74,9 +74,9 @@ class CustomResourceStrategy(Strategy[Object]):
             old_status = old.get("status", NO_OLD_VALUE)
             SchemaValidator(errors, "status").validate(obj["status"], schema.source, old=old_status)
             validate_list_types(obj["status"], schema, "status", errors)
-        self._validate_scale(obj, errors)
+        self._validate_scale_fields(obj, errors)
 
-    def _validate_scale(self, obj: Object, errors: FieldErrors) -> None:
+    def _validate_scale_fields(self, obj: Object, errors: FieldErrors) -> None:
         scale = self._custom.scale
         if scale is None:
             return

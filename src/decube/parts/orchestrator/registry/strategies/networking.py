@@ -66,7 +66,7 @@ class IngressStrategy(Strategy[Ingress]):
         """Validate the default backend, rules, TLS entries and class name."""
         spec = ingress["spec"]
         if "defaultBackend" in spec:
-            _validate_backend(spec["defaultBackend"], "spec.defaultBackend", errors)
+            _validate_ingress_backend(spec["defaultBackend"], "spec.defaultBackend", errors)
         elif not spec.get("rules"):
             errors.invalid("spec", None, "either `defaultBackend` or `rules` must be specified")
         for index, rule in enumerate(spec.get("rules", ())):
@@ -74,7 +74,7 @@ class IngressStrategy(Strategy[Ingress]):
         for index, tls in enumerate(spec.get("tls", ())):
             tls_path = f"spec.tls[{index}]"
             for host_index, host in enumerate(tls.get("hosts", ())):
-                validate_format(host, _host_error, f"{tls_path}.hosts[{host_index}]", errors)
+                validate_format(host, _hostname_error, f"{tls_path}.hosts[{host_index}]", errors)
             if name := tls.get("secretName"):
                 validate_format(name, formats.subdomain, f"{tls_path}.secretName", errors)
         if "ingressClassName" in spec:
@@ -83,7 +83,7 @@ class IngressStrategy(Strategy[Ingress]):
             )
 
     def validate_create(self, ingress: Ingress, errors: FieldErrors) -> None:
-        """Also validate that the class annotation agrees with `spec.ingressClassName`."""
+        """Validate a new Ingress, and that its class annotation matches `spec.ingressClassName`."""
         self.validate(ingress, errors)
         annotation = annotations_of(ingress).get(INGRESS_CLASS_ANNOTATION)
         if (
@@ -121,7 +121,7 @@ class IngressClassStrategy(Strategy[IngressClass]):
             errors.invalid("spec.controller", name, IMMUTABLE)
 
 
-def _host_error(host: str) -> str:
+def _hostname_error(host: str) -> str:
     if "*" not in host:
         return formats.subdomain(host)
     return "" if host.startswith("*.") and not formats.subdomain(host[2:]) else _INVALID_WILDCARD
@@ -131,7 +131,7 @@ def _validate_ingress_rule(rule: IngressRule, path: str, errors: FieldErrors) ->
     if host := rule.get("host"):
         if not ip_error(host):
             errors.invalid(f"{path}.host", host, "must be a DNS name, not an IP address")
-        validate_format(host, _host_error, f"{path}.host", errors)
+        validate_format(host, _hostname_error, f"{path}.host", errors)
     if "http" not in rule:
         return
     http_paths = rule["http"].get("paths") or ()
@@ -158,10 +158,10 @@ def _validate_http_path(http_path: HTTPIngressPath, path: str, errors: FieldErro
         for suffix in ("/..", "/."):
             if url_path.endswith(suffix):
                 errors.invalid(f"{path}.path", url_path, f"cannot end with '{suffix}'")
-    _validate_backend(http_path["backend"], f"{path}.backend", errors)
+    _validate_ingress_backend(http_path["backend"], f"{path}.backend", errors)
 
 
-def _validate_backend(backend: IngressBackend, path: str, errors: FieldErrors) -> None:
+def _validate_ingress_backend(backend: IngressBackend, path: str, errors: FieldErrors) -> None:
     service = backend.get("service")
     if service is None:
         if "resource" not in backend:
@@ -208,7 +208,7 @@ class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
                 for position, port in enumerate(rule.get("ports", ())):
                     _validate_policy_port(port, f"{rule_path}.ports[{position}]", errors)
                 for position, peer in enumerate(rule.get(peers, ())):
-                    _validate_peer(peer, f"{rule_path}.{peers}[{position}]", errors)
+                    _validate_network_policy_peer(peer, f"{rule_path}.{peers}[{position}]", errors)
         types = spec.get("policyTypes", ())
         if len(types) > len(_POLICY_TYPES):
             errors.invalid("spec.policyTypes", types, "may not specify more than two policyTypes")
@@ -238,7 +238,7 @@ def _validate_policy_port(port: NetworkPolicyPort, path: str, errors: FieldError
         validate_port_name(first, f"{path}.port", errors)
 
 
-def _validate_peer(peer: NetworkPolicyPeer, path: str, errors: FieldErrors) -> None:
+def _validate_network_policy_peer(peer: NetworkPolicyPeer, path: str, errors: FieldErrors) -> None:
     validate_label_selector(peer.get("podSelector"), f"{path}.podSelector", errors)
     validate_label_selector(peer.get("namespaceSelector"), f"{path}.namespaceSelector", errors)
     block = peer.get("ipBlock")

@@ -13,12 +13,12 @@ class RuntimeClassStrategy(StatuslessStrategy[RuntimeClass]):
     """The strategy of RuntimeClasses."""
 
     def validate(self, runtime_class: RuntimeClass, errors: FieldErrors) -> None:
-        """Validate that `handler` is a DNS label."""
+        """Validate that a RuntimeClass's `handler` is a DNS label."""
         validate_format(runtime_class["handler"], formats.dns_label, "handler", errors)
 
     def validate_transition(
         self, runtime_class: RuntimeClass, old: RuntimeClass, errors: FieldErrors
     ) -> None:
-        """Validate that `handler` is unchanged."""
+        """Validate that a RuntimeClass's `handler` is unchanged."""
         if runtime_class["handler"] != old["handler"]:
             errors.invalid("handler", runtime_class["handler"], IMMUTABLE)

@@ -27,7 +27,7 @@ class WorkloadStrategy(Strategy[ObjectT]):
     immutable_fields: tuple[str, ...] = ("selector",)
 
     def validate_transition(self, workload: ObjectT, old: ObjectT, errors: FieldErrors) -> None:
-        """Validate that the `immutable_fields` of the spec are unchanged."""
+        """Validate that an update leaves the immutable fields of a workload's spec unchanged."""
         spec, old_spec = cast(Object, workload)["spec"], cast(Object, old)["spec"]
         validate_immutable_fields(spec, old_spec, self.immutable_fields, errors)
 
@@ -81,7 +81,7 @@ def update_strategy_as_go(strategy: Mapping[str, object]) -> Object:
     return {"Type": strategy["type"], "RollingUpdate": strategy.get("rollingUpdate")}
 
 
-def validate_long_running(template: PodTemplateSpec, kind: str, errors: FieldErrors) -> None:
+def validate_always_restarts(template: PodTemplateSpec, kind: str, errors: FieldErrors) -> None:
     """Validate that a template has `restartPolicy: Always` and no `activeDeadlineSeconds`."""
     pod_spec, path = template["spec"], "spec.template.spec"
     if pod_spec["restartPolicy"] not in _ALWAYS:

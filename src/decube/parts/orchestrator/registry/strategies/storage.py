@@ -37,7 +37,7 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
     def validate_transition(
         self, storage_class: StorageClass, old: StorageClass, errors: FieldErrors
     ) -> None:
-        """Validate that the fields that describe existing volumes are unchanged."""
+        """Validate that an update leaves the immutable fields of a StorageClass unchanged."""
         old = {**old}
         self.set_defaults(old)
         for name in ("parameters", "provisioner", "reclaimPolicy"):

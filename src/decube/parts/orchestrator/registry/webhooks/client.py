@@ -76,7 +76,7 @@ class PodTunnels(Protocol):
 
 
 class ClusterReader(Protocol):
-    """The cached reads and the tunnels with which Services are resolved; `Listers` has them."""
+    """What a webhook call needs to reach a Service: cached objects, and tunnels to pods."""
 
     tunnels: PodTunnels | None
 
@@ -100,16 +100,16 @@ class WebhookTarget(NamedTuple):
     pod: Pod | None = None
 
 
-def review_version(accepted: Iterable[str]) -> str:
-    """Return the first review version that both a webhook and this server support, or ""."""
+def pick_review_version(accepted: Iterable[str]) -> str:
+    """Return the first AdmissionReview or ConversionReview version that is supported, or ""."""
     return next((version for version in accepted if version in _REVIEW_VERSIONS), "")
 
 
 async def post_review(
     config: WebhookClientConfig, review: Object, timeout_s: int, listers: ClusterReader
 ) -> bytes:
-    """POST a review to a webhook and return the response body. Raises `WebhookFailed`."""
-    target = await _resolve(config, listers)
+    """POST an AdmissionReview or ConversionReview; return the response. Raises `WebhookFailed`."""
+    target = await _resolve_webhook(config, listers)
     url = f"{target.url}?timeout={timeout_s}s"
     context = _tls_context(config.get("caBundle") or "")
     destination = Destination(
@@ -117,20 +117,20 @@ async def post_review(
     )
     request = Request("POST", f"{target.path}?timeout={timeout_s}s", msgspec.json.encode(review))
     try:
-        async with asyncio.timeout(timeout_s), _tunnel(target, listers) as tunnel:
+        async with asyncio.timeout(timeout_s), _open_tunnel_to_pod(target, listers) as tunnel:
             with closing(HttpClient(destination, tunnel)) as client:
                 response = await client.send(request, token="", timeout_s=timeout_s)
     except TimeoutError as error:
-        raise _call_failed(url, _DEADLINE_EXCEEDED) from error
+        raise _call_error(url, _DEADLINE_EXCEEDED) from error
     except DecubeError as error:
         is_timeout = isinstance(error.__cause__, TimeoutError)
-        raise _call_failed(url, _DEADLINE_EXCEEDED if is_timeout else error.message) from error
+        raise _call_error(url, _DEADLINE_EXCEEDED if is_timeout else error.message) from error
     if response.status not in _SUCCESS:
         raise WebhookFailed(f"failed to call webhook: {_http_error_message(response)}")
     return response.body
 
 
-def _tunnel(
+def _open_tunnel_to_pod(
     target: WebhookTarget, listers: ClusterReader
 ) -> AbstractAsyncContextManager[socket.socket | None]:
     if target.pod is None or listers.tunnels is None:
@@ -164,7 +164,7 @@ def _http_error_message(response: Response) -> str:
     return f'an error on the server ("{body}") has prevented the request from succeeding'
 
 
-async def _resolve(config: WebhookClientConfig, listers: ClusterReader) -> WebhookTarget:
+async def _resolve_webhook(config: WebhookClientConfig, listers: ClusterReader) -> WebhookTarget:
     """Resolve the `url` or `service` of a `clientConfig`. Raises `WebhookFailed`."""
     if service := config.get("service"):
         port = service.get("port") or _HTTPS_PORT
@@ -181,13 +181,13 @@ async def _resolve(config: WebhookClientConfig, listers: ClusterReader) -> Webho
             name, port, type=socket.SOCK_STREAM
         )
     except OSError as error:
-        raise _call_failed(url, f"lookup {name}: {system_reason(error)}") from error
+        raise _call_error(url, f"lookup {name}: {system_reason(error)}") from error
     address = first_allowed_address((info[4][0] for info in address_infos), url, is_url=True)
     return WebhookTarget(address, port, name, parts.path or "/", url)
 
 
 def first_allowed_address(addresses: Iterable[str | int], url: str, *, is_url: bool) -> str:
-    """Return the first address that webhooks may use. Raises `WebhookFailed` if there is none."""
+    """Return the first IP address that a webhook is allowed to have. Raises `WebhookFailed`."""
     rejections = []
     for address in map(str, addresses):
         allowed = _LOOPBACK if is_url else ()
@@ -195,7 +195,7 @@ def first_allowed_address(addresses: Iterable[str | int], url: str, *, is_url: b
         if not reason:
             return address
         rejections.append(f"{address} is {reason}, to which this server sends nothing")
-    raise _call_failed(url, ", ".join(rejections))
+    raise _call_error(url, ", ".join(rejections))
 
 
 async def _pick_endpoint(
@@ -205,11 +205,11 @@ async def _pick_endpoint(
     namespace, name = reference["namespace"], reference["name"]
     service = await listers.get(SERVICES, namespace, name)
     if service is None:
-        raise _call_failed(url, f'service "{name}" not found')
+        raise _call_error(url, f'service "{name}" not found')
     ports = service["spec"].get("ports") or ()
     service_port = next((candidate for candidate in ports if candidate["port"] == port), None)
     if service_port is None:
-        raise _call_failed(url, f'no service port {port} found for service "{name}"')
+        raise _call_error(url, f'no service port {port} found for service "{name}"')
     slices = [
         endpoint_slice
         for endpoint_slice in await listers.all(ENDPOINT_SLICES, namespace)
@@ -217,18 +217,18 @@ async def _pick_endpoint(
     ]
     ready = list(_ready_endpoints(slices, service_port.get("name") or ""))
     if not ready:
-        raise _call_failed(url, f'no endpoints available for service "{name}"')
+        raise _call_error(url, f'no endpoints available for service "{name}"')
     endpoint, target_port = secrets.choice(ready)
-    pod = await _pod_of(endpoint, namespace, listers)
+    pod = await _endpoint_pod(endpoint, namespace, listers)
     node_name = (endpoint if pod is None else pod["spec"]).get("nodeName")
     node = await listers.get(NODES, "", node_name) if node_name else None
     if node is not None and is_simulated(node):
         message = f'service "{name}" leads to a simulated pod, to which this server sends nothing'
-        raise _call_failed(url, message)
+        raise _call_error(url, message)
     return first_allowed_address(endpoint["addresses"][:1], url, is_url=False), target_port, pod
 
 
-async def _pod_of(endpoint: Endpoint, namespace: str, listers: ClusterReader) -> Pod | None:
+async def _endpoint_pod(endpoint: Endpoint, namespace: str, listers: ClusterReader) -> Pod | None:
     """Return the pod in an endpoint's `targetRef`, if it really has the endpoint's address."""
     reference = endpoint.get("targetRef") or {}
     if reference.get("kind") != "Pod" or not reference.get("name"):
@@ -249,6 +249,6 @@ def _ready_endpoints(slices: list[EndpointSlice], port_name: str) -> Iterator[tu
                     yield endpoint, port["port"]
 
 
-def _call_failed(url: str, reason: str) -> WebhookFailed:
+def _call_error(url: str, reason: str) -> WebhookFailed:
     """Return the error for a request that got no response, worded like Go's HTTP client."""
     return WebhookFailed(f'failed to call webhook: Post "{url}": {reason}')

@@ -11,8 +11,8 @@ from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.registry.webhooks.client import (
     ClusterReader,
     WebhookFailed,
+    pick_review_version,
     post_review,
-    review_version,
 )
 
 if TYPE_CHECKING:
@@ -70,7 +70,7 @@ class Converter:
         self, webhook: Object, items: list[Object], version: str
     ) -> list[Object]:
         """Send a ConversionReview and return its `convertedObjects`. Raises `WebhookFailed`."""
-        negotiated = review_version(webhook["conversionReviewVersions"]) or "v1"
+        negotiated = pick_review_version(webhook["conversionReviewVersions"]) or "v1"
         api_version, uid = f"apiextensions.k8s.io/{negotiated}", self._ids.uid()
         review = {
             "kind": "ConversionReview",

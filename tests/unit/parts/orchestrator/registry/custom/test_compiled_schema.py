@@ -11,7 +11,7 @@ from decube.kit.offload import LARGE
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrors
 from decube.parts.orchestrator.model.schema.decoder import UnknownFields
-from decube.parts.orchestrator.registry.custom.compiled_schema import cost_of
+from decube.parts.orchestrator.registry.custom.compiled_schema import schema_cpu_cost
 from decube.parts.orchestrator.registry.custom.schema.object_validation import SchemaValidator
 from decube.parts.orchestrator.registry.custom.schema.structural import (
     StructuralSchema,
@@ -58,12 +58,14 @@ def test_errors_are_limited() -> None:
     ids=["alternatives", "pattern", "default"],
 )
 def test_small_objects_of_an_expensive_schema_leave_the_loop(expensive: dict[str, Any]) -> None:
-    assert 10 * cost_of(StructuralSchema(list_of(expensive))) > LARGE
+    assert 10 * schema_cpu_cost(StructuralSchema(list_of(expensive))) > LARGE
 
 
 def test_an_ordinary_schema_costs_nothing() -> None:
     either = {"anyOf": [{"type": "integer"}, {"type": "string"}], "default": 80}
     assert (
-        cost_of(StructuralSchema({"properties": {"port": either, "mode": {"enum": ["a", "b"]}}}))
+        schema_cpu_cost(
+            StructuralSchema({"properties": {"port": either, "mode": {"enum": ["a", "b"]}}})
+        )
         == 1
     )

@@ -29,7 +29,7 @@ async def default_storage_class(claim: PersistentVolumeClaim, listers: Listers |
     spec = claim["spec"]
     if BETA_STORAGE_CLASS in annotations_of(claim) or spec.get("storageClassName") is not None:
         return
-    if name := await _default_class(STORAGE_CLASSES, listers):
+    if name := await _default_class_name(STORAGE_CLASSES, listers):
         spec["storageClassName"] = name
 
 
@@ -39,13 +39,13 @@ async def default_ingress_class(ingress: Ingress, listers: Listers | None) -> No
         return
     spec = ingress["spec"]
     if spec.get("ingressClassName") is None and (
-        name := await _default_class(INGRESS_CLASSES, listers)
+        name := await _default_class_name(INGRESS_CLASSES, listers)
     ):
         spec["ingressClassName"] = name
 
 
-async def _default_class(kind: ResourceKind, listers: Listers | None) -> str:
-    """Return the name of the newest default class, or "". Ties go to the first name."""
+async def _default_class_name(kind: ResourceKind, listers: Listers | None) -> str:
+    """Return the name of the newest default StorageClass or IngressClass, or "" if none."""
     defaults = [
         metadata_of(candidate)
         for candidate in ([] if listers is None else await listers.all(kind))

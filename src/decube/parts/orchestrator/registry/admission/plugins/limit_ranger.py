@@ -35,63 +35,63 @@ _ANNOTATION: Final = "kubernetes.io/limit-ranger"
 
 async def default_container_resources(pod: Pod, listers: Listers | None) -> None:
     """Give containers the default requests and limits of their namespace's LimitRanges."""
-    for limit_range in await _limit_ranges(pod, listers):
+    for limit_range in await _list_limit_ranges(pod, listers):
         limits = limit_range["spec"].get("limits") or ()
-        await offload(await _weight(pod, limit_range), _set_defaults, pod, limits)
+        await offload(await _limit_cpu_cost(pod, limit_range), _default_resources, pod, limits)
 
 
 async def validate_pod_limits(pod: Pod, listers: Listers | None) -> None:
     """Validate a pod against its namespace's LimitRanges. Raises `StatusError`."""
-    for limit_range in await _limit_ranges(pod, listers):
+    for limit_range in await _list_limit_ranges(pod, listers):
         all_violations = (
             violation
             for limit in limit_range["spec"].get("limits") or ()
             for violation in _pod_violations(pod, limit)
         )
         if violations := await offload(
-            await _weight(pod, limit_range), _first_violations, all_violations
+            await _limit_cpu_cost(pod, limit_range), _truncate_violations, all_violations
         ):
-            raise forbidden(PODS, pod["metadata"].get("name", ""), _aggregate_message(violations))
+            raise forbidden(PODS, pod["metadata"].get("name", ""), _join_violations(violations))
 
 
 async def validate_claim_limits(claim: PersistentVolumeClaim, listers: Listers | None) -> None:
     """Validate a claim's storage request against the LimitRanges. Raises `StatusError`."""
     requests = parse_resources(claim["spec"].get("resources", {}).get("requests"))
-    for limit_range in await _limit_ranges(claim, listers):
+    for limit_range in await _list_limit_ranges(claim, listers):
         violations = [
             violation
             for limit in limit_range["spec"].get("limits") or ()
             if limit["type"] == PERSISTENT_VOLUME_CLAIMS.kind
-            for violation in _violations(limit, requests, None)
+            for violation in _limit_violations(limit, requests, None)
         ]
         if violations:
             raise forbidden(
                 PERSISTENT_VOLUME_CLAIMS,
                 claim["metadata"].get("name", ""),
-                _aggregate_message(violations),
+                _join_violations(violations),
             )
 
 
-async def _limit_ranges(item: AnyObject, listers: Listers | None) -> list[LimitRange]:
+async def _list_limit_ranges(item: AnyObject, listers: Listers | None) -> list[LimitRange]:
     return [] if listers is None else await listers.all(LIMIT_RANGES, namespace_of(item))
 
 
-async def _weight(pod: Pod, limit_range: LimitRange) -> int:
-    """Return the offload weight of comparing every container with every limit."""
+async def _limit_cpu_cost(pod: Pod, limit_range: LimitRange) -> int:
+    """Estimate the CPU cost of checking a pod's containers against a LimitRange's limits."""
     containers = len(pod["spec"]["containers"] or ()) + len(pod["spec"].get("initContainers", ()))
     limits = await cpu_cost_of(LIMIT_RANGES, {"spec": limit_range["spec"]})
     return await cpu_cost_of(PODS, pod) + containers * limits // 10
 
 
-def _first_violations(violations: Iterator[str]) -> list[str]:
+def _truncate_violations(violations: Iterator[str]) -> list[str]:
     return list(islice(violations, _VIOLATIONS_MAX))
 
 
-def _aggregate_message(violations: list[str]) -> str:
+def _join_violations(violations: list[str]) -> str:
     return violations[0] if len(violations) == 1 else f"[{', '.join(dict.fromkeys(violations))}]"
 
 
-def _set_defaults(pod: Pod, limits: Iterable[LimitRangeItem]) -> None:
+def _default_resources(pod: Pod, limits: Iterable[LimitRangeItem]) -> None:
     """Set the missing requests and limits of containers, and list them in an annotation."""
     defaults: dict[Literal["requests", "limits"], dict[str, str]] = {"requests": {}, "limits": {}}
     for limit in limits:
@@ -119,23 +119,23 @@ def _set_defaults(pod: Pod, limits: Iterable[LimitRangeItem]) -> None:
 
 
 def _pod_violations(pod: Pod, limit: LimitRangeItem) -> Iterator[str]:
-    """Yield a message for each way in which a pod violates one limit."""
+    """Yield a message for each way in which a pod violates one limit of a LimitRange."""
     spec = pod["spec"]
     if limit["type"] == "Container":
         for container in (*(spec["containers"] or ()), *spec.get("initContainers", ())):
             resources = container.get("resources", {})
             requests = parse_resources(resources.get("requests"))
-            yield from _violations(limit, requests, parse_resources(resources.get("limits")))
+            yield from _limit_violations(limit, requests, parse_resources(resources.get("limits")))
     elif limit["type"] == "Pod":
         requests = pod_requests(spec, exclude_overhead=True)
         limits = pod_limits(spec, exclude_overhead=True)
-        yield from _violations(limit, requests, limits)
+        yield from _limit_violations(limit, requests, limits)
 
 
-def _violations(
+def _limit_violations(
     limit: LimitRangeItem, requests: ResourceList, limits: ResourceList | None
 ) -> Iterator[str]:
-    """Check `min`, `max` and `maxLimitRequestRatio`. For claims, `limits` is None."""
+    """Yield the violations of a LimitRange's `min`, `max` and `maxLimitRequestRatio`."""
     limit_type = limit["type"]
     for name, minimum in parse_resources(limit.get("min")).items():
         if violation := _min_violation(minimum, requests.get(name), (limits or {}).get(name)):
@@ -143,7 +143,7 @@ def _violations(
     for name, maximum in parse_resources(limit.get("max")).items():
         request = requests.get(name)
         upper = request if limits is None else limits.get(name)
-        if violation := _max_violation(
+        if violation := _max_violation_message(
             maximum, request, upper, "request" if limits is None else "limit"
         ):
             yield f"maximum {name} usage per {limit_type} is {maximum}{violation}"
@@ -160,10 +160,10 @@ def _min_violation(minimum: Quantity, request: Quantity | None, limit: Quantity 
     return f", but limit is {limit}" if limit is not None and limit.nano < minimum.nano else ""
 
 
-def _max_violation(
+def _max_violation_message(
     maximum: Quantity, request: Quantity | None, upper: Quantity | None, upper_name: str
 ) -> str:
-    """Check a maximum. `upper` is a container's limit or a claim's request."""
+    """Describe how a container's limit or a claim's request (`upper`) violates a maximum."""
     if upper is None:
         return f".  No {upper_name} is specified"
     if upper.nano > maximum.nano:

@@ -43,7 +43,7 @@ _ALLOWED_LABELS: Final = (
 
 
 def admit_node_restriction(attributes: AdmissionAttributes) -> None:
-    """Raise a 403 `StatusError` if a node's user may not make a write."""
+    """Raise a 403 `StatusError` if NodeRestriction forbids a write by a node's agent (kubelet)."""
     user = attributes.options.user
     if user is None or not (node := node_of(user)):
         return
@@ -53,29 +53,29 @@ def admit_node_restriction(attributes: AdmissionAttributes) -> None:
         if attributes.name != node:
             violation = f'node "{node}" is not allowed to modify {resource} "{attributes.name}"'
         elif resource == "nodes":
-            violation = _node_violation(
+            violation = _node_write_denial_reason(
                 node, cast("Node", attributes.new or {}), cast("Node | None", attributes.old)
             )
     elif resource == "persistentvolumeclaims" and attributes.operation == "UPDATE":
         new, old = attributes.new or {}, attributes.old or {}
-        if _without_resize_status(new) != _without_resize_status(old):
+        if _claim_without_resize_status(new) != _claim_without_resize_status(old):
             violation = (
                 f'node "{node}" is not allowed to update fields other than status.quantity and '
                 "status.conditions"
             )
     elif resource == "persistentvolumes":
-        violation = _volume_violation(node, attributes)
+        violation = _volume_write_denial_reason(node, attributes)
     elif resource == "pods":
-        violation = _pod_violation(node, attributes)
+        violation = _pod_write_denial_reason(node, attributes)
     if violation:
         raise forbidden(attributes.kind, attributes.name, violation)
 
 
-def _node_violation(node: str, new: Node, old: Node | None) -> str:
+def _node_write_denial_reason(node: str, new: Node, old: Node | None) -> str:
     """Return why an agent may not make this change to its own Node, or ""."""
     if old is not None and new.get("spec", {}).get("taints") != old.get("spec", {}).get("taints"):
         return f'node "{node}" is not allowed to modify taints'
-    if _metadata_differs("ownerReferences", new, old):
+    if _is_metadata_field_changed("ownerReferences", new, old):
         return f'node "{node}" is not allowed to modify ownerReferences'
     old_labels = {} if old is None else labels_of(old)
     labels = new.get("metadata", {}).get("labels", {})
@@ -94,18 +94,18 @@ def _node_violation(node: str, new: Node, old: Node | None) -> str:
     return ""
 
 
-def _volume_violation(node: str, attributes: AdmissionAttributes) -> str:
-    """Return why an agent may not update a PersistentVolume: it only reports on local ones."""
+def _volume_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
+    """Return why a node may not make this PersistentVolume update, or "" if it may."""
     new = cast("PersistentVolume | None", attributes.new)
     old = cast("PersistentVolume | None", attributes.old)
     if new is None or old is None or not is_local(old) or node_of_volume(old) != node:
         return f'node "{node}" can only update its own local volumes'
-    if _without_reported_state(new) != _without_reported_state(old):
+    if _volume_without_node_reported_fields(new) != _volume_without_node_reported_fields(old):
         return f'node "{node}" can only update the annotations {STATE} and {GENERATION}'
     return ""
 
 
-def _without_reported_state(volume: PersistentVolume) -> Object:
+def _volume_without_node_reported_fields(volume: PersistentVolume) -> Object:
     metadata = {
         name: value for name, value in volume["metadata"].items() if name not in _SERVER_METADATA
     }
@@ -113,20 +113,20 @@ def _without_reported_state(volume: PersistentVolume) -> Object:
     return {**volume, "metadata": {**metadata, "annotations": annotations}}
 
 
-def _pod_violation(node: str, attributes: AdmissionAttributes) -> str:
-    """Return why an agent may not write a pod, or "". Labels would let it join a Service."""
+def _pod_write_denial_reason(node: str, attributes: AdmissionAttributes) -> str:
+    """Return why a node may not make this write to a pod, or "" if it may."""
     new, old = cast("Pod", attributes.new or {}), cast("Pod | None", attributes.old)
     subresource = attributes.options.subresource
     if old is not None and old["spec"].get("nodeName") != node:
         return f'node "{node}" can only modify pods with spec.nodeName set to itself'
-    if subresource == "status" and _metadata_differs("labels", new, old):
+    if subresource == "status" and _is_metadata_field_changed("labels", new, old):
         return f'node "{node}" cannot update labels through pod status'
     if attributes.operation == "CREATE" and not subresource:
-        return _mirror_pod_violation(node, new)
+        return _pod_create_denial_reason(node, new)
     return ""
 
 
-def _mirror_pod_violation(node: str, pod: Pod) -> str:
+def _pod_create_denial_reason(node: str, pod: Pod) -> str:
     """Return why an agent may not create a pod, or "". It may create only mirror pods."""
     if MIRROR_ANNOTATION not in annotations_of(pod):
         return (
@@ -144,7 +144,7 @@ def _mirror_pod_violation(node: str, pod: Pod) -> str:
     return ""
 
 
-def _metadata_differs(
+def _is_metadata_field_changed(
     name: Literal["labels", "ownerReferences"], new: AnyObject, old: AnyObject | None
 ) -> bool:
     """Return whether an update changes a metadata field."""
@@ -153,7 +153,7 @@ def _metadata_differs(
     return bool((new["metadata"].get(name) or None) != (old["metadata"].get(name) or None))
 
 
-def _without_resize_status(claim: Object) -> Object:
+def _claim_without_resize_status(claim: Object) -> Object:
     """Return a claim without the status fields that an agent sets after a volume expansion."""
     status = {
         name: value for name, value in claim["status"].items() if name not in _RESIZE_STATUS_FIELDS

@@ -56,7 +56,7 @@ _EXISTING_PODS_MAX: Final = 3000
 _log = structlog.get_logger("decube.kubernetes")
 
 
-class _LevelVersion(NamedTuple):
+class _PodSecurityLevelVersion(NamedTuple):
     """A level of the Pod Security Standards and its version, such as `restricted:v1.30`."""
 
     level: str
@@ -65,7 +65,7 @@ class _LevelVersion(NamedTuple):
     def __str__(self) -> str:
         return f'"{self.level}:{self.version}"'
 
-    def violations(self, pod: Pod) -> list[StandardViolation]:
+    def find_violations(self, pod: Pod) -> list[StandardViolation]:
         if self.level == _LEVELS[0]:
             return []
         # Imported lazily: few clusters enforce a standard.
@@ -77,13 +77,13 @@ class _LevelVersion(NamedTuple):
         return pod_violations(pod, self.level, minor)
 
     def violation_message(self, pod: Pod) -> str:
-        """Describe how a pod violates the standard; "" if it complies."""
-        details = ", ".join(f"{reason} ({detail})" for reason, detail in self.violations(pod))
+        """Describe how a pod violates this Pod Security Standard; "" if it complies."""
+        details = ", ".join(f"{reason} ({detail})" for reason, detail in self.find_violations(pod))
         return details and f"PodSecurity {self}: {details}"
 
 
 async def validate_pod_security(attributes: AdmissionAttributes, listers: Listers) -> None:
-    """Validate a write of a kind in `POD_SECURITY_KINDS`. Raises `StatusError`."""
+    """Apply Pod Security admission to a pod, workload or Namespace. Raises `StatusError`."""
     item, is_pod = attributes.new, attributes.kind is PODS
     if item is None or attributes.options.subresource not in ("", "ephemeralcontainers"):
         return
@@ -93,28 +93,28 @@ async def validate_pod_security(attributes: AdmissionAttributes, listers: Lister
     row = await listers.current_row(NAMESPACES, "", attributes.namespace)
     if row is None or _PREFIX.encode() not in row.value:
         return
-    if is_pod and attributes.old is not None and _images(item) == _images(attributes.old):
+    if is_pod and attributes.old is not None and _pod_images(item) == _pod_images(attributes.old):
         return
     labels = labels_of(decode(NAMESPACES, row.value, 0))
     await offload(await cpu_cost_of(attributes.kind, item), _evaluate_pod, attributes, item, labels)
 
 
 def _evaluate_pod(attributes: AdmissionAttributes, item: Object, labels: Mapping[str, str]) -> None:
-    """Apply the namespace's `enforce`, `warn` and `audit` modes. Raises `StatusError`."""
+    """Check a pod in its namespace's `enforce`, `warn` and `audit` modes. Raises `StatusError`."""
     is_pod = attributes.kind is PODS
     for name in _POD_TEMPLATE_PATHS[attributes.kind.group_resource]:
         item = item.get(name) or {"metadata": {}, "spec": {}}
     pod = cast("Pod", item)
-    enforced, warned = _level_version(labels, "enforce"), _level_version(labels, "warn")
+    enforced, warned = _security_level_of(labels, "enforce"), _security_level_of(labels, "warn")
     if is_pod and (violation := enforced.violation_message(pod)):
         raise forbidden(PODS, attributes.name, f"violates {violation}")
     if f"{_PREFIX}warn" not in labels:
-        warned = _LevelVersion(
+        warned = _PodSecurityLevelVersion(
             enforced.level, labels.get(f"{_PREFIX}warn-version", enforced.version)
         )
     if _VERSION.fullmatch(warned.version) and (violation := warned.violation_message(pod)):
         attributes.options.warnings.append(f"would violate {violation}")
-    if violation := _level_version(labels, "audit").violation_message(pod):
+    if violation := _security_level_of(labels, "audit").violation_message(pod):
         name = f"{attributes.kind.resource}/{attributes.namespace}/{attributes.name}"
         _log.warning("an object violates a Pod Security Standard", object=name, error=violation)
 
@@ -126,11 +126,11 @@ async def _validate_namespace(
     errors = FieldErrors()
     for key, value in labels.items():
         if key.startswith(_PREFIX) and old_labels.get(key) != value:
-            _validate_label(key, value, errors)
+            _validate_pod_security_label(key, value, errors)
     if errors:
         raise invalid(NAMESPACES, attributes.name, errors)
-    standard = _level_version(labels, "enforce")
-    old_standard = _level_version(old_labels, "enforce")
+    standard = _security_level_of(labels, "enforce")
+    old_standard = _security_level_of(old_labels, "enforce")
     if attributes.old is None or standard in (old_standard, ("privileged", "latest")):
         return
     pods = await listers.first_in_namespace(PODS, attributes.name, _EXISTING_PODS_MAX)
@@ -142,7 +142,7 @@ async def _validate_namespace(
         attributes.options.warnings += (heading, *warnings)
 
 
-def _validate_label(key: str, value: str, errors: FieldErrors) -> None:
+def _validate_pod_security_label(key: str, value: str, errors: FieldErrors) -> None:
     mode, _, suffix = key.removeprefix(_PREFIX).partition("-")
     field = f"metadata.labels[{key}]"
     if mode not in ("enforce", "warn", "audit"):
@@ -153,11 +153,11 @@ def _validate_label(key: str, value: str, errors: FieldErrors) -> None:
         errors.invalid(field, value, 'must be "latest" or "v1.x"')
 
 
-def _existing_pod_warnings(standard: _LevelVersion, pods: list[Pod]) -> Iterator[str]:
-    """Yield one warning for each group of pods with the same violations."""
+def _existing_pod_warnings(standard: _PodSecurityLevelVersion, pods: list[Pod]) -> Iterator[str]:
+    """Yield warnings about existing pods that violate a namespace's new Pod Security level."""
     names: dict[str, list[str]] = {}
     for pod in pods:
-        if pod["spec"].get("containers") and (violations := standard.violations(pod)):
+        if pod["spec"].get("containers") and (violations := standard.find_violations(pod)):
             reasons = ", ".join(violation.reason for violation in violations)
             names.setdefault(reasons, []).append(name_of(pod))
     for reasons, (first, *others) in names.items():
@@ -165,16 +165,16 @@ def _existing_pod_warnings(standard: _LevelVersion, pods: list[Pod]) -> Iterator
         yield f"{first}{more}: {reasons}"
 
 
-def _level_version(labels: Mapping[str, str], mode: str) -> _LevelVersion:
-    """Return the level and version of a mode. An invalid level counts as `restricted`."""
+def _security_level_of(labels: Mapping[str, str], mode: str) -> _PodSecurityLevelVersion:
+    """Return a namespace's Pod Security level and version for a mode; `restricted` if invalid."""
     level = labels.get(f"{_PREFIX}{mode}", _LEVELS[0])
     version = labels.get(f"{_PREFIX}{mode}-version", "latest")
-    return _LevelVersion(
+    return _PodSecurityLevelVersion(
         level if level in _LEVELS else _LEVELS[-1],
         version if _VERSION.fullmatch(version) else "latest",
     )
 
 
-def _images(pod: Object) -> list[str]:
-    """Return the images of a pod. An update that keeps them needs no new evaluation."""
+def _pod_images(pod: Object) -> list[str]:
+    """Return a pod's container images. An update that keeps them skips Pod Security checks."""
     return [container.get("image", "") for container in all_containers(pod["spec"])]

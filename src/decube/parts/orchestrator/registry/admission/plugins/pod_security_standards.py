@@ -35,31 +35,31 @@ _SECCOMP: Final = "securityContext.seccompProfile.type"
 
 
 class StandardViolation(NamedTuple):
-    """A failed check, like `CheckResult`: its `ForbiddenReason` and `ForbiddenDetail`."""
+    """A failed check of a Pod Security Standard, with its reason and detail, like `CheckResult`."""
 
     reason: str
     detail: str
 
 
-class _PodView:
-    """A pod or pod template under evaluation, with the version of the standard."""
+class _PodUnderCheck:
+    """A pod or pod template that is checked against one version of the Pod Security Standards."""
 
     def __init__(self, pod: Pod, version: int) -> None:
         self.spec = pod["spec"]
         self.annotations = annotations_of(pod)
         self.version = version
         self.containers = all_containers(self.spec)
-        self.is_windows = version >= 25 and _value_at(self.spec, "os.name") == "windows"  # noqa: PLR2004
+        self.is_windows = version >= 25 and _field_at(self.spec, "os.name") == "windows"  # noqa: PLR2004
 
-    def setters(
+    def forbidden_settings(
         self, path: str, is_forbidden: Callable[[Any], bool]
     ) -> tuple[list[str], list[Any]]:
-        """Return who sets a `securityContext` field to a forbidden value, and those values."""
+        """Return the pod or containers with a forbidden `securityContext` value, and the values."""
         path = f"securityContext.{path}"
-        pod_value = _value_at(self.spec, path)
+        pod_value = _field_at(self.spec, path)
         values = [pod_value] if pod_value is not None and is_forbidden(pod_value) else []
         by_container = {
-            container["name"]: _value_at(container, path) for container in self.containers
+            container["name"]: _field_at(container, path) for container in self.containers
         }
         forbidden = {
             name: value
@@ -67,37 +67,37 @@ class _PodView:
             if value is not None and is_forbidden(value)
         }
         names = ["pod"] * len(values) + (
-            [_plural_list("container", forbidden)] if forbidden else []
+            [_noun_with_names("container", forbidden)] if forbidden else []
         )
         return names, [*values, *forbidden.values()]
 
-    def containers_without(self, path: str) -> str:
+    def name_containers_without_field(self, path: str) -> str:
         """Name the containers that neither set a `securityContext` field nor inherit it."""
         path = f"securityContext.{path}"
-        if _value_at(self.spec, path) is not None:
+        if _field_at(self.spec, path) is not None:
             return ""
-        return self.containers_where(lambda container: _value_at(container, path) is None)
+        return self.containers_where(lambda container: _field_at(container, path) is None)
 
     def containers_where(
         self, is_forbidden: Callable[[Container | EphemeralContainer], object]
     ) -> str:
         """Name the containers that match a predicate, as in `containers "a", "b"`; "" for none."""
-        return _plural_list(
+        return _noun_with_names(
             "container",
             [container["name"] for container in self.containers if is_forbidden(container)],
         )
 
 
 def pod_violations(template: Pod, level: str, version: int) -> list[StandardViolation]:
-    """Return the checks of a level and version that a pod or pod template fails."""
-    pod, is_restricted = _PodView(template, version), level == "restricted"
+    """Return the Pod Security Standards checks that a pod fails at a level and version."""
+    pod, is_restricted = _PodUnderCheck(template, version), level == "restricted"
     checks = [check for check, since in (_RESTRICTED if is_restricted else ()) if version >= since]
     replaced = [_OVERRIDES.get(check) for check in checks]
     baseline = [check for check, since in _BASELINE if version >= since and check not in replaced]
     return [violation for check in (*baseline, *checks) for violation in check(pod)]
 
 
-def _value_at(item: JsonValue, path: str) -> JsonValue:
+def _field_at(item: JsonValue, path: str) -> JsonValue:
     for name in path.split("."):
         item = (item or {}).get(name)
     return item
@@ -107,12 +107,12 @@ def _quoted(names: Iterable[str]) -> str:
     return ", ".join(f'"{name}"' for name in names)
 
 
-def _plural_list(noun: str, names: Iterable[str]) -> str:
+def _noun_with_names(noun: str, names: Iterable[str]) -> str:
     listed = list(names)
     return f"{noun}{'s' * (len(listed) > 1)} {_quoted(listed)}" if listed else ""
 
 
-def _with_verb_use(subject: str) -> str:
+def _append_use_or_uses(subject: str) -> str:
     return f"{subject} use" if subject.partition(" ")[0].endswith("s") else f"{subject} uses"
 
 
@@ -121,8 +121,8 @@ def _must_not(reason: str, setters: list[str], action: str) -> Iterator[Standard
         yield StandardViolation(reason, f"{' and '.join(setters)} must not {action}")
 
 
-def _check_app_armor(pod: _PodView) -> Iterator[StandardViolation]:
-    setters, types = pod.setters(
+def _check_app_armor(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
+    setters, types = pod.forbidden_settings(
         "appArmorProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
     )
     annotated = sorted(
@@ -138,31 +138,33 @@ def _check_app_armor(pod: _PodView) -> Iterator[StandardViolation]:
     return _must_not(reason, setters, f"set AppArmor profile type to {_quoted(values)}")
 
 
-def _added_capabilities(pod: _PodView, allowed: frozenset[str]) -> Iterator[str]:
-    setters, lists = pod.setters("capabilities.add", lambda added: not allowed.issuperset(added))
+def _added_capability_errors(pod: _PodUnderCheck, allowed: frozenset[str]) -> Iterator[str]:
+    setters, lists = pod.forbidden_settings(
+        "capabilities.add", lambda added: not allowed.issuperset(added)
+    )
     if setters:
         names = _quoted(sorted({name for capabilities in lists for name in capabilities} - allowed))
         yield f"{setters[0]} must not include {names} in securityContext.capabilities.add"
 
 
-def _check_baseline_capabilities(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_baseline_capabilities(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     return (
         StandardViolation("non-default capabilities", detail)
-        for detail in _added_capabilities(pod, _BASELINE_CAPABILITIES)
+        for detail in _added_capability_errors(pod, _BASELINE_CAPABILITIES)
     )
 
 
-def _check_host_namespaces(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_host_namespaces(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     if shared := [name for name in ("hostNetwork", "hostPID", "hostIPC") if pod.spec.get(name)]:
         yield StandardViolation("host namespaces", ", ".join(f"{name}=true" for name in shared))
 
 
-def _check_host_path_volumes(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_host_path_volumes(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     if names := [volume["name"] for volume in pod.spec.get("volumes", ()) if "hostPath" in volume]:
-        yield StandardViolation("hostPath volumes", _plural_list("volume", names))
+        yield StandardViolation("hostPath volumes", _noun_with_names("volume", names))
 
 
-def _check_host_ports(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_host_ports(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     def ports(container: Container | EphemeralContainer) -> list[str]:
         return [
             str(port["hostPort"]) for port in container.get("ports", ()) if port.get("hostPort")
@@ -172,11 +174,11 @@ def _check_host_ports(pod: _PodView) -> Iterator[StandardViolation]:
         noun = f"hostPort{'s' * (len(host_ports) > 1)}"
         yield StandardViolation(
             "hostPort",
-            f"{_with_verb_use(pod.containers_where(ports))} {noun} {', '.join(host_ports)}",
+            f"{_append_use_or_uses(pod.containers_where(ports))} {noun} {', '.join(host_ports)}",
         )
 
 
-def _check_probe_hosts(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_probe_hosts(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     def hosts(container: Container | EphemeralContainer) -> list[str]:
         probes = ("livenessProbe", "readinessProbe", "startupProbe")
         handlers = (*probes, "lifecycle.postStart", "lifecycle.preStop")
@@ -185,36 +187,37 @@ def _check_probe_hosts(pod: _PodView) -> Iterator[StandardViolation]:
             for handler in handlers
             for action in ("httpGet", "tcpSocket")
         )
-        return [host for path in paths if (host := _value_at(container, path))]
+        return [host for path in paths if (host := _field_at(container, path))]
 
     if names := sorted({host for container in pod.containers for host in hosts(container)}):
         reason = "probe or lifecycle host"
         yield StandardViolation(
-            reason, f"{_with_verb_use(pod.containers_where(hosts))} {_plural_list(reason, names)}"
+            reason,
+            f"{_append_use_or_uses(pod.containers_where(hosts))} {_noun_with_names(reason, names)}",
         )
 
 
-def _check_privileged(pod: _PodView) -> Iterator[StandardViolation]:
-    setters, _ = pod.setters("privileged", bool)
+def _check_privileged(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
+    setters, _ = pod.forbidden_settings("privileged", bool)
     return _must_not("privileged", setters, "set securityContext.privileged=true")
 
 
-def _check_proc_mount(pod: _PodView) -> Iterator[StandardViolation]:
-    setters, values = pod.setters("procMount", lambda value: value != "Default")
+def _check_proc_mount(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
+    setters, values = pod.forbidden_settings("procMount", lambda value: value != "Default")
     action = f"set securityContext.procMount to {_quoted(sorted(set(values)))}"
     return _must_not("procMount", setters, action)
 
 
-def _check_selinux(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_selinux(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     allowed = {"", *(name for name, since in _SELINUX_TYPES_SINCE.items() if pod.version >= since)}
-    setters, options = pod.setters(
+    setters, options = pod.forbidden_settings(
         "seLinuxOptions",
         lambda option: bool(
             option.get("type", "") not in allowed or option.get("user") or option.get("role")
         ),
     )
     if setters:
-        types = _plural_list(
+        types = _noun_with_names(
             "type", sorted({option.get("type", "") for option in options} - allowed)
         )
         names = [name for name in ("user", "role") if any(option.get(name) for option in options)]
@@ -223,30 +226,30 @@ def _check_selinux(pod: _PodView) -> Iterator[StandardViolation]:
         yield StandardViolation("seLinuxOptions", detail)
 
 
-def _check_baseline_seccomp(pod: _PodView) -> Iterator[StandardViolation]:
-    setters, types = pod.setters(
+def _check_baseline_seccomp(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
+    setters, types = pod.forbidden_settings(
         "seccompProfile.type", lambda profile: profile not in _ALLOWED_PROFILES
     )
     return _must_not("seccompProfile", setters, f"set {_SECCOMP} to {_quoted(sorted(set(types)))}")
 
 
-def _check_sysctls(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_sysctls(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     allowed = {name for name, since in SAFE_SYSCTLS_SINCE.items() if pod.version >= since}
-    names = [sysctl["name"] for sysctl in _value_at(pod.spec, "securityContext.sysctls") or ()]
+    names = [sysctl["name"] for sysctl in _field_at(pod.spec, "securityContext.sysctls") or ()]
     if unsafe := [name for name in names if name not in allowed]:
         yield StandardViolation("forbidden sysctls", ", ".join(unsafe))
 
 
-def _check_host_process(pod: _PodView) -> Iterator[StandardViolation]:
-    setters, _ = pod.setters("windowsOptions.hostProcess", bool)
+def _check_host_process(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
+    setters, _ = pod.forbidden_settings("windowsOptions.hostProcess", bool)
     return _must_not("hostProcess", setters, "set securityContext.windowsOptions.hostProcess=true")
 
 
-def _check_privilege_escalation(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_privilege_escalation(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     field = "securityContext.allowPrivilegeEscalation"
     if not pod.is_windows and (
         containers := pod.containers_where(
-            lambda container: _value_at(container, field) is not False
+            lambda container: _field_at(container, field) is not False
         )
     ):
         yield StandardViolation(
@@ -254,50 +257,50 @@ def _check_privilege_escalation(pod: _PodView) -> Iterator[StandardViolation]:
         )
 
 
-def _check_restricted_capabilities(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_restricted_capabilities(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     field = "securityContext.capabilities.drop"
     keeping = pod.containers_where(
-        lambda container: "ALL" not in (_value_at(container, field) or ())
+        lambda container: "ALL" not in (_field_at(container, field) or ())
     )
     details = [f'{keeping} must set {field}=["ALL"]'] if keeping else []
-    details += _added_capabilities(pod, frozenset({"NET_BIND_SERVICE"}))
+    details += _added_capability_errors(pod, frozenset({"NET_BIND_SERVICE"}))
     if details and not pod.is_windows:
         yield StandardViolation("unrestricted capabilities", "; ".join(details))
 
 
-def _check_restricted_volumes(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_restricted_volumes(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     forbidden_types = {
         volume["name"]: volume.keys() - _RESTRICTED_VOLUME_FIELDS
         for volume in pod.spec.get("volumes", ())
     }
-    if volumes := _plural_list(
+    if volumes := _noun_with_names(
         "volume", [name for name, types in forbidden_types.items() if types]
     ):
-        used = _plural_list(
+        used = _noun_with_names(
             "restricted volume type", sorted(set().union(*forbidden_types.values()))
         )
-        yield StandardViolation("restricted volume types", f"{_with_verb_use(volumes)} {used}")
+        yield StandardViolation("restricted volume types", f"{_append_use_or_uses(volumes)} {used}")
 
 
-def _check_run_as_non_root(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_run_as_non_root(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     reason, field = "runAsNonRoot != true", "securityContext.runAsNonRoot"
-    setters, _ = pod.setters("runAsNonRoot", lambda value: not value)
+    setters, _ = pod.forbidden_settings("runAsNonRoot", lambda value: not value)
     yield from _must_not(reason, setters, f"set {field}=false")
-    if not setters and (containers := pod.containers_without("runAsNonRoot")):
+    if not setters and (containers := pod.name_containers_without_field("runAsNonRoot")):
         yield StandardViolation(reason, f"pod or {containers} must set {field}=true")
 
 
-def _check_run_as_user(pod: _PodView) -> Iterator[StandardViolation]:
-    setters, _ = pod.setters("runAsUser", lambda uid: uid == 0)
+def _check_run_as_user(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
+    setters, _ = pod.forbidden_settings("runAsUser", lambda uid: uid == 0)
     return _must_not("runAsUser=0", setters, "set runAsUser=0")
 
 
-def _check_restricted_seccomp(pod: _PodView) -> Iterator[StandardViolation]:
+def _check_restricted_seccomp(pod: _PodUnderCheck) -> Iterator[StandardViolation]:
     if pod.is_windows:
         return
     forbidden = list(_check_baseline_seccomp(pod))
     yield from forbidden
-    if not forbidden and (containers := pod.containers_without("seccompProfile")):
+    if not forbidden and (containers := pod.name_containers_without_field("seccompProfile")):
         detail = f'pod or {containers} must set {_SECCOMP} to "RuntimeDefault" or "Localhost"'
         yield StandardViolation("seccompProfile", detail)
 

@@ -40,22 +40,22 @@ async def admit_priority(pod: Pod, listers: Listers | None) -> None:
     """Set `priority` and `preemptionPolicy` from the pod's PriorityClass. Raises `StatusError`."""
     spec, name = pod["spec"], pod["metadata"].get("name", "")
     class_name = spec.get("priorityClassName", "")
-    priority_class = await _find_class(class_name, listers)
+    priority_class = await _find_priority_class(class_name, listers)
     if priority_class is None:
         raise forbidden(PODS, name, f"no PriorityClass with name {class_name} was found")
     if "metadata" in priority_class:
         spec["priorityClassName"] = name_of(priority_class)
     priority = priority_class["value"]
-    _require_computed(name, "integer value of priority", spec.get("priority"), priority)
+    _reject_priority_mismatch(name, "integer value of priority", spec.get("priority"), priority)
     spec["priority"] = priority
     if (policy := priority_class.get("preemptionPolicy")) is not None:
-        _require_computed(
+        _reject_priority_mismatch(
             name, "string value of PreemptionPolicy", spec.get("preemptionPolicy"), policy
         )
         spec["preemptionPolicy"] = policy
 
 
-def _require_computed(pod_name: str, label: str, given: object, computed: object) -> None:
+def _reject_priority_mismatch(pod_name: str, label: str, given: object, computed: object) -> None:
     if given not in (None, computed):
         message = (
             f"the {label} ({given}) must not be provided in pod spec; priority admission "
@@ -64,7 +64,7 @@ def _require_computed(pod_name: str, label: str, given: object, computed: object
         raise forbidden(PODS, pod_name, message)
 
 
-async def _find_class(name: str, listers: Listers | None) -> PriorityClass | None:
+async def _find_priority_class(name: str, listers: Listers | None) -> PriorityClass | None:
     """Return the named PriorityClass, or the `globalDefault` one if `name` is empty."""
     if listers is None:
         for system_class in SYSTEM_PRIORITY_CLASSES:

@@ -32,7 +32,7 @@ _TOKEN_EXPIRATION_S: Final = 3607
 
 
 async def admit_service_account(pod: Pod, listers: Listers | None) -> None:
-    """Default `serviceAccountName`, and apply the account's settings. Raises `StatusError`."""
+    """Give a pod its ServiceAccount's name, token and pull secrets. Raises `StatusError`."""
     metadata, spec = pod["metadata"], pod["spec"]
     if MIRROR_ANNOTATION in metadata.get("annotations", {}):
         if spec.get("serviceAccountName"):
@@ -41,15 +41,15 @@ async def admit_service_account(pod: Pod, listers: Listers | None) -> None:
         return
     if not spec.get("serviceAccountName"):
         spec["serviceAccountName"] = spec["serviceAccount"] = _DEFAULT_ACCOUNT
-    account: ServiceAccount = {} if listers is None else await _get_account(pod, listers)
+    account: ServiceAccount = {} if listers is None else await _get_service_account(pod, listers)
     wants_token = account.get("automountServiceAccountToken", True)
     if spec.get("automountServiceAccountToken", wants_token):
-        _mount_token(spec)
+        _mount_service_account_token(spec)
     if secrets := account.get("imagePullSecrets"):
         spec["imagePullSecrets"] = spec.get("imagePullSecrets") or [*secrets]
 
 
-async def _get_account(pod: Pod, listers: Listers) -> ServiceAccount:
+async def _get_service_account(pod: Pod, listers: Listers) -> ServiceAccount:
     metadata, name = pod["metadata"], pod["spec"]["serviceAccountName"]
     namespace = metadata["namespace"]
     wait_s = _DEFAULT_ACCOUNT_WAIT_S if name == _DEFAULT_ACCOUNT else 0.0
@@ -63,7 +63,7 @@ async def _get_account(pod: Pod, listers: Listers) -> ServiceAccount:
     return account
 
 
-def _mount_token(spec: PodSpec) -> None:
+def _mount_service_account_token(spec: PodSpec) -> None:
     """Mount a projected token volume into each container that has no mount at its path."""
     volumes = spec.get("volumes", [])
     names = (volume["name"] for volume in volumes)
@@ -77,10 +77,10 @@ def _mount_token(spec: PodSpec) -> None:
             container["volumeMounts"] = [*mounts, mount]
             is_used = True
     if is_used and not existing:
-        spec["volumes"] = [*volumes, _token_volume(name)]
+        spec["volumes"] = [*volumes, _build_token_volume(name)]
 
 
-def _token_volume(name: str) -> Volume:
+def _build_token_volume(name: str) -> Volume:
     namespace: ObjectFieldSelector = {"apiVersion": "v1", "fieldPath": "metadata.namespace"}
     sources: list[VolumeProjection] = [
         {"serviceAccountToken": {"expirationSeconds": _TOKEN_EXPIRATION_S, "path": "token"}},

@@ -61,7 +61,7 @@ class BoundPolicy(Generic[PolicyT, BindingT]):
 
 
 class PolicySource(Generic[PolicyT, BindingT]):
-    """Lists the mutating or the validating policies that have at least one binding."""
+    """Lists the mutating or the validating admission policies that have at least one binding."""
 
     def __init__(
         self, kind: ResourceKind[PolicyT], binding_kind: ResourceKind[BindingT], listers: Listers
@@ -73,16 +73,16 @@ class PolicySource(Generic[PolicyT, BindingT]):
         self._policies: list[BoundPolicy[PolicyT, BindingT]] = []
 
     async def all(self) -> list[BoundPolicy[PolicyT, BindingT]]:
-        """Return the policies, sorted by name. They are rebuilt only after a change."""
+        """Return the admission policies that have bindings, sorted by name. The list is cached."""
         policies = await self._listers.all(self._kind)
         bindings = await self._listers.all(self._binding_kind)
         if policies is not self._last_inputs[0] or bindings is not self._last_inputs[1]:
-            self._policies = list(_join(policies, bindings))
+            self._policies = list(_join_policies_with_bindings(policies, bindings))
             self._last_inputs = (policies, bindings)
         return self._policies
 
 
-def _join(
+def _join_policies_with_bindings(
     policies: list[PolicyT], bindings: list[BindingT]
 ) -> Iterator[BoundPolicy[PolicyT, BindingT]]:
     for policy in policies:
@@ -109,7 +109,7 @@ class BindingMisconfigured(Exception):
 async def collect_params(
     policy: AnyPolicy, binding: AnyBinding, attributes: AdmissionAttributes, listers: Listers
 ) -> list[Object | None]:
-    """Return the parameter objects, for each of which the policy is evaluated once.
+    """Return the objects that a binding's `paramRef` selects. The policy runs once for each.
 
     A policy without parameters gets `[None]`. Raises `BindingMisconfigured`.
     """

@@ -80,8 +80,8 @@ class MutationFailed(StatusError):
         return CODES["Forbidden"]
 
 
-class _Invocation(NamedTuple):
-    """A policy with one binding and one parameter object, and the version that it matched."""
+class _PolicyRun(NamedTuple):
+    """One run of a MutatingAdmissionPolicy: with one binding, parameter object and API version."""
 
     policy: _Policy
     binding: str
@@ -90,7 +90,7 @@ class _Invocation(NamedTuple):
 
     @property
     def key(self) -> tuple[str, ...]:
-        """The identity of this invocation, for `reinvocationPolicy`."""
+        """The key that identifies this run of a policy when `reinvocationPolicy` repeats it."""
         metadata = (self.params or {}).get("metadata", {})
         names = metadata.get("namespace", ""), metadata.get("name", "")
         return self.policy.name, self.binding, *names
@@ -126,7 +126,7 @@ class MutatingPolicyDispatcher:
             if not is_first_pass and invocation.key not in reinvocation.to_reinvoke:
                 continue
             previous = attributes.new
-            if not await self._invoke(invocation, attributes, failures):
+            if not await self._apply_policy(invocation, attributes, failures):
                 continue
             if attributes.new != previous:
                 is_changed = True
@@ -143,7 +143,7 @@ class MutatingPolicyDispatcher:
 
     async def _matching_invocations(
         self, policies: list[_Policy], attributes: AdmissionAttributes, failures: list[_Failure]
-    ) -> list[_Invocation]:
+    ) -> list[_PolicyRun]:
         """Return each combination of policy, binding and parameter that matches a request."""
         invocations = []
         for policy in policies:
@@ -156,13 +156,13 @@ class MutatingPolicyDispatcher:
                     params = await collect_params(policy.source, binding, attributes, self._listers)
                 except BindingMisconfigured as error:
                     message = f"failed to configure binding: {error}"
-                    _add_failure(failures, policy, name, message, "Forbidden")
+                    _add_policy_failure(failures, policy, name, message, "Forbidden")
                     continue
-                invocations += [_Invocation(policy, name, param, kind) for param in params]
+                invocations += [_PolicyRun(policy, name, param, kind) for param in params]
         return invocations
 
-    async def _invoke(
-        self, invocation: _Invocation, attributes: AdmissionAttributes, failures: list[_Failure]
+    async def _apply_policy(
+        self, invocation: _PolicyRun, attributes: AdmissionAttributes, failures: list[_Failure]
     ) -> bool:
         """Apply a policy's mutations. Return False if its `matchConditions` are not met."""
         spec = invocation.policy.source["spec"]
@@ -170,7 +170,7 @@ class MutatingPolicyDispatcher:
         conditions = spec.get("matchConditions") or ()
         is_excluded, error = await evaluate_match_conditions(self._cel, conditions, variables)
         if error:
-            _add_failure(failures, invocation.policy, invocation.binding, error, "Invalid")
+            _add_policy_failure(failures, invocation.policy, invocation.binding, error, "Invalid")
         if is_excluded or error:
             return False
         for mutation in spec["mutations"]:
@@ -180,13 +180,13 @@ class MutatingPolicyDispatcher:
             except StatusError as status_error:
                 raise internal_error(status_error.message) from status_error
             except (ValueError, TypeError) as failure:
-                _add_failure(
+                _add_policy_failure(
                     failures, invocation.policy, invocation.binding, str(failure), "Invalid"
                 )
         return True
 
     async def _cel_variables(
-        self, invocation: _Invocation, attributes: AdmissionAttributes
+        self, invocation: _PolicyRun, attributes: AdmissionAttributes
     ) -> dict[str, Any]:
         namespaced = attributes.kind.is_namespaced
         namespace = await namespace_object(attributes, self._listers) if namespaced else None
@@ -195,9 +195,9 @@ class MutatingPolicyDispatcher:
         return {**variables, "params": invocation.params, "namespaceObject": namespace}
 
     async def _apply_mutation(
-        self, invocation: _Invocation, mutation: Mutation, attributes: AdmissionAttributes
+        self, invocation: _PolicyRun, mutation: Mutation, attributes: AdmissionAttributes
     ) -> Object:
-        """Return the object after one mutation. Raises `ValueError` and `TypeError`."""
+        """Apply one policy mutation; return the new object. Raises `ValueError`, `TypeError`."""
         is_patch = mutation["patchType"] == "JSONPatch"
         source = mutation["jsonPatch"] if is_patch else mutation["applyConfiguration"]
         result_type: ResultType = PATCHES if is_patch else OBJECT
@@ -213,14 +213,14 @@ class MutatingPolicyDispatcher:
             raise ValueError(message)
         item: Object = variables["object"]
         mutated = (
-            _apply_patch(item, result.value)
+            _apply_json_patch(item, result.value)
             if is_patch
             else _apply_configuration(item, result.value, invocation.kind)
         )
         return await convert_object(mutated, attributes.kind, self._listers.converter)
 
 
-def _add_failure(
+def _add_policy_failure(
     failures: list[_Failure], policy: _Policy, binding: str, message: str, reason: Reason
 ) -> None:
     """Record the failure of a policy, unless its `failurePolicy` is `Ignore`."""
@@ -241,14 +241,14 @@ def _apply_configuration(item: Object, value: JsonValue, kind: ResourceKind) -> 
     except InvalidConfiguration as error:
         message = f"error applying patch: failed to convert patch object to typed object: {error}"
         raise ValueError(message) from error
-    if atomic_paths := list(_atomic_paths(config, shape, "")):
+    if atomic_paths := list(_atomic_field_paths(config, shape, "")):
         message = f"may not mutate atomic arrays, maps or structs: {', '.join(atomic_paths)}"
         raise ValueError(f"error applying patch: invalid ApplyConfiguration: {message}")
     merged: Object = merge(item, config, shape)
     return merged
 
 
-def _apply_patch(item: Object, value: JsonValue) -> Object:
+def _apply_json_patch(item: Object, value: JsonValue) -> Object:
     """Apply the result of a `jsonPatch`. Raises `ValueError` and `TypeError`.
 
     A failed `test` operation leaves the object unchanged.
@@ -258,7 +258,7 @@ def _apply_patch(item: Object, value: JsonValue) -> Object:
         operation = {name: field for name, field in literal.items() if name != "="}
         if "value" in operation:
             operation["value"] = strip_type_names(
-                operation["value"], _literal_type(operation["value"])
+                operation["value"], _object_literal_type_name(operation["value"])
             )
         operations.append(operation)
     try:
@@ -270,21 +270,21 @@ def _apply_patch(item: Object, value: JsonValue) -> Object:
     return patched
 
 
-def _literal_type(value: JsonValue) -> str:
-    """Return the type name of an object literal, such as `Object.spec`."""
+def _object_literal_type_name(value: JsonValue) -> str:
+    """Return the type name of a CEL object literal, such as `Object.spec`."""
     return str(value.get("=", OBJECT)) if isinstance(value, dict) else OBJECT
 
 
-def _atomic_paths(value: JsonValue, shape: MergeShape, path: str) -> Iterator[str]:
+def _atomic_field_paths(value: JsonValue, shape: MergeShape, path: str) -> Iterator[str]:
     """Yield the paths of atomic lists, maps and structs, which a policy may not set."""
     if isinstance(value, dict):
         if shape.is_atomic:
             yield path
         for name, child in value.items():
             if (field := shape.fields.get(name)) is not None:
-                yield from _atomic_paths(child, field, f"{path}.{name}")
+                yield from _atomic_field_paths(child, field, f"{path}.{name}")
     elif isinstance(value, list):
         if shape.keys is None:
             yield path
         for index, child in enumerate(value):
-            yield from _atomic_paths(child, shape.items or SCHEMALESS, f"{path}[{index}]")
+            yield from _atomic_field_paths(child, shape.items or SCHEMALESS, f"{path}[{index}]")

@@ -45,7 +45,7 @@ _log = structlog.get_logger("decube.kubernetes")
 
 
 class _Violation(NamedTuple):
-    """A failed validation or an evaluation error, like a `PolicyDecision` that denies."""
+    """A ValidatingAdmissionPolicy's failed validation or evaluation error."""
 
     message: str
     reason: Reason = "Invalid"
@@ -68,12 +68,12 @@ class ValidatingPolicyDispatcher:
             kind = await policy.matcher.matched_kind(attributes, self._listers)
             for binding, matcher in policy.bindings if kind else ():
                 if kind and await matcher.matched_kind(attributes, self._listers):
-                    violations = await self._violations(policy, binding, attributes, kind)
-                    denials += _apply_actions(policy, binding, attributes, violations)
+                    violations = await self._policy_violations(policy, binding, attributes, kind)
+                    denials += _apply_validation_actions(policy, binding, attributes, violations)
         if denials:
             raise denials[0]
 
-    async def _violations(
+    async def _policy_violations(
         self,
         policy: _Policy,
         binding: ValidatingAdmissionPolicyBinding,
@@ -92,10 +92,12 @@ class ValidatingPolicyDispatcher:
             variables["namespaceObject"] = await namespace_object(attributes, self._listers)
         violations = []
         for param in params:
-            violations += await self._evaluate(policy, {**variables, "params": param})
+            violations += await self._evaluate_policy(policy, {**variables, "params": param})
         return violations
 
-    async def _evaluate(self, policy: _Policy, variables: dict[str, Any]) -> list[_Violation]:
+    async def _evaluate_policy(
+        self, policy: _Policy, variables: dict[str, Any]
+    ) -> list[_Violation]:
         spec, fails_closed = policy.source["spec"], policy.fails_closed
         conditions = spec.get("matchConditions") or ()
         is_excluded, error = await evaluate_match_conditions(self._cel, conditions, variables)
@@ -112,7 +114,7 @@ class ValidatingPolicyDispatcher:
         )
         count = len(rules)
         violations = [
-            _violation(rule, result, message)
+            _build_violation(rule, result, message)
             for rule, result, message in zip(
                 rules, results[:count], results[count : 2 * count], strict=True
             )
@@ -129,7 +131,7 @@ class ValidatingPolicyDispatcher:
         return violations
 
 
-def _violation(rule: Validation, result: CelResult, message: CelResult) -> _Violation:
+def _build_violation(rule: Validation, result: CelResult, message: CelResult) -> _Violation:
     """Describe a failed validation by its `messageExpression`, `message` or expression."""
     expression = rule["expression"].strip()
     if result.error:
@@ -145,13 +147,13 @@ def _evaluation_error(expression: str, error: str) -> str:
     return f"expression '{expression}' resulted in error: {error}"
 
 
-def _apply_actions(
+def _apply_validation_actions(
     policy: _Policy,
     binding: ValidatingAdmissionPolicyBinding,
     attributes: AdmissionAttributes,
     violations: list[_Violation],
 ) -> Iterator[StatusError]:
-    """Warn, log or yield a denial for each violation, as `validationActions` says."""
+    """Warn about, log or deny each policy violation, as the binding's `validationActions` say."""
     actions, name = binding["spec"]["validationActions"], name_of(binding)
     for violation in violations:
         source = f"ValidatingAdmissionPolicy '{policy.name}' with binding '{name}'"

@@ -12,8 +12,8 @@ from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import CODES, Reason, StatusError
 from decube.parts.orchestrator.registry.webhooks.client import (
     WebhookFailed,
+    pick_review_version,
     post_review,
-    review_version,
 )
 
 if TYPE_CHECKING:
@@ -58,7 +58,7 @@ def parse_response(body: bytes, uid: str, version: str, *, is_mutating: bool) ->
 
 
 def _response_error(review: _AdmissionReview, uid: str, version: str, *, is_mutating: bool) -> str:
-    """Return why a response is invalid, or "", like `VerifyAdmissionResponse`."""
+    """Return why an admission webhook's response is invalid, or "" if it is valid."""
     response = review.response
     if response is None:
         return "webhook response was absent"
@@ -72,10 +72,10 @@ def _response_error(review: _AdmissionReview, uid: str, version: str, *, is_muta
             "expected webhook response of admission.k8s.io/v1, Kind=AdmissionReview, got "
             f"{group}/{given}, Kind={review.kind}"
         )
-    return _patch_error(response, is_mutating=is_mutating)
+    return _response_patch_error(response, is_mutating=is_mutating)
 
 
-def _patch_error(response: AdmissionResponse, *, is_mutating: bool) -> str:
+def _response_patch_error(response: AdmissionResponse, *, is_mutating: bool) -> str:
     has_type = response.patch_type is not None
     for field, is_set, is_other_set, other_field in (
         ("patch", bool(response.patch), has_type, "patchType"),
@@ -89,7 +89,7 @@ def _patch_error(response: AdmissionResponse, *, is_mutating: bool) -> str:
 
 
 def parse_patch(response: AdmissionResponse) -> list[Object]:
-    """Decode the JSON patch operations of a response. Raises `WebhookFailed`."""
+    """Decode the JSON patch in an admission webhook's response. Raises `WebhookFailed`."""
     if not response.patch:
         return []
     if response.patch_type not in (None, "JSONPatch"):
@@ -144,8 +144,8 @@ class AdmissionReviewClient:
         *,
         is_mutating: bool,
     ) -> AdmissionResponse:
-        """Send a request to a webhook in the version `kind`. Raises `WebhookFailed`."""
-        version = review_version(webhook["admissionReviewVersions"])
+        """Send an AdmissionReview to a webhook and return its response. Raises `WebhookFailed`."""
+        version = pick_review_version(webhook["admissionReviewVersions"])
         if not version:
             message = "webhook does not accept known AdmissionReview versions (v1, v1beta1)"
             raise WebhookFailed(f"could not create admission objects: {message}")

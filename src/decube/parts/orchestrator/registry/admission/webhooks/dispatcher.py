@@ -85,11 +85,11 @@ class WebhookDispatcher:
         for webhook in await self._mutating.all():
             if not is_first_pass and webhook.key not in reinvocation.to_reinvoke:
                 continue
-            kind, converted = await self._match(webhook, attributes)
+            kind, converted = await self._match_webhook(webhook, attributes)
             if kind is None:
                 continue
-            response = await self._call(webhook, converted, kind, is_mutating=True)
-            if response is not None and await self._apply_patch(
+            response = await self._call_webhook(webhook, converted, kind, is_mutating=True)
+            if response is not None and await self._apply_webhook_patch(
                 webhook, attributes, converted, response
             ):
                 is_changed = True
@@ -102,11 +102,11 @@ class WebhookDispatcher:
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Call the validating webhooks. Raises the first denial as a `StatusError`."""
         matches = [
-            (webhook, *await self._match(webhook, attributes))
+            (webhook, *await self._match_webhook(webhook, attributes))
             for webhook in await self._validating.all()
         ]
         calls = [
-            self._call(webhook, converted, kind, is_mutating=False)
+            self._call_webhook(webhook, converted, kind, is_mutating=False)
             for webhook, kind, converted in matches
             if kind
         ]
@@ -114,10 +114,10 @@ class WebhookDispatcher:
             if isinstance(outcome, BaseException):
                 raise outcome
 
-    async def _match(
+    async def _match_webhook(
         self, webhook: _Webhook, attributes: AdmissionAttributes
     ) -> tuple[ResourceKind | None, AdmissionAttributes]:
-        """Return the version that a webhook matches, or None, and the request converted to it."""
+        """Return the API version that a webhook matches, or None, and the converted request."""
         kind = await webhook.matcher.matched_kind(attributes, self._listers)
         if kind is None:
             return None, attributes
@@ -132,7 +132,7 @@ class WebhookDispatcher:
             raise forbidden(attributes.kind, attributes.name, error)
         return None if error or is_excluded else kind, converted
 
-    async def _call(
+    async def _call_webhook(
         self,
         webhook: _Webhook,
         attributes: AdmissionAttributes,
@@ -140,7 +140,7 @@ class WebhookDispatcher:
         *,
         is_mutating: bool,
     ) -> AdmissionResponse | None:
-        """Call a webhook. Return None if it fails open. Raises `StatusError`, also for a denial."""
+        """Return a webhook's response, or None for an ignored failure. Raises `StatusError`."""
         if attributes.options.is_dry_run and webhook.source.get("sideEffects") not in _DRY_RUN_SAFE:
             raise bad_request(f'admission webhook "{webhook.name}" does not support dry run')
         try:
@@ -165,7 +165,7 @@ class WebhookDispatcher:
             raise WebhookDenial(webhook.name, response.status or {})
         return response
 
-    async def _apply_patch(
+    async def _apply_webhook_patch(
         self,
         webhook: _Webhook,
         attributes: AdmissionAttributes,
@@ -192,7 +192,7 @@ class WebhookDispatcher:
 
 
 class _Webhook(NamedTuple):
-    """A webhook with its matcher. `key` is the name of its configuration and its index there."""
+    """An admission webhook with its match rules. `key` is its configuration's name and index."""
 
     key: tuple[str, int]
     source: MutatingWebhook | ValidatingWebhook

@@ -61,8 +61,8 @@ _RULE_LENGTH_MAX: Final = 16 * 1024
 _FIELD_PATH: Final = re.compile(r"(?:\.[A-Za-z_][\w-]*|\['[^']+'\])+")
 
 
-class _RuledValue(NamedTuple):
-    """A value whose schema has rules, with its field path and its `oldSelf`."""
+class _ValueWithCelRules(NamedTuple):
+    """A value in a custom resource that has CEL rules, with its field path and its `oldSelf`."""
 
     path: str
     schema: StructuralSchema
@@ -78,25 +78,27 @@ async def validate_rules(
     schema: StructuralSchema,
     errors: FieldErrors,
 ) -> None:
-    """Add a field error for each rule that an object violates. Raises `StatusError`."""
+    """Add a field error for each CEL rule that a custom resource violates. Raises `StatusError`."""
     if not schema.has_rules:
         return
     weight = LARGE + weigh(msgspec.json.encode(item))
-    values, targets = await offload(weight, _collect_targets, item, old, schema)
+    values, targets = await offload(weight, _collect_values_with_rules, item, old, schema)
     if not values:
         return
     for failure in await cel.validate(RuleRequest(targets)):
         value = values[failure.position[0]]
-        _add_error(value, value.rules[failure.position[1]], failure.message, failure.error, errors)
+        _add_rule_error(
+            value, value.rules[failure.position[1]], failure.message, failure.error, errors
+        )
 
 
-def _collect_targets(
+def _collect_values_with_rules(
     item: Object, old: Object | None, schema: StructuralSchema
-) -> tuple[list[_RuledValue], tuple[RuleTarget, ...]]:
-    """Return the values that have rules, and their form for the worker. Raises `StatusError`."""
-    old_value = _NO_OLD_VALUE if old is None else _with_visible_metadata(old)
+) -> tuple[list[_ValueWithCelRules], tuple[RuleTarget, ...]]:
+    """Return the values that have CEL rules, also encoded for evaluation. Raises `StatusError`."""
+    old_value = _NO_OLD_VALUE if old is None else _with_cel_visible_metadata(old)
     values, evaluations = [], 0
-    for value in _ruled_values(_with_visible_metadata(item), old_value, schema, ""):
+    for value in _values_with_rules(_with_cel_visible_metadata(item), old_value, schema, ""):
         values.append(value)
         evaluations += len(value.rules)
         if evaluations > _EVALUATIONS_MAX:
@@ -106,16 +108,16 @@ def _collect_targets(
             raise StatusError("RequestEntityTooLarge", message)
     return values, tuple(
         RuleTarget(
-            tuple(_cel_rule(rule) for rule in value.rules),
-            _cel_value(value.value, value.schema),
-            () if value.old is _NO_OLD_VALUE else (_cel_value(value.old, value.schema),),
+            tuple(_to_cel_rule(rule) for rule in value.rules),
+            _to_cel_value(value.value, value.schema),
+            () if value.old is _NO_OLD_VALUE else (_to_cel_value(value.old, value.schema),),
         )
         for value in values
     )
 
 
-def _with_visible_metadata(item: Object) -> Object:
-    """Return an object whose metadata has only `name` and `generateName`, as rules see it."""
+def _with_cel_visible_metadata(item: Object) -> Object:
+    """Return an object with only the metadata that CEL rules see: `name` and `generateName`."""
     metadata = item["metadata"]
     visible = {name: metadata[name] for name in ("name", "generateName") if name in metadata}
     return {**item, "metadata": visible}
@@ -126,11 +128,11 @@ def _is_transition_rule(expression: str) -> bool:
     return bool(_OLD_SELF.search(_STRING_LITERAL.sub('""', expression)))
 
 
-def _cel_rule(rule: Object) -> CelRule:
-    return CelRule(_expression_of(rule), rule.get("messageExpression", ""))
+def _to_cel_rule(rule: Object) -> CelRule:
+    return CelRule(_rule_expression(rule), rule.get("messageExpression", ""))
 
 
-def _expression_of(rule: Object) -> str:
+def _rule_expression(rule: Object) -> str:
     """Return a rule's expression. With `optionalOldSelf`, `oldSelf` becomes a CEL optional."""
     expression: str = rule["rule"]
     if not rule.get("optionalOldSelf"):
@@ -142,10 +144,10 @@ def _expression_of(rule: Object) -> str:
     return "".join([*pieces, _OLD_SELF.sub(optional_old, expression[position:])])
 
 
-def _ruled_values(
+def _values_with_rules(
     value: JsonValue, old: JsonValue, schema: StructuralSchema, path: str
-) -> Iterator[_RuledValue]:
-    """Yield the values whose rules must run. Unchanged values are skipped, which ratchets."""
+) -> Iterator[_ValueWithCelRules]:
+    """Yield the values whose CEL rules must run, skipping unchanged ones (ratcheting)."""
     if value is None or not schema.has_rules or (old is not _NO_OLD_VALUE and old == value):
         return
     path = abridged(path)
@@ -157,14 +159,14 @@ def _ruled_values(
         or not _is_transition_rule(rule["rule"])
     ]
     if rules:
-        yield _RuledValue(path, schema, value, old, rules)
+        yield _ValueWithCelRules(path, schema, value, old, rules)
     if isinstance(value, dict):
         old_fields = old if isinstance(old, dict) else {}
         for name, item in value.items():
-            child = schema.of_field(name)
+            child = schema.field_schema(name)
             if child is not None:
                 child_path = f"{path}.{name}" if name in schema.fields else f"{path}[{name}]"
-                yield from _ruled_values(
+                yield from _values_with_rules(
                     item, old_fields.get(name, _NO_OLD_VALUE), child, child_path.removeprefix(".")
                 )
     elif isinstance(value, list) and schema.items is not None:
@@ -176,15 +178,15 @@ def _ruled_values(
         )
         for index, item in enumerate(value):
             correlated = old_by_key.get(_list_map_key(item, keys), _NO_OLD_VALUE)
-            yield from _ruled_values(item, correlated, schema.items, f"{path}[{index}]")
+            yield from _values_with_rules(item, correlated, schema.items, f"{path}[{index}]")
 
 
 def _list_map_key(item: JsonValue, keys: list[str]) -> tuple[str, ...]:
     return tuple(str(item.get(name)) for name in keys) if isinstance(item, dict) else ()
 
 
-def _add_error(
-    ruled: _RuledValue, rule: Object, message: str, error: str, errors: FieldErrors
+def _add_rule_error(
+    ruled: _ValueWithCelRules, rule: Object, message: str, error: str, errors: FieldErrors
 ) -> None:
     is_composite = isinstance(ruled.value, (dict, list))
     field, value = ruled.path or "<nil>", OMITTED if is_composite else ruled.value
@@ -206,33 +208,33 @@ def _add_error(
         errors.invalid(field, value, detail)
 
 
-def _cel_value(value: JsonValue, schema: StructuralSchema | None) -> JsonValue:
+def _to_cel_value(value: JsonValue, schema: StructuralSchema | None) -> JsonValue:
     """Convert a JSON value to CEL's types, and escape its field names."""
     if schema is None:
         return value
     if isinstance(value, dict):
         return {
-            _escape_name(name) if name in schema.fields else name: _cel_value(
-                child, schema.of_field(name)
+            _escape_field_name(name) if name in schema.fields else name: _to_cel_value(
+                child, schema.field_schema(name)
             )
             for name, child in value.items()
         }
     if isinstance(value, list):
-        return [_cel_value(child, schema.items) for child in value]
+        return [_to_cel_value(child, schema.items) for child in value]
     if isinstance(value, str):
-        return _convert_string(value, schema.source.get("format"))
+        return _parse_formatted_string(value, schema.source.get("format"))
     is_number = schema.source.get("type") == "number" and type(value) is int
     return float(value) if is_number else value
 
 
-def _escape_name(name: str) -> str:
+def _escape_field_name(name: str) -> str:
     """Escape a field name to a CEL identifier, such as `a-b` to `a__dash__b`."""
     if name in _RESERVED_WORDS:
         return f"__{name}__"
     return re.sub(r"__|[.\-/]", lambda match: _ESCAPES[match[0]], name)
 
 
-def _convert_string(text: str, format_name: str | None) -> object:
+def _parse_formatted_string(text: str, format_name: str | None) -> object:
     """Convert a string to a timestamp, a duration or bytes, as its `format` says."""
     try:
         if format_name in ("date-time", "datetime", "date"):
@@ -272,8 +274,8 @@ def validate_rule_fields(rules: list[Object], path: str, errors: FieldErrors) ->
 
 
 async def compile_rules(cel: CelEvaluator, crd: Object, errors: FieldErrors) -> None:
-    """Add a field error for each rule of a CRD that does not compile. Raises `StatusError`."""
-    located_rules = await offload(LARGE, _rules_in, crd)
+    """Add a field error for each CEL rule of a CRD that does not compile. Raises `StatusError`."""
+    located_rules = await offload(LARGE, _cel_rules_in_crd, crd)
     for field, rule, uncorrelatable in located_rules:
         if uncorrelatable and _is_transition_rule(rule["rule"]):
             detail = (
@@ -284,7 +286,7 @@ async def compile_rules(cel: CelEvaluator, crd: Object, errors: FieldErrors) -> 
     if not located_rules:
         return
     rules = tuple(
-        CelRule(_expression_of(rule), rule.get("messageExpression", ""))
+        CelRule(_rule_expression(rule), rule.get("messageExpression", ""))
         for _, rule, _ in located_rules
     )
     for failure in await cel.validate(RuleRequest((RuleTarget(rules),), compile_only=True)):
@@ -292,8 +294,8 @@ async def compile_rules(cel: CelEvaluator, crd: Object, errors: FieldErrors) -> 
         errors.invalid(field, rule["rule"], f"compilation failed: {failure.error}")
 
 
-def _rules_in(crd: Object) -> list[tuple[str, Object, str]]:
-    """Return the path of each rule in a CRD, the rule, and its uncorrelatable ancestor or ""."""
+def _cel_rules_in_crd(crd: Object) -> list[tuple[str, Object, str]]:
+    """Return each CEL rule of a CRD with its path, and any parent that forbids `oldSelf`."""
     return [
         (f"{path}.{VALIDATIONS}[{index}].rule", rule, uncorrelatable)
         for version_index, version in enumerate(crd["spec"]["versions"])
@@ -308,7 +310,7 @@ def _rules_in(crd: Object) -> list[tuple[str, Object, str]]:
 def _walk_schemas(
     schema: JsonValue, path: str, uncorrelatable: str = ""
 ) -> Iterator[tuple[str, Object, str]]:
-    """Yield each schema with its path, and the path of the ancestor that prevents `oldSelf`."""
+    """Yield each nested schema, its path, and the path of any parent that forbids `oldSelf`."""
     if not isinstance(schema, dict):
         return
     path = abridged(path)

@@ -16,7 +16,7 @@ from decube.parts.orchestrator.registry.custom.schema.string_formats import (
     FORMAT_CHECKS,
     compile_pattern,
     normalized_format,
-    program_size,
+    regex_program_size,
 )
 from decube.parts.orchestrator.validation import formats
 
@@ -45,7 +45,7 @@ _EXPONENT_FORMAT_MIN: Final = 1e21
 
 
 class SchemaValidator:
-    """Validates values against a schema. `root` prefixes the field paths in its errors."""
+    """Validates values against a CRD's OpenAPI schema. `root` prefixes the paths in its errors."""
 
     def __init__(self, errors: FieldErrors, root: str = "") -> None:
         self._errors = errors
@@ -59,30 +59,30 @@ class SchemaValidator:
         if old is not NO_OLD_VALUE and old == value and type(old) is type(value):
             return
         path, enum = abridged(path), schema.get("enum") or ()
-        self._spend(1 + (len(enum) + len(schema.get("required", ()))) // _ENTRIES_PER_STEP)
-        if mismatch := _type_mismatch(value, schema):
+        self._count_steps(1 + (len(enum) + len(schema.get("required", ()))) // _ENTRIES_PER_STEP)
+        if mismatch := _find_type_mismatch(value, schema):
             expected, actual = mismatch
             detail = f'{path} in body must be of type {expected}: "{actual}"'
-            self._errors.wrong_type(self._field(path), actual, detail)
+            self._errors.wrong_type(self._error_field_path(path), actual, detail)
             if value is None:
                 return
-        self._validate_junctors(value, schema, path)
+        self._validate_schema_combinators(value, schema, path)
         if isinstance(value, str):
             self._validate_string(value, schema, path)
         elif type(value) in (int, float):
-            _validate_number(value, schema, path, self._field(path), self._errors)
+            _validate_number(value, schema, path, self._error_field_path(path), self._errors)
         elif isinstance(value, list):
             self._validate_array(value, schema, path, old)
         if enum and value not in enum:
             supported = (
                 choice if isinstance(choice, str) else json.dumps(choice) for choice in enum
             )
-            self._errors.unsupported(self._field(path), value, supported)
+            self._errors.unsupported(self._error_field_path(path), value, supported)
         if isinstance(value, dict):
             self._validate_object(value, schema, path, old)
 
-    def _spend(self, steps: int) -> None:
-        """Count steps against the work limit. Raises `StatusError` when it is exceeded."""
+    def _count_steps(self, steps: int) -> None:
+        """Count validation steps, and raise `StatusError` if one object needs too many."""
         self._steps += steps
         if self._steps > _STEPS_MAX:
             raise StatusError(
@@ -91,15 +91,17 @@ class SchemaValidator:
                 "the alternatives, enums and patterns of its schema",
             )
 
-    def _field(self, path: str) -> str:
+    def _error_field_path(self, path: str) -> str:
         if not self._root:
             return path.removeprefix(".") or "<nil>"
         return f"{self._root}.{path.removeprefix('.')}" if path else self._root
 
     def _validate_string(self, value: str, schema: Object, path: str) -> None:
-        field, max_length = self._field(path), schema.get("maxLength")
+        field, max_length = self._error_field_path(path), schema.get("maxLength")
         min_length, pattern = schema.get("minLength", 0), schema.get("pattern")
-        self._spend(len(value) * (program_size(pattern) if pattern else 1) // _BYTES_PER_STEP)
+        self._count_steps(
+            len(value) * (regex_program_size(pattern) if pattern else 1) // _BYTES_PER_STEP
+        )
         if max_length is not None and len(value) > max_length:
             self._errors.too_long(field, max_length)
         elif len(value) < min_length:
@@ -128,19 +130,19 @@ class SchemaValidator:
         min_items, max_items = schema.get("minItems", 0), schema.get("maxItems")
         if size < min_items:
             detail = f"{path} in body should have at least {min_items} items"
-            self._errors.invalid(self._field(path), size, detail)
+            self._errors.invalid(self._error_field_path(path), size, detail)
         if max_items is not None and size > max_items:
-            self._errors.too_many(self._field(path), size, max_items)
+            self._errors.too_many(self._error_field_path(path), size, max_items)
 
     def _validate_object(self, value: Object, schema: Object, path: str, old: JsonValue) -> None:
         size, old_fields = len(value), old if isinstance(old, dict) else {}
-        self._spend(size // _ENTRIES_PER_STEP)
+        self._count_steps(size // _ENTRIES_PER_STEP)
         min_properties, max_properties = schema.get("minProperties", 0), schema.get("maxProperties")
         if size < min_properties:
             detail = f"{path} in body should have at least {min_properties} properties"
-            self._errors.invalid(self._field(path), size, detail)
+            self._errors.invalid(self._error_field_path(path), size, detail)
         if max_properties is not None and size > max_properties:
-            self._errors.too_many(self._field(path), size, max_properties)
+            self._errors.too_many(self._error_field_path(path), size, max_properties)
         fields, additional = schema.get("properties", {}), schema.get("additionalProperties")
         for name, item in value.items():
             child = fields.get(name, additional)
@@ -149,10 +151,10 @@ class SchemaValidator:
                 self.validate(item, child, child_path, old_fields.get(name, NO_OLD_VALUE))
         for name in schema.get("required", ()):
             if name not in value:
-                self._spend(1)
-                self._errors.required(self._field(f"{path}.{name}"))
+                self._count_steps(1)
+                self._errors.required(self._error_field_path(f"{path}.{name}"))
 
-    def _validate_junctors(self, value: JsonValue, schema: Object, path: str) -> None:
+    def _validate_schema_combinators(self, value: JsonValue, schema: Object, path: str) -> None:
         """Validate `anyOf`, `oneOf`, `allOf` and `not`."""
         if subschemas := schema.get("anyOf"):
             results = self._errors_per_subschema(value, subschemas, path)
@@ -196,7 +198,7 @@ class SchemaValidator:
         self._errors.invalid(self._root or "<nil>", "", detail)
 
 
-def _type_mismatch(value: JsonValue, schema: Object) -> tuple[str, str] | None:
+def _find_type_mismatch(value: JsonValue, schema: Object) -> tuple[str, str] | None:
     """Return the expected and the actual type if a value does not have its schema's `type`."""
     is_int_or_string = schema.get("x-kubernetes-int-or-string")
     expected = ("integer", "string") if is_int_or_string else (schema.get("type", ""),)
@@ -274,14 +276,14 @@ def validate_list_types(
         list_type = schema.source.get("x-kubernetes-list-type")
         if list_type in ("set", "map"):
             keys = schema.source.get("x-kubernetes-list-map-keys") if list_type == "map" else None
-            for index, repeated in _duplicates(value, keys):
+            for index, repeated in _duplicate_list_items(value, keys):
                 errors.duplicate(f"{path}[{index}]", repeated)
-    for child_path, child, child_schema in _children(value, schema, path):
+    for child_path, child, child_schema in _child_values_with_schemas(value, schema, path):
         validate_list_types(child, child_schema, child_path, errors)
 
 
-def _duplicates(items: list[Any], keys: list[str] | None) -> Iterator[tuple[int, Any]]:
-    """Yield the index and the value or keys of each item's first duplicate."""
+def _duplicate_list_items(items: list[Any], keys: list[str] | None) -> Iterator[tuple[int, Any]]:
+    """Yield the index, and the value or keys, of duplicate items in a `set` or `map` list."""
     seen: dict[str, int] = {}
     for index, item in enumerate(items):
         identity = item
@@ -300,7 +302,7 @@ def validate_embedded_resources(
     """Validate `apiVersion`, `kind` and labels of each `x-kubernetes-embedded-resource`."""
     if schema is not None and schema.is_embedded_resource and isinstance(value, dict):
         _validate_embedded_resource(value, path, errors)
-    for child_path, child, child_schema in _children(value, schema, path):
+    for child_path, child, child_schema in _child_values_with_schemas(value, schema, path):
         validate_embedded_resources(child, child_schema, child_path, errors)
 
 
@@ -319,7 +321,7 @@ def _validate_embedded_resource(item: Object, path: str, errors: FieldErrors) ->
             errors.invalid(f"{path}.metadata.labels", key, problem)
 
 
-def _children(
+def _child_values_with_schemas(
     value: JsonValue, schema: StructuralSchema | None, path: str
 ) -> Iterator[tuple[str, Any, StructuralSchema]]:
     """Yield the path, value and schema of each child of a value that has a schema."""
@@ -331,7 +333,7 @@ def _children(
             yield f"{path}[{index}]", child, schema.items
     elif isinstance(value, dict):
         for name, child in value.items():
-            child_schema = schema.of_field(name)
+            child_schema = schema.field_schema(name)
             if child_schema is not None:
                 is_entry = name not in schema.fields
                 child_path = f"{path}[{name}]" if is_entry else f"{path}.{name}".removeprefix(".")

@@ -69,32 +69,32 @@ def validate_schema(schema: Object, path: str, errors: FieldErrors) -> None:
     schema_errors = FieldErrors()
     if schema.get("nullable"):
         schema_errors.forbidden(f"{path}.nullable", "nullable cannot be true at the root")
-    _validate_node(schema, path, "root", schema_errors)
+    _validate_schema_node(schema, path, "root", schema_errors)
     errors += sorted(schema_errors, key=str)
 
 
-def _validate_node(
+def _validate_schema_node(
     schema: Object, path: str, level: str, errors: FieldErrors, depth: int = 0
 ) -> None:
     if depth > _DEPTH_MAX:
         errors.forbidden(path, f"a schema can have at most {_DEPTH_MAX} levels")
         return
     path = abridged(path)
-    _validate_keywords(schema, path, errors)
-    _validate_type(schema, path, level, errors)
-    _validate_map(schema, path, level, errors)
+    _reject_unsupported_keywords(schema, path, errors)
+    _validate_schema_type(schema, path, level, errors)
+    _validate_map_schema(schema, path, level, errors)
     _validate_list_type(schema, path, errors)
-    _validate_junctors(schema, schema, path, path, errors)
+    _validate_pattern_and_combinators(schema, schema, path, path, errors)
     if level == "root" or schema.get("x-kubernetes-embedded-resource"):
-        _validate_implicit_fields(schema, path, level, errors)
+        _validate_metadata_schemas(schema, path, level, errors)
     if "default" in schema:
-        _validate_default(schema, path, level, errors)
-    for child_path, child, child_level in _children(schema, path):
+        _validate_default_value(schema, path, level, errors)
+    for child_path, child, child_level in _child_schemas(schema, path):
         if not (level == "root" and child_path == f"{path}.properties[metadata]"):
-            _validate_node(child, child_path, child_level, errors, depth + 1)
+            _validate_schema_node(child, child_path, child_level, errors, depth + 1)
 
 
-def _children(schema: Object, path: str) -> Iterator[tuple[str, Object, str]]:
+def _child_schemas(schema: Object, path: str) -> Iterator[tuple[str, Object, str]]:
     for name, child in schema.get("properties", {}).items():
         yield f"{path}.properties[{name}]", child, "field"
     if isinstance(schema.get("items"), dict):
@@ -103,8 +103,8 @@ def _children(schema: Object, path: str) -> Iterator[tuple[str, Object, str]]:
         yield f"{path}.additionalProperties", schema["additionalProperties"], "field"
 
 
-def _validate_keywords(schema: Object, path: str, errors: FieldErrors) -> None:
-    """Reject the keywords and formats that Kubernetes or DeCube does not support."""
+def _reject_unsupported_keywords(schema: Object, path: str, errors: FieldErrors) -> None:
+    """Reject the OpenAPI keywords and formats that are not supported in a CRD's schema."""
     for name in _UNSUPPORTED:
         if schema.get(name):
             errors.forbidden(f"{path}.{name}", f"{name} is not supported")
@@ -119,7 +119,7 @@ def _validate_keywords(schema: Object, path: str, errors: FieldErrors) -> None:
         errors.forbidden(f"{path}.format", f"this server does not support the format {name}")
 
 
-def _validate_type(schema: Object, path: str, level: str, errors: FieldErrors) -> None:
+def _validate_schema_type(schema: Object, path: str, level: str, errors: FieldErrors) -> None:
     schema_type, field = schema.get("type", ""), f"{path}.type"
     is_int_or_string = schema.get("x-kubernetes-int-or-string")
     preserves_unknown = schema.get("x-kubernetes-preserve-unknown-fields")
@@ -145,7 +145,7 @@ def _validate_type(schema: Object, path: str, level: str, errors: FieldErrors) -
         errors.required(f"{path}.items", "must be specified")
 
 
-def _validate_map(schema: Object, path: str, level: str, errors: FieldErrors) -> None:
+def _validate_map_schema(schema: Object, path: str, level: str, errors: FieldErrors) -> None:
     field, additional = f"{path}.additionalProperties", schema.get("additionalProperties")
     if additional is not None and level == "root":
         errors.forbidden(field, "must not be used at the root")
@@ -163,7 +163,7 @@ def _validate_map(schema: Object, path: str, level: str, errors: FieldErrors) ->
         errors.unsupported(f"{path}.x-kubernetes-map-type", map_type, ["atomic", "granular"])
 
 
-def _validate_implicit_fields(schema: Object, path: str, level: str, errors: FieldErrors) -> None:
+def _validate_metadata_schemas(schema: Object, path: str, level: str, errors: FieldErrors) -> None:
     """Validate what a schema specifies for `apiVersion`, `kind` and `metadata`."""
     fields = schema.get("properties", {})
     for name in ("kind", "apiVersion"):
@@ -188,7 +188,7 @@ def _validate_implicit_fields(schema: Object, path: str, level: str, errors: Fie
                 errors.forbidden(f"{path}.properties[{name}].default", detail)
 
 
-def _validate_default(schema: Object, path: str, level: str, errors: FieldErrors) -> None:
+def _validate_default_value(schema: Object, path: str, level: str, errors: FieldErrors) -> None:
     """Validate that a `default` has no unknown fields and satisfies its own schema."""
     value: Any = schema["default"]
     field, unknown = f"{path}.default", UnknownFields()
@@ -210,21 +210,21 @@ def _validate_default(schema: Object, path: str, level: str, errors: FieldErrors
     SchemaValidator(errors, field).validate(value, schema)
 
 
-def _validate_junctors(
+def _validate_pattern_and_combinators(
     schema: Object, structural: Object, path: str, structural_path: str, errors: FieldErrors
 ) -> None:
-    """Validate a schema's `pattern` and its junctors. `structural` specifies the same value."""
+    """Validate the `pattern`, `allOf`, `anyOf`, `oneOf` and `not` of a CRD's schema."""
     if pattern := schema.get("pattern"):
         try:
             compile_pattern(pattern)
         except ValueError as error:
             detail = f"must be a valid regular expression, but isn't: {error}"
             errors.invalid(f"{path}.pattern", pattern, detail)
-    for child_path, child in _subschemas(schema, path):
+    for child_path, child in _combinator_subschemas(schema, path):
         _validate_subschema(child, structural, child_path, structural_path, errors)
 
 
-def _subschemas(schema: Object, path: str) -> Iterator[tuple[str, Object]]:
+def _combinator_subschemas(schema: Object, path: str) -> Iterator[tuple[str, Object]]:
     for name in _JUNCTORS:
         if name == "anyOf" and schema.get(name) == _INT_OR_STRING:
             continue
@@ -259,7 +259,7 @@ def _validate_subschema(
             errors.required(child_path, f"because it is defined in {field}")
         else:
             _validate_subschema(property_schema, child, field, child_path, errors)
-    _validate_junctors(schema, structural, path, structural_path, errors)
+    _validate_pattern_and_combinators(schema, structural, path, structural_path, errors)
 
 
 def _validate_list_type(schema: Object, path: str, errors: FieldErrors) -> None:
@@ -283,7 +283,7 @@ def _validate_list_type(schema: Object, path: str, errors: FieldErrors) -> None:
         detail = f"cannot be nullable when {_LIST_TYPE} is {list_type}"
         errors.forbidden(f"{path}.items.nullable", detail)
     if list_type == "map":
-        _validate_map_keys(keys or [], items, path, errors)
+        _validate_list_map_keys(keys or [], items, path, errors)
     elif list_type == "set":
         _validate_set_items(items, path, errors)
 
@@ -304,7 +304,7 @@ def _validate_set_items(items: Object, path: str, errors: FieldErrors) -> None:
         errors.invalid(f"{path}.items.x-kubernetes-map-type", items.get(_LIST_TYPE), detail)
 
 
-def _validate_map_keys(keys: list[str], items: Object, path: str, errors: FieldErrors) -> None:
+def _validate_list_map_keys(keys: list[str], items: Object, path: str, errors: FieldErrors) -> None:
     field = f"{path}.{_LIST_MAP_KEYS}"
     if not keys:
         errors.required(field, f"must not be empty if {_LIST_TYPE} is map")

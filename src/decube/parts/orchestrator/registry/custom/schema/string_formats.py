@@ -41,14 +41,14 @@ _PATTERNS_MAX: Final = 1024
 _MEMORY_BYTES_MAX: Final = 1024 * 1024
 
 
-def _pattern(text: str) -> FormatCheck:
+def _regex_matcher(text: str) -> FormatCheck:
     return re.compile(text, re.ASCII | re.IGNORECASE).fullmatch
 
 
-def _uuid(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> FormatCheck:
+def _uuid_matcher(version: str = "[0-9a-f]", variant: str = "[0-9a-f]") -> FormatCheck:
     four = "[0-9a-f]{4}"
     rest = f"{version}[0-9a-f]{{3}}-?{variant}[0-9a-f]{{3}}"
-    return _pattern(f"[0-9a-f]{{8}}-?{four}-?{rest}-?[0-9a-f]{{12}}")
+    return _regex_matcher(f"[0-9a-f]{{8}}-?{four}-?{rest}-?[0-9a-f]{{12}}")
 
 
 def _is_date_time(text: str) -> bool:
@@ -82,21 +82,21 @@ FORMAT_CHECKS: Final[dict[str, FormatCheck]] = {
     "datetime": _is_date_time,
     "duration": lambda text: len(text) <= _DURATION_MAX and _DURATION.fullmatch(text),
     "email": lambda text: len(text) <= _EMAIL_MAX and "@" in parseaddr(text)[1],
-    "hexcolor": _pattern(r"#?(?:[0-9a-f]{3}|[0-9a-f]{6})"),
+    "hexcolor": _regex_matcher(r"#?(?:[0-9a-f]{3}|[0-9a-f]{6})"),
     "hostname": _is_hostname,
     "ipv4": parses_with(IPv4Address),
     "ipv6": parses_with(IPv6Address),
     "k8slongname": lambda text: not formats.subdomain(text),
     "k8sshortname": lambda text: not formats.dns_label(text),
-    "mac": _pattern(
+    "mac": _regex_matcher(
         r"[0-9a-f]{2}(?:([:-])[0-9a-f]{2}(?:\1[0-9a-f]{2}){4}(?:(?:\1[0-9a-f]{2}){2})?)"
     ),
     "password": lambda _: True,
     "uri": parses_with(_is_uri),
-    "uuid": _uuid(),
-    "uuid3": _uuid("3"),
-    "uuid4": _uuid("4", "[89ab]"),
-    "uuid5": _uuid("5", "[89ab]"),
+    "uuid": _uuid_matcher(),
+    "uuid3": _uuid_matcher("3"),
+    "uuid4": _uuid_matcher("4", "[89ab]"),
+    "uuid5": _uuid_matcher("5", "[89ab]"),
 }
 """The check for each `format`, by its `normalized_format` name."""
 
@@ -107,18 +107,18 @@ def normalized_format(name: str) -> str:
 
 
 def compile_pattern(pattern: str) -> Callable[[str], object]:
-    """Return the search function of a `pattern`. Raises `ValueError` if it is invalid."""
-    search: Callable[[str], object] = _compiled(pattern).search
+    """Compile a schema's `pattern` and return its search function. Raises `ValueError`."""
+    search: Callable[[str], object] = _compile_re2_pattern(pattern).search
     return search
 
 
-def program_size(pattern: str) -> int:
-    """Return the size of a pattern's RE2 program, its cost per byte. Raises `ValueError`."""
-    return int(_compiled(pattern).programsize)
+def regex_program_size(pattern: str) -> int:
+    """Return the size of a compiled regex, a measure of matching cost. Raises `ValueError`."""
+    return int(_compile_re2_pattern(pattern).programsize)
 
 
 @lru_cache(_PATTERNS_MAX)
-def _compiled(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
+def _compile_re2_pattern(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
     import re2  # noqa: PLC0415 - only kinds with patterns need it
 
     options = re2.Options()

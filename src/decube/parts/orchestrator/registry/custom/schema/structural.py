@@ -44,7 +44,7 @@ class StructuralSchema:
 
     @cached_property
     def fields(self) -> dict[str, StructuralSchema]:
-        """The schemas in `properties`."""
+        """The schema of each field of an object, from the OpenAPI keyword `properties`."""
         return {
             name: StructuralSchema(child)
             for name, child in self.source.get("properties", {}).items()
@@ -64,7 +64,7 @@ class StructuralSchema:
 
     @property
     def children(self) -> Iterator[StructuralSchema]:
-        """The schemas in `properties`, `additionalProperties` and `items`."""
+        """The nested schemas under `properties`, `additionalProperties` and `items`."""
         yield from self.fields.values()
         yield from (child for child in (self.entries, self.items) if child is not None)
 
@@ -91,7 +91,7 @@ class StructuralSchema:
             return b"null"
         return msgspec.json.encode(prune_and_default(self.default, self, UnknownFields()))
 
-    def of_field(self, name: str) -> StructuralSchema | None:
+    def field_schema(self, name: str) -> StructuralSchema | None:
         """Return the schema of a property, falling back to `additionalProperties`."""
         return self.fields.get(name) or self.entries
 
@@ -102,7 +102,7 @@ class StructuralSchema:
         if source.get("x-kubernetes-map-type") == "atomic":
             return ATOMIC
         if source.get("type") == "array":
-            return self._shape_of_list()
+            return self._list_merge_shape()
         if self.fields or self.is_embedded_resource:
             implicit = {"apiVersion": ATOMIC, "kind": ATOMIC, "metadata": shape_of(META)}
             fields = {name: child.shape for name, child in self.fields.items()}
@@ -113,7 +113,7 @@ class StructuralSchema:
             return MergeShape(items=self.entries.shape if self.entries else SCHEMALESS)
         return SCHEMALESS if self.preserves_unknown else ATOMIC
 
-    def _shape_of_list(self) -> MergeShape:
+    def _list_merge_shape(self) -> MergeShape:
         list_type = self.source.get("x-kubernetes-list-type", "atomic")
         if list_type == "atomic" or self.items is None:
             return ATOMIC
@@ -130,59 +130,59 @@ def prune_and_default_object(
 
     Pruned fields are added to `unknown`. Raises `WrongType` for invalid metadata, and `TooLarge`.
     """
-    return _Pruner(unknown).read_object(value, schema)
+    return _PrunerAndDefaulter(unknown).prune_object(value, schema)
 
 
 def prune_and_default(
     value: JsonValue, schema: StructuralSchema | None, unknown: UnknownFields
 ) -> JsonValue:
     """Return a value without unknown fields and with defaults. Raises `WrongType`, `TooLarge`."""
-    return _Pruner(unknown).read(value, schema)
+    return _PrunerAndDefaulter(unknown).prune_value(value, schema)
 
 
-class _Pruner:
-    """Prunes and defaults one value. It limits the total size of defaults, which lists multiply."""
+class _PrunerAndDefaulter:
+    """Prunes unknown fields from a custom resource and applies defaults, up to a size limit."""
 
     def __init__(self, unknown: UnknownFields) -> None:
         self._unknown = unknown
         self._default_bytes = 0
 
-    def read_object(self, value: Object, schema: StructuralSchema | None) -> Object:
+    def prune_object(self, value: Object, schema: StructuralSchema | None) -> Object:
         implicit = {name: value[name] for name in IMPLICIT_FIELDS if name in value}
         if "metadata" in implicit:
             unknown_count = len(self._unknown)
             implicit["metadata"] = normalize(implicit["metadata"], META, self._unknown)
             self._unknown.add_parent(unknown_count, "metadata")
         rest = {name: item for name, item in value.items() if name not in IMPLICIT_FIELDS}
-        return implicit | self._read_fields(rest, schema)
+        return implicit | self._prune_fields(rest, schema)
 
-    def read(self, value: JsonValue, schema: StructuralSchema | None) -> JsonValue:
+    def prune_value(self, value: JsonValue, schema: StructuralSchema | None) -> JsonValue:
         if type(value) is dict:
             if schema is not None and schema.is_embedded_resource:
-                return self.read_object(value, schema)
-            return self._read_fields(value, schema)
-        return self._read_items(value, schema) if type(value) is list else value
+                return self.prune_object(value, schema)
+            return self._prune_fields(value, schema)
+        return self._prune_list_items(value, schema) if type(value) is list else value
 
-    def _read_items(self, value: list[Any], schema: StructuralSchema | None) -> list[Any]:
+    def _prune_list_items(self, value: list[Any], schema: StructuralSchema | None) -> list[Any]:
         child, unknown = schema and schema.items, self._unknown
         if schema is not None and schema.preserves_unknown and child is None:
             return list(value)
         pruned = []
         for index, item in enumerate(value):
             if item is None and child is not None and not child.is_nullable:
-                pruned.append(self._default(child))
+                pruned.append(self._copy_default_value(child))
                 continue
             unknown_count = len(unknown)
-            pruned.append(self.read(item, child))
+            pruned.append(self.prune_value(item, child))
             if len(unknown) > unknown_count:
                 unknown.add_parent(unknown_count, f"[{index}]")
         return pruned
 
-    def _read_fields(self, value: Object, schema: StructuralSchema | None) -> Object:
+    def _prune_fields(self, value: Object, schema: StructuralSchema | None) -> Object:
         pruned: Object = {}
         unknown = self._unknown
         for name, item in value.items():
-            child = schema and schema.of_field(name)
+            child = schema and schema.field_schema(name)
             if child is None and (
                 schema is None or not (schema.preserves_unknown or schema.is_map)
             ):
@@ -191,19 +191,19 @@ class _Pruner:
                 pruned[name] = item
             elif item is None and child is not None and not child.is_nullable:
                 if child.default is not None:
-                    pruned[name] = self._default(child)
+                    pruned[name] = self._copy_default_value(child)
             else:
                 unknown_count = len(unknown)
-                pruned[name] = self.read(item, child)
+                pruned[name] = self.prune_value(item, child)
                 if len(unknown) > unknown_count:
                     unknown.add_parent(unknown_count, name)
         for name, child in schema.defaulted_fields.items() if schema is not None else ():
             if name not in pruned:
                 self._default_bytes += len(name)
-                pruned[name] = self._default(child)
+                pruned[name] = self._copy_default_value(child)
         return pruned
 
-    def _default(self, schema: StructuralSchema) -> JsonValue:
+    def _copy_default_value(self, schema: StructuralSchema) -> JsonValue:
         self._default_bytes += len(schema.default_json) + _DEFAULT_OVERHEAD_BYTES
         if self._default_bytes > EXPANSION_BYTES_MAX:
             raise TooLarge(f"its defaults have more than {EXPANSION_BYTES_MAX} bytes")

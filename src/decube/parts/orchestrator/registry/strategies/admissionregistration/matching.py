@@ -42,7 +42,7 @@ def validate_match_criteria(criteria: Mapping[str, Any], path: str, errors: Fiel
 
 
 def validate_rule_with_operations(rule: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
-    """Validate the operations, groups, versions, resources and scope of a rule."""
+    """Validate the operations, groups, versions, resources and scope of an admission rule."""
     operations = rule.get("operations") or []
     if not operations:
         errors.required(f"{path}.operations")

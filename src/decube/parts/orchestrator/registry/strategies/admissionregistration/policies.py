@@ -56,10 +56,10 @@ class ValidatingAdmissionPolicyStrategy(Strategy[ValidatingAdmissionPolicy]):
 
     def set_defaults(self, policy: ValidatingAdmissionPolicy) -> None:
         """Default `failurePolicy` and `matchConstraints`."""
-        _default_policy(policy["spec"])
+        _set_policy_defaults(policy["spec"])
 
     def validate(self, policy: ValidatingAdmissionPolicy, errors: FieldErrors) -> None:
-        """Validate the spec, without compiling its CEL expressions."""
+        """Validate a ValidatingAdmissionPolicy's spec, without compiling its CEL expressions."""
         spec = policy["spec"]
         _validate_policy(spec, errors)
         if not spec.get("validations") and not spec.get("auditAnnotations"):
@@ -75,8 +75,8 @@ class ValidatingAdmissionPolicyBindingStrategy(Strategy[ValidatingAdmissionPolic
     """The strategy of ValidatingAdmissionPolicyBindings."""
 
     def set_defaults(self, binding: ValidatingAdmissionPolicyBinding) -> None:
-        """Default `matchResources`."""
-        _default_binding(binding["spec"])
+        """Set the defaults of a policy binding's `matchResources`."""
+        _set_binding_defaults(binding["spec"])
 
     def validate(self, binding: ValidatingAdmissionPolicyBinding, errors: FieldErrors) -> None:
         """Validate `policyName`, `paramRef`, `matchResources` and `validationActions`."""
@@ -126,10 +126,10 @@ class MutatingAdmissionPolicyStrategy(Strategy[MutatingAdmissionPolicy]):
 
     def set_defaults(self, policy: MutatingAdmissionPolicy) -> None:
         """Default `failurePolicy` and `matchConstraints`."""
-        _default_policy(policy["spec"])
+        _set_policy_defaults(policy["spec"])
 
     def validate(self, policy: MutatingAdmissionPolicy, errors: FieldErrors) -> None:
-        """Validate the spec, without compiling its CEL expressions."""
+        """Validate a MutatingAdmissionPolicy's spec, without compiling its CEL expressions."""
         spec = policy["spec"]
         _validate_policy(spec, errors)
         _validate_mutating_operations(spec.get("matchConstraints"), "spec.matchConstraints", errors)
@@ -148,8 +148,8 @@ class MutatingAdmissionPolicyBindingStrategy(Strategy[MutatingAdmissionPolicyBin
     """The strategy of MutatingAdmissionPolicyBindings."""
 
     def set_defaults(self, binding: MutatingAdmissionPolicyBinding) -> None:
-        """Default `matchResources`."""
-        _default_binding(binding["spec"])
+        """Set the defaults of a policy binding's `matchResources`."""
+        _set_binding_defaults(binding["spec"])
 
     def validate(self, binding: MutatingAdmissionPolicyBinding, errors: FieldErrors) -> None:
         """Validate `policyName`, `paramRef` and `matchResources`."""
@@ -191,14 +191,14 @@ def _validate_mutation(mutation: Mapping[str, Any], path: str, errors: FieldErro
             errors.required(f"{path}.{field}.expression")
 
 
-def _default_policy(spec: _PolicySpec) -> None:
+def _set_policy_defaults(spec: _PolicySpec) -> None:
 
     spec.setdefault("failurePolicy", "Fail")
     if spec.get("matchConstraints") is not None:
         default_match_criteria(spec["matchConstraints"], *_RULE_FIELDS)
 
 
-def _default_binding(spec: _BindingSpec) -> None:
+def _set_binding_defaults(spec: _BindingSpec) -> None:
 
     if spec.get("matchResources") is not None:
         default_match_criteria(spec["matchResources"], *_RULE_FIELDS)

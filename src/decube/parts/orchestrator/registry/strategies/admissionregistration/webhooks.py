@@ -32,7 +32,7 @@ _NAME_SEGMENTS_MIN: Final = 3
 
 
 class WebhookConfigurationStrategy(Strategy[MutatingWebhookConfiguration]):
-    """The strategy of both kinds of configurations. Only `reinvocationPolicy` differs."""
+    """The strategy of MutatingWebhookConfigurations and ValidatingWebhookConfigurations."""
 
     def __init__(self, *, is_mutating: bool) -> None:
         self._is_mutating = is_mutating

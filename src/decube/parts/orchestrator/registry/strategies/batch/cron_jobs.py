@@ -29,7 +29,7 @@ class CronJobStrategy(Strategy[CronJob]):
     status_updates_metadata = True
 
     def set_defaults(self, cron_job: CronJob) -> None:
-        """Set the defaults of the spec and the pod template. Each Job gets its own on creation."""
+        """Set the defaults of a CronJob's spec and pod template, but not of its Job spec."""
         spec = cron_job["spec"]
         if not spec.get("concurrencyPolicy"):
             spec["concurrencyPolicy"] = "Allow"
@@ -60,7 +60,7 @@ class CronJobStrategy(Strategy[CronJob]):
         validate_non_negative(spec, limits, "spec", errors)
 
     def validate_create(self, cron_job: CronJob, errors: FieldErrors) -> None:
-        """Also validate that the name leaves room for the suffix of its Jobs' names."""
+        """Validate a new CronJob, and that its name leaves room for its Jobs' name suffix."""
         self.validate(cron_job, errors)
         name = cron_job["metadata"].get("name", "")
         if len(name) > _NAME_MAX:

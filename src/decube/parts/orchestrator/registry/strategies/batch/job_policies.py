@@ -139,7 +139,7 @@ def validate_success_policy(
         if count is None and indexes is None:
             detail = "at least one of succeededCount or succeededIndexes must be specified"
             errors.required(rule_path, detail)
-        problem = _indexes_error(indexes or "", completions)
+        problem = _completion_indexes_error(indexes or "", completions)
         if problem:
             detail = f"error parsing succeededIndexes: {problem}"
             errors.invalid(f"{rule_path}.succeededIndexes", indexes, detail)
@@ -157,7 +157,7 @@ def validate_success_policy(
             errors.invalid(f"{rule_path}.succeededCount", count, detail)
 
 
-def _indexes_error(indexes: str, completions: int) -> str:
+def _completion_indexes_error(indexes: str, completions: int) -> str:
     """Return the error message for completion indexes such as `1,3-5`, "" if they are valid."""
     if not indexes:
         return ""

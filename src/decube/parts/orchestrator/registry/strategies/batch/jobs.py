@@ -66,10 +66,10 @@ class JobStrategy(Strategy[Job]):
         """Set the defaults of the spec, like `SetDefaults_Job`."""
         default_job_spec(job["spec"])
         if "selector" in job["spec"]:
-            _default_labels(job)
+            _default_job_labels(job)
 
     def prepare_for_create(self, job: Job) -> None:
-        """Generate the selector and the pod labels from the uid, unless `manualSelector` is set."""
+        """Generate a Job's selector and pod labels from its uid, unless `manualSelector` is set."""
         super().prepare_for_create(job)
         spec, metadata = job["spec"], job["metadata"]
         if spec["manualSelector"]:
@@ -80,10 +80,10 @@ class JobStrategy(Strategy[Job]):
                 labels.setdefault(name, value)
         selected = spec.setdefault("selector", {}).setdefault("matchLabels", {})
         selected.setdefault(_UID_LABELS[1], metadata["uid"])
-        _default_labels(job)
+        _default_job_labels(job)
 
     def validate_create(self, job: Job, errors: FieldErrors) -> None:
-        """Also validate the generated selector and labels, like `validateGeneratedSelector`."""
+        """Validate a new Job, including its generated selector and labels."""
         spec, metadata = job["spec"], job["metadata"]
         if not spec["manualSelector"]:
             labels = spec["template"]["metadata"]["labels"]
@@ -99,7 +99,7 @@ class JobStrategy(Strategy[Job]):
         self.validate(job, errors)
 
     def validate(self, job: Job, errors: FieldErrors) -> None:
-        """Validate the spec, and that the hostnames of indexed pods are DNS labels."""
+        """Validate a Job's spec, and that the pod hostnames of an indexed Job are DNS labels."""
         spec, name = job["spec"], job["metadata"].get("name", "")
         validate_job_spec(spec, "spec", errors)
         if spec.get("selector") is None:
@@ -123,7 +123,7 @@ class JobStrategy(Strategy[Job]):
                 detail = "can only be modified in tandem with spec.parallelism"
                 errors.invalid("spec.completions", spec["completions"], detail)
         validate_immutable_fields(spec, old_spec, ("selector",), errors)
-        if spec["template"] != _allowed_template(job, old):
+        if spec["template"] != _pod_template_allowed_on_update(job, old):
             errors.invalid("spec.template", spec["template"], IMMUTABLE)
         validate_immutable_fields(spec, old_spec, _IMMUTABLE_FIELDS, errors)
 
@@ -154,7 +154,7 @@ def validate_job_spec(spec: JobSpec, path: str, errors: FieldErrors) -> None:
     if spec["completionMode"] not in _COMPLETION_MODES:
         errors.unsupported(f"{path}.completionMode", spec["completionMode"], _COMPLETION_MODES)
     elif spec["completionMode"] == "Indexed":
-        _validate_indexed(spec, path, errors)
+        _validate_indexed_job(spec, path, errors)
     else:
         for name in ("backoffLimitPerIndex", "maxFailedIndexes"):
             if name in spec:
@@ -171,7 +171,7 @@ def validate_job_spec(spec: JobSpec, path: str, errors: FieldErrors) -> None:
     _validate_restart_policy(spec, f"{path}.template.spec.restartPolicy", errors)
 
 
-def _validate_indexed(spec: JobSpec, path: str, errors: FieldErrors) -> None:
+def _validate_indexed_job(spec: JobSpec, path: str, errors: FieldErrors) -> None:
     completions, max_failed = spec.get("completions"), spec.get("maxFailedIndexes")
     if completions is None:
         errors.required(f"{path}.completions", "when completion mode is Indexed")
@@ -194,15 +194,15 @@ def _validate_restart_policy(spec: JobSpec, path: str, errors: FieldErrors) -> N
         errors.invalid(path, policy, detail)
 
 
-def _default_labels(job: Job) -> None:
+def _default_job_labels(job: Job) -> None:
     """Default a Job's labels to those of its pod template."""
     labels = job["spec"]["template"]["metadata"].get("labels")
     if labels and not job["metadata"].get("labels"):
         job["metadata"]["labels"] = dict(labels)
 
 
-def _allowed_template(job: Job, old: Job) -> PodTemplateSpec:
-    """Return the template that an update must have: the old one plus any allowed changes.
+def _pod_template_allowed_on_update(job: Job, old: Job) -> PodTemplateSpec:
+    """Return the pod template that a Job update must have: the old one plus allowed changes.
 
     A suspended Job that has not started may change its metadata, scheduling fields and resources.
     """

@@ -59,14 +59,14 @@ def _parse_cron(schedule: str) -> str:
         raise ValueError(f"expected exactly {len(_FIELD_BOUNDS)} fields, {found}")
     for field, bounds in zip(fields, _FIELD_BOUNDS, strict=True):
         for term in field.split(","):
-            _validate_range(term, *bounds)
+            _validate_cron_range(term, *bounds)
     expression = " ".join("*" if field == "?" else field for field in fields)
     if error := syntax_error(expression):
         raise ValueError(f"{error} in {expression}")
     return expression
 
 
-def _validate_range(term: str, minimum: int, maximum: int) -> None:
+def _validate_cron_range(term: str, minimum: int, maximum: int) -> None:
     """Validate the bounds of one term of a cron field, such as `3`, `1-5` or `*/2`."""
     numbers = [int(bound) for bound in term.partition("/")[0].split("-") if bound.isdecimal()]
     if not numbers:

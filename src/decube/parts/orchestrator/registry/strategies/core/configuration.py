@@ -30,14 +30,14 @@ class ConfigMapStrategy(StatuslessStrategy[ConfigMap]):
     """The strategy of ConfigMaps."""
 
     def validate(self, config_map: ConfigMap, errors: FieldErrors) -> None:
-        """Validate the keys, and that the values total at most 1 MiB."""
+        """Validate a ConfigMap's keys, and that its values total at most 1 MiB."""
         data, binary_data = config_map.get("data", {}), config_map.get("binaryData", {})
-        _validate_keys(data, "data", errors)
-        _validate_keys(binary_data, "binaryData", errors)
+        _validate_data_keys(data, "data", errors)
+        _validate_data_keys(binary_data, "binaryData", errors)
         for key in data.keys() & binary_data.keys():
             errors.invalid(f"data[{key}]", key, "duplicate of key present in binaryData")
         if (
-            sum(len(value.encode()) for value in data.values()) + _decoded_size(binary_data)
+            sum(len(value.encode()) for value in data.values()) + _base64_decoded_size(binary_data)
             > _BYTES_MAX
         ):
             errors.too_long("", _BYTES_MAX)
@@ -62,10 +62,10 @@ class SecretStrategy(StatuslessStrategy[Secret]):
             secret["data"] = {**secret.get("data", {}), **encoded}
 
     def validate(self, secret: Secret, errors: FieldErrors) -> None:
-        """Validate the keys, the size, and the keys that the Secret's `type` requires."""
+        """Validate a Secret's keys and size, and that it has the keys that its `type` requires."""
         data, type_name = secret.get("data", {}), secret["type"]
-        _validate_keys(data, "data", errors)
-        if _decoded_size(data) > _BYTES_MAX:
+        _validate_data_keys(data, "data", errors)
+        if _base64_decoded_size(data) > _BYTES_MAX:
             errors.too_long("data", _BYTES_MAX)
         for key in _REQUIRED_KEYS_BY_TYPE.get(type_name, ()):
             if key not in data:
@@ -87,13 +87,13 @@ class SecretStrategy(StatuslessStrategy[Secret]):
         _validate_immutable_data(secret, old, ("data",), errors)
 
 
-def _validate_keys(data: dict[str, str], path: str, errors: FieldErrors) -> None:
+def _validate_data_keys(data: dict[str, str], path: str, errors: FieldErrors) -> None:
     for key in data:
         if problem := formats.config_map_key(key):
             errors.invalid(f"{path}[{key}]", key, problem)
 
 
-def _decoded_size(data: dict[str, str]) -> int:
+def _base64_decoded_size(data: dict[str, str]) -> int:
     """Return the total size in bytes of base64 values, without decoding them."""
     return sum(len(value) * 3 // 4 - value.count("=", -2) for value in data.values())
 
@@ -126,7 +126,7 @@ class ServiceAccountStrategy(StatuslessStrategy[ServiceAccount]):
     """The strategy of ServiceAccounts."""
 
     def set_defaults(self, account: ServiceAccount) -> None:
-        """Reduce each reference in `secrets` to its name."""
+        """Keep only the `name` of each entry in a ServiceAccount's `secrets`."""
         if "secrets" in account:
             account["secrets"] = [
                 {"name": secret["name"]} if secret.get("name") else {}

@@ -26,7 +26,7 @@ class CoreEventStrategy(StatuslessStrategy):
     """The strategy of `v1` Events."""
 
     def validate(self, event: Object, errors: FieldErrors) -> None:
-        """Validate the namespace and, if there is an `eventTime`, the fields of the newer API."""
+        """Validate an Event's namespace and, with an `eventTime`, its `events.k8s.io` fields."""
         namespace = event["metadata"].get("namespace", "")
         involved_namespace = event["involvedObject"].get("namespace", "")
         if event.get("eventTime") is None:
@@ -56,9 +56,9 @@ class EventsV1Strategy(CoreEventStrategy):
         super().validate(event_to_core(event), errors)
 
     def validate_create(self, event: Object, errors: FieldErrors) -> None:
-        """Also validate `series`, `eventTime` and `type`, and that no deprecated field is set."""
+        """Validate a new Event's `series`, `eventTime` and `type`, and reject deprecated fields."""
         self.validate(event, errors)
-        _validate_series(event, errors)
+        _validate_event_series(event, errors)
         if not event.get("eventTime"):
             errors.required("eventTime")
         if event.get("type") not in _TYPES:
@@ -68,16 +68,16 @@ class EventsV1Strategy(CoreEventStrategy):
                 errors.invalid(name, "", "needs to be unset")
 
     def validate_transition(self, event: Object, old: Object, errors: FieldErrors) -> None:
-        """Validate that only `series` and the metadata have changed."""
+        """Validate that an Event update changes only `series` and the metadata."""
         if event.get("series") != old.get("series"):
-            _validate_series(event, errors)
+            _validate_event_series(event, errors)
         event, old = event_to_core(event), event_to_core(old)
         for name in (event.keys() | old.keys()) - _MUTABLE_FIELDS:
             if event.get(name) != old.get(name):
                 errors.invalid(name, event.get(name), IMMUTABLE)
 
 
-def _validate_series(event: Object, errors: FieldErrors) -> None:
+def _validate_event_series(event: Object, errors: FieldErrors) -> None:
     series = event.get("series")
     if series is not None:
         if series.get("count", 0) < 2:  # noqa: PLR2004 - a series has several events

@@ -38,7 +38,7 @@ class NamespaceStrategy(CoreStrategy[Namespace]):
             finalizers.append(NAMESPACE_FINALIZER)
 
     def prepare_for_update(self, namespace: Namespace, old: Namespace) -> None:
-        """Restore the spec and the status: only metadata may change."""
+        """Keep a Namespace's stored spec and status on an update: only metadata may change."""
         copy_field(namespace, old, "spec")
         copy_field(namespace, old, "status")
 

@@ -45,7 +45,7 @@ class NodeStrategy(CoreStrategy[Node]):
             spec["podCIDR"] = spec["podCIDRs"][0]
 
     def prepare_for_create(self, node: Node) -> None:
-        """Keep the status that the node registers with."""
+        """Keep the status of a new Node, which other kinds reset on creation."""
 
     def validate(self, node: Node, errors: FieldErrors) -> None:
         """Validate the taints, resource quantities and pod CIDRs."""
@@ -66,7 +66,7 @@ class NodeStrategy(CoreStrategy[Node]):
             errors.invalid("spec.providerID", None, f"field cannot be {change} once set")
 
     def validate_status_update(self, node: Node, _old: Node, errors: FieldErrors) -> None:
-        """Validate the resource quantities, and that the addresses are unique."""
+        """Validate a Node's resource quantities, and that its addresses are unique."""
         _validate_node_resources(node["status"], errors)
         addresses = node["status"].get("addresses", [])
         pairs = ((address["type"], address["address"]) for address in addresses)
@@ -96,10 +96,10 @@ def _validate_taints(taints: list[Taint], path: str, errors: FieldErrors) -> Non
 
 
 def with_not_ready_taint(sent: Object) -> Object:
-    """Add the `not-ready` taint to a new, still undecoded node, like `TaintNodesByCondition`."""
+    """Add the `not-ready` taint to the JSON of a new Node, like `TaintNodesByCondition`."""
     spec = sent.get("spec") or {}
     taints = spec.get("taints") or [] if isinstance(spec, dict) else None
-    if not isinstance(taints, list) or _is_ready(sent.get("status")):
+    if not isinstance(taints, list) or _is_node_ready(sent.get("status")):
         return sent  # Decoding rejects taints that are not a list.
     not_ready = {"key": TAINT_NOT_READY, "effect": "NoSchedule"}
     if any(isinstance(taint, dict) and not_ready.items() <= taint.items() for taint in taints):
@@ -107,7 +107,7 @@ def with_not_ready_taint(sent: Object) -> Object:
     return {**sent, "spec": {**spec, "taints": [*taints, not_ready]}}
 
 
-def _is_ready(status: object) -> bool:
+def _is_node_ready(status: object) -> bool:
     """Return whether a node registers as ready, in which case it needs no taint."""
     conditions = status.get("conditions") if isinstance(status, dict) else None
     ready = {"type": "Ready", "status": "True"}

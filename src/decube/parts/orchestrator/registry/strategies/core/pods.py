@@ -31,25 +31,25 @@ _EPHEMERAL_CONTAINERS: Final = "ephemeralcontainers"
 
 
 class PodStrategy(CoreStrategy[Pod]):
-    """The strategy of Pods. A pod without containers is a flat API record, and stays one."""
+    """The strategy of Pods. A pod stored without containers is only data, and never gets any."""
 
     has_generation = True
 
     def set_defaults(self, pod: Pod) -> None:
-        """Set the defaults of the spec and the status."""
+        """Set the defaults of a pod's spec and status."""
         default_pod(pod)
 
     def prepare_for_create(self, pod: Pod) -> None:
-        """Set the initial status, and the fields that the API server adds to the spec."""
+        """Set a new pod's initial status, and the fields that the API server adds to its spec."""
         # Only now, because mutating admission can add containers and their requests.
         default_pod_level_requests(pod["spec"])
         prepare_pod_for_create(pod)
 
     def prepare_for_update(self, pod: Pod, old: Pod) -> None:
-        """Restore the status, and the priority fields if the client left them out."""
+        """Keep a pod's stored status on an update, and its priority fields if they are omitted."""
         copy_field(pod, old, "status")
         if is_record(old):
-            self._strip_record_defaults(pod, old)
+            self._keep_spec_of_containerless_pod(pod, old)
             return
         add_default_tolerations(pod["spec"])
         # Pods stored by earlier releases lack the default, and their spec is immutable.
@@ -60,33 +60,33 @@ class PodStrategy(CoreStrategy[Pod]):
     def prepare_for_subresource_update(self, pod: Pod, old: Pod, subresource: str) -> None:
         """Let the `ephemeralcontainers` subresource change only those containers."""
         if subresource == _EPHEMERAL_CONTAINERS:
-            _drop_non_ephemeral_updates(pod, old)
+            _keep_only_ephemeral_container_changes(pod, old)
         else:
             super().prepare_for_subresource_update(pod, old, subresource)
 
-    def _strip_record_defaults(self, pod: Pod, old: Pod) -> None:
-        """Restore the spec of a flat API record if the update only added defaults to it."""
+    def _keep_spec_of_containerless_pod(self, pod: Pod, old: Pod) -> None:
+        """Keep the stored spec of a pod without containers if an update only added defaults."""
         defaulted = deepcopy(old)
         self.set_defaults(defaulted)
         if {**pod["spec"], "containers": pod["spec"].get("containers") or []} == defaulted["spec"]:
             copy_field(pod, old, "spec")
 
     def prepare_for_status_update(self, pod: Pod, old: Pod) -> None:
-        """Restore the spec, and the status fields that an agent may have left out."""
+        """Keep a pod's stored spec on a status update, and status fields that the node omitted."""
         super().prepare_for_status_update(pod, old)
         fields = ("qosClass", "observedGeneration", "resourceClaimStatuses")
         default_fields(pod["status"], old.get("status", {}), *fields)
 
     def validate(self, pod: Pod, errors: FieldErrors) -> None:
-        """Validate the spec."""
+        """Validate a pod's spec."""
         validate_pod(pod, errors)
 
     def validate_create(self, pod: Pod, errors: FieldErrors) -> None:
-        """Validate the spec, and reject the fields that a new pod must not have."""
+        """Validate a new pod's spec, and reject the fields that a new pod must not have."""
         validate_pod_create(pod, errors)
 
     def validate_update(self, pod: Pod, old: Pod, errors: FieldErrors) -> None:
-        """Validate the spec, and that only mutable fields changed. A record's spec is immutable."""
+        """Validate a pod update: only mutable fields may change, and none without containers."""
         if not is_record(old):
             self.validate(pod, errors)
             validate_pod_update(pod, old, errors)
@@ -131,7 +131,7 @@ class PodStrategy(CoreStrategy[Pod]):
         return 1 if grace_s < 0 else int(grace_s)
 
 
-def _drop_non_ephemeral_updates(pod: Pod, old: Pod) -> None:
+def _keep_only_ephemeral_container_changes(pod: Pod, old: Pod) -> None:
     """Undo all changes to a pod except those of `spec.ephemeralContainers`."""
     containers = pod["spec"].get("ephemeralContainers")
     metadata = {**old["metadata"], "managedFields": pod["metadata"].get("managedFields")}

@@ -68,7 +68,7 @@ class ResourceQuotaStrategy(CoreStrategy[ResourceQuota]):
     """The strategy of ResourceQuotas."""
 
     def set_defaults(self, quota: ResourceQuota) -> None:
-        """Round the quantities up to thousandths."""
+        """Round a ResourceQuota's quantities up to thousandths."""
         status = quota["status"]
         for quantities in (quota["spec"].get("hard"), status.get("hard"), status.get("used")):
             round_quantities(quantities)
@@ -176,7 +176,7 @@ class LimitRangeStrategy(StatuslessStrategy[LimitRange]):
                 round_quantities(limit.get(name))
 
     def validate(self, limit_range: LimitRange, errors: FieldErrors) -> None:
-        """Validate each limit, and that their types are unique."""
+        """Validate each limit of a LimitRange, and that their types are unique."""
         types: set[str] = set()
         for index, limit in enumerate(limit_range["spec"]["limits"] or ()):
             path, limit_type = f"spec.limits[{index}]", limit["type"]
@@ -188,10 +188,10 @@ class LimitRangeStrategy(StatuslessStrategy[LimitRange]):
             if limit_type in types:
                 errors.duplicate(f"{path}.type", limit_type)
             types.add(limit_type)
-            _validate_limit(limit, path, errors)
+            _validate_limit_range_item(limit, path, errors)
 
 
-def _validate_limit(limit: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
+def _validate_limit_range_item(limit: Mapping[str, Any], path: str, errors: FieldErrors) -> None:
     limit_type = limit["type"]
     validate_name = (
         validate_container_resource_name

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final, Literal, TypeAlias
 
 from decube.parts.orchestrator.model.api import PodTemplate, ReplicationController
 from decube.parts.orchestrator.registry.strategies.base import CoreStrategy, StatuslessStrategy
-from decube.parts.orchestrator.registry.strategies.pod_templates import validate_long_running
+from decube.parts.orchestrator.registry.strategies.pod_templates import validate_always_restarts
 from decube.parts.orchestrator.validation.pod_specs import default_pod_spec, validate_pod_template
 from decube.parts.orchestrator.validation.values import validate_non_negative
 
@@ -32,7 +32,7 @@ class PodTemplateStrategy(StatuslessStrategy[PodTemplate]):
         default_pod_spec(pod_template["template"]["spec"])
 
     def validate(self, pod_template: PodTemplate, errors: FieldErrors) -> None:
-        """Validate the template."""
+        """Validate the `template` of a PodTemplate."""
         validate_pod_template(pod_template["template"], "template", errors)
 
 
@@ -68,7 +68,7 @@ class ReplicationControllerStrategy(CoreStrategy[ReplicationController]):
             detail = "`selector` does not match template `labels`"
             errors.invalid(f"{path}.metadata.labels", labels or None, detail)
         validate_pod_template(template, path, errors)
-        validate_long_running(template, "ReplicationController", errors)
+        validate_always_restarts(template, "ReplicationController", errors)
 
     def validate_status_update(
         self, controller: ReplicationController, _old: ReplicationController, errors: FieldErrors

@@ -78,7 +78,7 @@ class ServiceStrategy(CoreStrategy[Service]):
         _default_ip_families(service["spec"])
 
     def prepare_for_update(self, service: Service, old: Service) -> None:
-        """Keep the allocated IPs and node ports, and drop the fields of a previous `type`."""
+        """Keep a Service's cluster IPs and node ports, and drop fields of its previous `type`."""
         copy_field(service, old, "status")
         spec, old_spec = service["spec"], old["spec"]
         _drop_type_dependent_fields(spec, old_spec)
@@ -93,7 +93,7 @@ class ServiceStrategy(CoreStrategy[Service]):
         _default_ip_families(spec)
 
     def validate(self, service: Service, errors: FieldErrors) -> None:
-        """Validate the spec."""
+        """Validate a Service's spec."""
         _validate_service(service, errors)
 
     def validate_status_update(self, service: Service, old: Service, errors: FieldErrors) -> None:

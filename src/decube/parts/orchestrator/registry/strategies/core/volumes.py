@@ -67,12 +67,12 @@ class PersistentVolumeStrategy(CoreStrategy[PersistentVolume]):
         volume["status"].setdefault("phase", "Pending")
 
     def prepare_for_create(self, volume: PersistentVolume) -> None:
-        """Reset the status to `Pending`."""
+        """Reset the status of a new PersistentVolume to `Pending`."""
         now = volume["metadata"]["creationTimestamp"]
         volume["status"] = {"phase": "Pending", "lastPhaseTransitionTime": now}
 
     def prepare_for_status_update(self, volume: PersistentVolume, old: PersistentVolume) -> None:
-        """Restore the spec, and `lastPhaseTransitionTime` if the phase is unchanged."""
+        """Keep a volume's stored spec, and `lastPhaseTransitionTime` if its phase is unchanged."""
         super().prepare_for_status_update(volume, old)
         status, old_status = volume["status"], old["status"]
         if (
@@ -136,22 +136,22 @@ def _validate_capacity(capacity: dict[str, str], errors: FieldErrors) -> None:
             errors.invalid(f"spec.capacity[{name}]", value, "must be greater than zero")
 
 
-def _validate_local(source: LocalVolumeSource, path: str, errors: FieldErrors) -> None:
+def _validate_local_source(source: LocalVolumeSource, path: str, errors: FieldErrors) -> None:
     if source["path"]:
         validate_no_backsteps(source["path"], f"{path}.path", errors)
     else:
         errors.required(f"{path}.path")
 
 
-def _validate_csi(source: CSIPersistentVolumeSource, path: str, errors: FieldErrors) -> None:
+def _validate_csi_source(source: CSIPersistentVolumeSource, path: str, errors: FieldErrors) -> None:
     validate_csi_driver_name(source["driver"], f"{path}.driver", errors)
     if not source["volumeHandle"]:
         errors.required(f"{path}.volumeHandle")
 
 
 _SOURCE_VALIDATORS: Final[dict[str, SourceValidator]] = {
-    "local": _validate_local,
-    "csi": _validate_csi,
+    "local": _validate_local_source,
+    "csi": _validate_csi_source,
 }
 
 
@@ -170,17 +170,17 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
         round_quantities(status.get("allocatedResources"))
 
     def prepare_for_create(self, claim: PersistentVolumeClaim) -> None:
-        """Reset the status to `Pending`, and normalize the data source."""
+        """Reset a new claim's status to `Pending`, and sync `dataSource` and `dataSourceRef`."""
         claim["status"] = {"phase": "Pending"}
         _normalize_data_sources(claim["spec"], {})
 
     def prepare_for_update(self, claim: PersistentVolumeClaim, old: PersistentVolumeClaim) -> None:
-        """Restore the status, and normalize the data source."""
+        """Keep a claim's stored status on an update, and sync `dataSource` and `dataSourceRef`."""
         copy_field(claim, old, "status")
         _normalize_data_sources(claim["spec"], old["spec"])
 
     def validate(self, claim: PersistentVolumeClaim, errors: FieldErrors) -> None:
-        """Validate the spec."""
+        """Validate a PersistentVolumeClaim's spec."""
         validate_claim_spec(claim["spec"], "spec", errors)
 
     def validate_transition(
@@ -199,7 +199,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
             for compared in (spec, old_spec)
         )
         if claim["status"].get("phase") == "Bound":
-            spec["resources"] = _with_size(spec["resources"], old_size)
+            spec["resources"] = _with_storage(spec["resources"], old_size)
             for compared in (spec, old_spec):
                 compared.pop("volumeAttributesClassName", None)
         if spec["volumeMode"] != old_spec["volumeMode"]:
@@ -217,7 +217,7 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
                 errors.forbidden("spec.resources.requests.storage", detail)
 
 
-def _with_size(resources: VolumeResourceRequirements, size: str) -> VolumeResourceRequirements:
+def _with_storage(resources: VolumeResourceRequirements, size: str) -> VolumeResourceRequirements:
     return {**resources, "requests": {**resources.get("requests", {}), "storage": size}}
 
 
