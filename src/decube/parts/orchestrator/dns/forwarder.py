@@ -99,7 +99,7 @@ class Forwarder:
         timeout_s = self._timeout_s * (_OFFLINE_TIMEOUT_FACTOR if is_offline else 1)
         try:
             async with asyncio.timeout(timeout_s), self._semaphore:
-                response = await self._first_response(query)
+                response = await self._first_upstream_response(query)
             self._cache.put(key, response)
             self._offline_until_s = 0.0
             self._last_response_s = self._clock.monotonic_s()
@@ -112,8 +112,8 @@ class Forwarder:
             self._in_flight.pop(key).set_result(response)
         return response
 
-    async def _first_response(self, query: DnsQuery) -> DnsResponse:
-        """Send hedged queries to one server after another, and return the first success."""
+    async def _first_upstream_response(self, query: DnsQuery) -> DnsResponse:
+        """Query more and more upstream servers while none answers. Return the first success."""
         now_s = self._clock.monotonic_s()
         servers = list(self._servers())
         self._unhealthy_until_s = {
@@ -158,19 +158,21 @@ async def _query_upstream(server: NameServer, query: DnsQuery) -> DnsResponse | 
     if query.is_checking_disabled:
         message.flags |= dns.flags.CD
     try:
-        response = await _exchange(message, server)
+        response = await _send_dns_query(message, server)
         if response.rcode() in (FORMERR, NOTIMP):
             # Some routers reject EDNS.
             message.use_edns(edns=False)
-            response = await _exchange(message, server)
+            response = await _send_dns_query(message, server)
     except (dns.exception.DNSException, OSError, EOFError):
         return None
     if response.rcode() not in (NOERROR, NXDOMAIN):
         return SERVFAIL_RESPONSE
-    return DnsResponse(response.rcode(), _records(response.answer), _records(response.authority))
+    return DnsResponse(
+        response.rcode(), _to_records(response.answer), _to_records(response.authority)
+    )
 
 
-async def _exchange(message: Message, server: NameServer) -> Message:
+async def _send_dns_query(message: Message, server: NameServer) -> Message:
     """Send a query over UDP, and again over TCP if the response is truncated."""
     response, _ = await dns.asyncquery.udp_with_fallback(
         message, server.host, port=server.port, ignore_unexpected=True, ignore_errors=True
@@ -178,7 +180,7 @@ async def _exchange(message: Message, server: NameServer) -> Message:
     return response
 
 
-def _records(rrsets: Iterable[RRset]) -> tuple[DnsRecord, ...]:
+def _to_records(rrsets: Iterable[RRset]) -> tuple[DnsRecord, ...]:
     return tuple(
         DnsRecord(rrset.name.to_wire() or b"", rrset.rdtype, rrset.ttl, rdata.to_wire() or b"")
         for rrset in rrsets
@@ -208,7 +210,7 @@ class _ResponseCache:
             return None
         now_s = self._clock.monotonic_s()
         if now_s >= entry.expires_s:
-            self._remove(key)
+            self._remove_cache_entry(key)
             return None
         self._entries.move_to_end(key)
         (rcode, answers, authority, _), age_s = entry.response, int(now_s - entry.stored_s)
@@ -219,7 +221,7 @@ class _ResponseCache:
         ttl_s = _cache_ttl_s(response)
         if not ttl_s:
             return
-        self._remove(key)
+        self._remove_cache_entry(key)
         size_bytes = _ENTRY_OVERHEAD_BYTES + sum(
             _RECORD_OVERHEAD_BYTES + len(record.owner) + len(record.data)
             for record in response.answers + response.authority
@@ -228,9 +230,9 @@ class _ResponseCache:
         self._entries[key] = _CacheEntry(response, now_s, now_s + ttl_s, size_bytes)
         self._size_bytes += size_bytes
         while self._size_bytes > _CACHE_BYTES_MAX:
-            self._remove(next(iter(self._entries)))
+            self._remove_cache_entry(next(iter(self._entries)))
 
-    def _remove(self, key: _CacheKey) -> None:
+    def _remove_cache_entry(self, key: _CacheKey) -> None:
         if entry := self._entries.pop(key, None):
             self._size_bytes -= entry.size_bytes
 

@@ -72,14 +72,14 @@ class UdpListener:
         """Serve queries until cancelled."""
         # Not an asyncio transport, which would buffer unsent responses without a limit.
         loop = asyncio.get_running_loop()
-        loop.add_reader(self._listener, self._read)
+        loop.add_reader(self._listener, self._read_udp_queries)
         try:
             await loop.create_future()
         finally:
             loop.remove_reader(self._listener)
             await cancel_and_wait(*self._pending)
 
-    def _read(self) -> None:
+    def _read_udp_queries(self) -> None:
         for _ in range(_READ_BATCH_SIZE):
             try:
                 message, client = self._listener.recvfrom(_QUERY_BYTES_MAX)
@@ -88,24 +88,24 @@ class UdpListener:
             try:
                 query = parse_query(message)
             except Invalid:
-                self._send(encode_error(message), client)
+                self._send_response(encode_error(message), client)
                 continue
             response = self._resolver.resolve_nowait(query)
             if response is None and len(self._pending) < self._pending_max:
-                task = asyncio.create_task(self._forward(query, client), name="dns-query")
+                task = asyncio.create_task(self._forward_query(query, client), name="dns-query")
                 self._pending.add(task)
                 task.add_done_callback(self._pending.discard)
             else:
-                self._send(
+                self._send_response(
                     encode_response(query, response or SERVFAIL_RESPONSE, query.udp_size_max),
                     client,
                 )
 
-    async def _forward(self, query: DnsQuery, client: _ClientAddress) -> None:
+    async def _forward_query(self, query: DnsQuery, client: _ClientAddress) -> None:
         response = await self._resolver.resolve(query)
-        self._send(encode_response(query, response, query.udp_size_max), client)
+        self._send_response(encode_response(query, response, query.udp_size_max), client)
 
-    def _send(self, message: bytes, client: _ClientAddress) -> None:
+    def _send_response(self, message: bytes, client: _ClientAddress) -> None:
         # The client retries if a response is lost.
         if message:
             with suppress(OSError):
@@ -122,27 +122,27 @@ class TcpListener:
 
     async def run(self) -> None:
         """Serve queries until cancelled."""
-        server = await asyncio.start_server(self._accept, sock=self._listener)
+        server = await asyncio.start_server(self._accept_client, sock=self._listener)
         try:
             await asyncio.get_running_loop().create_future()
         finally:
             server.close()
             await cancel_and_wait(*self._connections)
 
-    def _accept(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def _accept_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         if len(self._connections) >= _CONNECTIONS_MAX:
             writer.close()
             return
-        task = asyncio.create_task(self._serve(reader, writer), name="dns-connection")
+        task = asyncio.create_task(self._serve_tcp(reader, writer), name="dns-connection")
         self._connections.add(task)
         task.add_done_callback(self._connections.discard)
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_tcp(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             while True:
                 async with asyncio.timeout(_IDLE_TIMEOUT_S):
                     size = int.from_bytes(await reader.readexactly(2), "big")
-                    response = await self._respond(
+                    response = await self._answer_query(
                         await reader.readexactly(min(size, _QUERY_BYTES_MAX))
                     )
                     writer.write(len(response).to_bytes(2, "big") + response)
@@ -152,7 +152,7 @@ class TcpListener:
         finally:
             writer.close()
 
-    async def _respond(self, message: bytes) -> bytes:
+    async def _answer_query(self, message: bytes) -> bytes:
         try:
             query = parse_query(message)
         except Invalid:

@@ -22,11 +22,11 @@ class Resolver:
         self._forwarder = forwarder
 
     def resolve_nowait(self, query: DnsQuery) -> DnsResponse | None:
-        """Return a response from the zone or the cache, or None if `resolve` is needed."""
+        """Answer a DNS query from the cluster's records or the cache. None if it needs upstream."""
         response = self._zone.lookup(query) or self._forwarder.cached(query)
         if response is None or _is_external_name(query, response):
             return None
-        return _rotate(query, response)
+        return _rotate_address_records(query, response)
 
     async def resolve(self, query: DnsQuery) -> DnsResponse:
         """Resolve a query, forwarding it if necessary.
@@ -44,7 +44,7 @@ class Resolver:
                 for record in response.answers
             )
             if not _is_external_name(current, response):
-                return _rotate(query, response._replace(answers=answers))
+                return _rotate_address_records(query, response._replace(answers=answers))
             target = response.answers[0].data
             current = current._replace(name=target, lower_name=target)
         return SERVFAIL_RESPONSE
@@ -60,7 +60,7 @@ def _is_external_name(query: DnsQuery, response: DnsResponse) -> bool:
     )
 
 
-def _rotate(query: DnsQuery, response: DnsResponse) -> DnsResponse:
+def _rotate_address_records(query: DnsQuery, response: DnsResponse) -> DnsResponse:
     """Rotate the address records, like CoreDNS's `loadbalance`: most clients use only the first."""
     answers = response.answers
     if len(answers) <= 1:

@@ -66,7 +66,7 @@ class ClusterDns:
 
     async def run(self) -> None:
         """Serve queries until cancelled. Raises `Unauthenticated`."""
-        udp, tcp = await self._bind()
+        udp, tcp = await self._bind_sockets()
         with udp, tcp:
             self.port = udp.getsockname()[1]
             async with asyncio.TaskGroup() as tasks:
@@ -81,7 +81,7 @@ class ClusterDns:
         await self._is_listening.wait()
         await self._updater.has_synced.wait()
 
-    async def _bind(self) -> tuple[socket.socket, socket.socket]:
+    async def _bind_sockets(self) -> tuple[socket.socket, socket.socket]:
         """Bind the sockets. While the port is in use, report a node problem and retry."""
         while True:
             try:
@@ -96,7 +96,7 @@ class ClusterDns:
                 return sockets
 
     def _upstreams_without_self(self) -> list[NameServer]:
-        """Avoid a forwarding loop: the host's resolv.conf may name this server."""
+        """Return the upstream name servers without this server, to avoid a forwarding loop."""
         own = self._address, self.port
         return [server for server in self._upstreams() if server != own]
 
@@ -129,14 +129,14 @@ class _ZoneUpdater:
             async for batch in cooperative_batches(changes, _BATCH_SIZE):
                 for change in batch:
                     for service in affected_services(change.key, change.object):
-                        self._update_service(service)
+                        self._update_service_records(service)
             self._problems.report_each(_INVALID_SERVICE, self._errors)
             self._unsynced.discard(informer)
             if not self._unsynced:
                 self._zone.has_synced = True
                 self.has_synced.set()
 
-    def _update_service(self, key: ObjectKey) -> None:
+    def _update_service_records(self, key: ObjectKey) -> None:
         service = self._informers.services.objects.get(key)
         records: RecordsByName = {}
         subject = f"Service {key[0]}/{key[1]}"

@@ -85,10 +85,10 @@ class Zone:
             if remaining:
                 self._records[name] = remaining
             else:
-                self._count_descendant(name, -1)
+                self._update_descendant_counts(name, -1)
         for name, records in new.items():
             if name not in self._records:
-                self._count_descendant(name, 1)
+                self._update_descendant_counts(name, 1)
             self._records[name] = self._records.get(name, ()) + records
         if new:
             self._records_by_service[service] = new
@@ -113,8 +113,8 @@ class Zone:
         )
         return DnsResponse(NOERROR, answers, () if answers else self._soa, is_authoritative=True)
 
-    def _count_descendant(self, name: bytes, delta: int) -> None:
-        """Add `delta` to the descendant count of each ancestor of a name, up to the domain."""
+    def _update_descendant_counts(self, name: bytes, delta: int) -> None:
+        """Update the number of DNS names below each parent domain of an added or removed name."""
         counts = self._descendant_counts
         while name.endswith(self.domain) and name != self.domain:
             name = name[name[0] + 1 :]
@@ -135,12 +135,12 @@ def service_records(
 ) -> RecordsByName:
     """Return the A, AAAA, SRV, PTR and CNAME records of a Service and its endpoints."""
     unique: dict[bytes, dict[DnsRecord, None]] = {}
-    for name, record in _named_records(service, slices, domain):
+    for name, record in _build_service_records(service, slices, domain):
         unique.setdefault(name, {})[record] = None
     return {name: tuple(records) for name, records in unique.items()}
 
 
-def _named_records(
+def _build_service_records(
     service: Service, slices: Iterable[EndpointSlice], domain: bytes
 ) -> list[_NamedRecord]:
     metadata, spec = service["metadata"], service["spec"]
@@ -148,7 +148,7 @@ def _named_records(
     if spec.get("type") == "ExternalName":
         return _cname_records(name, spec.get("externalName", ""))
     include_unready = spec.get("publishNotReadyAddresses", False)
-    endpoints = list(_endpoints(name, slices, include_unready=include_unready))
+    endpoints = list(_endpoints_of_slices(name, slices, include_unready=include_unready))
     if spec.get("clusterIP") == "None":
         records = [(name, _address_record(endpoint.ip)) for endpoint in endpoints]
         for endpoint in endpoints:
@@ -166,7 +166,7 @@ def _named_records(
     return records
 
 
-def _endpoints(
+def _endpoints_of_slices(
     service_name: bytes, slices: Iterable[EndpointSlice], *, include_unready: bool
 ) -> Iterator[_Endpoint]:
     for endpoint_slice in slices:

@@ -59,5 +59,5 @@ class CustomType(msgspec.Struct, frozen=True, eq=False, dict=True, weakref=True)
 
     @cached_property
     def schema_digest(self) -> str:
-        """The SHA-256 hash of the schema."""
+        """The SHA-256 hash of the custom resource's OpenAPI schema."""
         return hashlib.sha256(self.schema_json).hexdigest()

@@ -51,7 +51,7 @@ class FieldErrors(list[FieldError]):
     _characters = 0
 
     def reported(self) -> list[FieldError]:
-        """Return the errors for a response, with one marker in place of those beyond the limit."""
+        """Return the validation errors for a response. One marker replaces those over the limit."""
         kept = [error for error in self[:_ERRORS_MAX] if error is not _TRUNCATION_MARKER]
         return kept if len(kept) == len(self) else [*kept, _TRUNCATION_MARKER]
 
@@ -62,52 +62,56 @@ class FieldErrors(list[FieldError]):
 
     def required(self, path: str, detail: str = "") -> None:
         """Report a missing field, like `field.Required`."""
-        self._add("FieldValueRequired", path, f"Required value{_detail_suffix(detail)}")
+        self._add_error("FieldValueRequired", path, f"Required value{_detail_suffix(detail)}")
 
     def invalid(self, path: str, value: object, detail: str) -> None:
         """Report an invalid value, like `field.Invalid`. The value `OMITTED` is not shown."""
-        message = detail if value is OMITTED else f"{self._format(value)}{_detail_suffix(detail)}"
-        self._add("FieldValueInvalid", path, f"Invalid value: {message}")
+        message = (
+            detail if value is OMITTED else f"{self._format_value(value)}{_detail_suffix(detail)}"
+        )
+        self._add_error("FieldValueInvalid", path, f"Invalid value: {message}")
 
     def wrong_type(self, path: str, value: object, detail: str) -> None:
         """Report a value of the wrong type, like `field.TypeInvalid`."""
-        self._add("FieldValueTypeInvalid", path, f"Invalid value: {self._format(value)}: {detail}")
+        self._add_error(
+            "FieldValueTypeInvalid", path, f"Invalid value: {self._format_value(value)}: {detail}"
+        )
 
     def unsupported(self, path: str, value: object, allowed: Iterable[str]) -> None:
         """Report a value outside an enum, like `field.NotSupported`. A set is listed sorted."""
         listed = sorted(allowed) if isinstance(allowed, AbstractSet) else allowed
-        supported = "" if self._is_full else ", ".join(map(format_value, listed))
-        message = f"Unsupported value: {self._format(value)}: supported values: {supported}"
-        self._add("FieldValueNotSupported", path, message)
+        supported = "" if self._is_at_error_limit else ", ".join(map(format_value, listed))
+        message = f"Unsupported value: {self._format_value(value)}: supported values: {supported}"
+        self._add_error("FieldValueNotSupported", path, message)
 
     def duplicate(self, path: str, value: object, detail: str = "") -> None:
         """Report a duplicate value, like `field.Duplicate`."""
-        self._add(
+        self._add_error(
             "FieldValueDuplicate",
             path,
-            f"Duplicate value: {self._format(value)}{_detail_suffix(detail)}",
+            f"Duplicate value: {self._format_value(value)}{_detail_suffix(detail)}",
         )
 
     def forbidden(self, path: str, detail: str) -> None:
         """Report a field that may not be set or changed, like `field.Forbidden`."""
-        self._add("FieldValueForbidden", path, f"Forbidden: {detail}")
+        self._add_error("FieldValueForbidden", path, f"Forbidden: {detail}")
 
     def not_found(self, path: str, value: object) -> None:
         """Report a reference to something that does not exist, like `field.NotFound`."""
-        self._add("FieldValueNotFound", path, f"Not found: {self._format(value)}")
+        self._add_error("FieldValueNotFound", path, f"Not found: {self._format_value(value)}")
 
     def too_long(self, path: str, bytes_max: int) -> None:
         """Report a value that exceeds a length, like `field.TooLong`."""
         message = f"Too long: may not be more than {bytes_max} bytes"
-        self._add("FieldValueTooLong", path, message)
+        self._add_error("FieldValueTooLong", path, message)
 
     def too_many(self, path: str, count: int, count_max: int) -> None:
         """Report a list with too many items, like `field.TooMany`."""
         message = f"Too many: {count}: must have at most {count_max} item{'s' * (count_max != 1)}"
-        self._add("FieldValueTooMany", path, message)
+        self._add_error("FieldValueTooMany", path, message)
 
-    def _add(self, reason: str, path: str, message: str) -> None:
-        if self._is_full:
+    def _add_error(self, reason: str, path: str, message: str) -> None:
+        if self._is_at_error_limit:
             self.append(_TRUNCATION_MARKER)
         else:
             self._characters += len(message)
@@ -115,11 +119,11 @@ class FieldErrors(list[FieldError]):
                 FieldError(reason, abridged(message, _MESSAGE_CHARACTERS_MAX), abridged(path))
             )
 
-    def _format(self, value: object) -> str:
-        return "" if self._is_full else format_value(value)
+    def _format_value(self, value: object) -> str:
+        return "" if self._is_at_error_limit else format_value(value)
 
     @property
-    def _is_full(self) -> bool:
+    def _is_at_error_limit(self) -> bool:
         return len(self) >= _ERRORS_MAX or self._characters > _CHARACTERS_MAX
 
 

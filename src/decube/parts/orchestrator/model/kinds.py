@@ -102,14 +102,14 @@ def built_in_kinds() -> tuple[ResourceKind, ...]:
     """Return all built-in kinds, the preferred version of each group first."""
     content = msgspec.json.decode(files(schema).joinpath("resources.json").read_bytes())
     return tuple(
-        _read_kind(group["group"], version, entry)
+        _parse_resource_kind(group["group"], version, entry)
         for group in content["groups"]
         for version, entries in group["versions"].items()
         for entry in entries
     )
 
 
-def _read_kind(group: str, version: str, entry: dict[str, Any]) -> ResourceKind:
+def _parse_resource_kind(group: str, version: str, entry: dict[str, Any]) -> ResourceKind:
     api_version = f"{group}/{version}" if group else version
     return ResourceKind(
         group=group,

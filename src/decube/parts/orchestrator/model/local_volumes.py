@@ -55,7 +55,7 @@ class DirectoryState(StrEnum):
 
 
 class VolumeRecord(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """A node's record of the last use of a volume directory. `claim` is NAMESPACE/NAME."""
+    """A node's record of which claim (NAMESPACE/NAME) last used a local volume's directory."""
 
     generation: int = 0
     policy: str = "Delete"
@@ -94,7 +94,7 @@ def generation_of(volume: PersistentVolume) -> int:
 
 
 def record_of(volume: PersistentVolume) -> VolumeRecord:
-    """Return the `VolumeRecord` that corresponds to a PersistentVolume."""
+    """Return what a node records on disk about a local PersistentVolume and its claim."""
     spec = volume["spec"]
     reference = spec.get("claimRef") or {}
     return VolumeRecord(

@@ -17,7 +17,7 @@ _WILDCARD_HOST_IPS: Final = ("", "0.0.0.0")  # noqa: S104 - compared, not listen
 
 
 class AllocationRange(NamedTuple):
-    """A range of cluster IPs or node ports. Its first `static_band` values are the lower band."""
+    """A range of cluster IPs or node ports. The first `static_band` are auto-assigned last."""
 
     name: str
     first: int
@@ -29,7 +29,7 @@ class AllocationRange(NamedTuple):
     is_ipv4: bool = False
 
     def format(self, number: int) -> str:
-        """Return a value of the range as a dotted IP address or a decimal port."""
+        """Format a number as a dotted cluster IP or as a decimal node port."""
         return str(ipaddress.IPv4Address(number)) if self.is_ipv4 else str(number)
 
     def key(self, value: str | int) -> str:
@@ -45,7 +45,7 @@ class AllocationRange(NamedTuple):
         return self.first <= number < self.first + self.size
 
     def next_free(self, start: int, allocated_keys: Container[str]) -> str | None:
-        """Return an unallocated value, searching the upper band from the offset `start` first."""
+        """Return a free cluster IP or node port, trying those kept for static assignment last."""
         begin = self.static_band + start % (self.size - self.static_band)
         offsets = chain(
             range(begin, self.size), range(self.static_band, begin), range(self.static_band)

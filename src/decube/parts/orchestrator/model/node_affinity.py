@@ -33,8 +33,8 @@ class NodeTermMatcher:
     """A parsed `NodeSelectorTerm`. An empty term matches no node."""
 
     def __init__(self, term: NodeSelectorTerm) -> None:
-        self._labels = _selector(term.get("matchExpressions") or ())
-        self._fields = _selector(term.get("matchFields") or ())
+        self._labels = _parse_requirements(term.get("matchExpressions") or ())
+        self._fields = _parse_requirements(term.get("matchFields") or ())
         self._is_empty = self._labels.is_everything and self._fields.is_everything
 
     def matches(self, node_name: str, labels: Mapping[str, str]) -> bool:
@@ -78,7 +78,7 @@ class RequiredNodeAffinity:
         )
 
 
-def _selector(requirements: Iterable[NodeSelectorRequirement]) -> Selector:
+def _parse_requirements(requirements: Iterable[NodeSelectorRequirement]) -> Selector:
     return Selector(
         tuple(
             Requirement(

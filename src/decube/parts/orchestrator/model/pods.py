@@ -59,7 +59,7 @@ def is_scheduled(pod: Pod) -> bool:
 
 
 def is_record(pod: Pod) -> bool:
-    """Return whether a pod is a record: DeCube's flat pod API stored it without containers."""
+    """Return whether a pod has no containers: DeCube's own REST API stores such pods as data."""
     return not pod["spec"].get("containers")
 
 

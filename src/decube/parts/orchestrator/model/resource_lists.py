@@ -76,7 +76,7 @@ def pod_requests(
     would have set count too, because pods stored by earlier releases lack them.
     """
     defaults = non_missing or {}
-    requests = _aggregate(spec, lambda container: defaults | _container_requests(container))
+    requests = _peak_resources(spec, lambda container: defaults | _container_requests(container))
     requests |= pod_level_requests(spec)
     if exclude_overhead:
         return requests
@@ -89,12 +89,12 @@ def pod_level_requests(spec: PodSpec) -> ResourceList:
     If a pod has pod-level limits, a missing CPU or memory request defaults to the containers'
     total. Any other missing request defaults to its pod-level limit.
     """
-    limits = _limits(spec)
+    limits = _parse_limits(spec)
     if not limits:
-        return _requests(spec)
-    totals = _aggregate(spec, _container_requests)
+        return _parse_requests(spec)
+    totals = _peak_resources(spec, _container_requests)
     of_containers = {name: totals[name] for name in (CPU, MEMORY) if name in totals}
-    return limits | of_containers | _requests(spec)
+    return limits | of_containers | _parse_requests(spec)
 
 
 def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList:
@@ -102,15 +102,17 @@ def pod_limits(spec: PodSpec, *, exclude_overhead: bool = False) -> ResourceList
 
     The overhead is added only to resources that have a limit.
     """
-    limits = _aggregate(spec, _limits) | _limits(spec)
+    limits = _peak_resources(spec, _parse_limits) | _parse_limits(spec)
     if exclude_overhead:
         return limits
     overhead = parse_resources(spec.get("overhead"))
     return add_resources(limits, {name: overhead[name] for name in overhead if name in limits})
 
 
-def _aggregate(spec: PodSpec, resources_of: Callable[[Container], ResourceList]) -> ResourceList:
-    """Return the peak over a pod's life, like `resourcehelper.AggregateContainerRequests`.
+def _peak_resources(
+    spec: PodSpec, resources_of: Callable[[Container], ResourceList]
+) -> ResourceList:
+    """Return a pod's peak container requests or limits, like `AggregateContainerRequests`.
 
     Init containers run one at a time, next to the sidecars before them. Then all sidecars and
     regular containers run together.
@@ -128,29 +130,29 @@ def _aggregate(spec: PodSpec, resources_of: Callable[[Container], ResourceList])
 
 
 def _container_requests(container: Container) -> ResourceList:
-    return _limits(container) | _requests(container)
+    return _parse_limits(container) | _parse_requests(container)
 
 
-def _requests(owner: Container | PodSpec) -> ResourceList:
+def _parse_requests(owner: Container | PodSpec) -> ResourceList:
     return parse_resources(owner.get("resources", {}).get("requests"))
 
 
-def _limits(owner: Container | PodSpec) -> ResourceList:
+def _parse_limits(owner: Container | PodSpec) -> ResourceList:
     return parse_resources(owner.get("resources", {}).get("limits"))
 
 
 def qos_class(spec: PodSpec) -> str:
     """Return "Guaranteed", "Burstable" or "BestEffort", like `qos.ComputePodQOS`."""
     if pod_level := spec.get("resources"):
-        return _qos_class(pod_level)
+        return _qos_class_of_resources(pod_level)
     containers = [*spec.get("initContainers", ()), *(spec["containers"] or ())]
-    classes = {_qos_class(container.get("resources", {})) for container in containers}
+    classes = {_qos_class_of_resources(container.get("resources", {})) for container in containers}
     if not classes:
         return "BestEffort"
     return classes.pop() if len(classes) == 1 else "Burstable"
 
 
-def _qos_class(resources: ResourceRequirements) -> str:
+def _qos_class_of_resources(resources: ResourceRequirements) -> str:
     requests, limits = resources.get("requests", {}), resources.get("limits", {})
     classes = set()
     for name in (CPU, MEMORY):

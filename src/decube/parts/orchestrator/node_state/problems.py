@@ -77,7 +77,7 @@ class NodeProblems:
         """Set on each change. The status updater clears it."""
 
     def report(self, problem: Problem, message: str) -> None:
-        """Record a problem, or update its message."""
+        """Record a problem of the node, or update the problem's message."""
         if self.messages.get(problem) != message:
             self.messages[problem] = message
             self.changed.set()
@@ -88,7 +88,7 @@ class NodeProblems:
             self.changed.set()
 
     def report_each(self, problem: Problem, details: Mapping[str, str], remedy: str = "") -> None:
-        """Report a problem with an error message per affected object, or clear it if none is."""
+        """Report a node problem with one message per affected object. Clear it if there is none."""
         if not details:
             self.clear(problem)
             return
@@ -102,9 +102,9 @@ class NodeProblems:
 
     def conditions(self) -> list[NodeCondition]:
         """Return the node conditions, without timestamps."""
-        return list(map(self._condition, self._types))
+        return list(map(self._build_node_condition, self._types))
 
-    def _condition(self, condition: ConditionType) -> NodeCondition:
+    def _build_node_condition(self, condition: ConditionType) -> NodeCondition:
         active = sorted(problem for problem in self.messages if problem.condition == condition)
         return {
             "type": condition.name,

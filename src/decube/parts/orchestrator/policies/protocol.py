@@ -24,12 +24,12 @@ class PodGroup(NamedTuple):
 
     @property
     def id(self) -> str:
-        """The name of the nftables set: a hash that the server and all agents compute alike."""
+        """The name of the nftables set of these pods' IPs: a hash that is equal on all machines."""
         return "pods_" + sha256(msgspec.json.encode(self)).hexdigest()[:20]
 
 
 class PodGroupUpdate(msgspec.Struct, rename="camel", omit_defaults=True):
-    """Changes to the pod groups that a node needs, by group id.
+    """Changes to the IPs of the pods that NetworkPolicy peers select, as sent to one node.
 
     The first update of a stream is a full snapshot. In later ones, the deleted groups in `gone`
     apply first, then the `removed` elements, then the `added` ones.

@@ -29,14 +29,14 @@ _ALL_PODS: Final = PodGroup("", "{}", "{}")
 
 
 class AllowRule(NamedTuple):
-    """An nftables match for allowed connections, and its sets. An empty expression matches all."""
+    """An nftables expression for connections that a NetworkPolicy allows. Empty matches all."""
 
     expression: str
     groups: tuple[PodGroup, ...]
 
 
 def allow_rules(policy: NetworkPolicy, direction: str) -> Iterator[AllowRule]:
-    """Yield a rule for each pair of peer and port, in the direction `Ingress` or `Egress`."""
+    """Yield an nftables rule for each peer and port of a NetworkPolicy's ingress or egress."""
     spec = policy["spec"]
     if direction == "Ingress":
         rules = [(rule.get("from"), rule.get("ports")) for rule in spec.get("ingress") or ()]
@@ -45,17 +45,17 @@ def allow_rules(policy: NetworkPolicy, direction: str) -> Iterator[AllowRule]:
     for peers, ports in rules:
         for peer in peers or (None,):
             for port in ports or (None,):
-                if (rule := _allow_rule(policy, direction, peer, port)) is not None:
+                if (rule := _build_allow_rule(policy, direction, peer, port)) is not None:
                     yield rule
 
 
 def groups_of(policy: NetworkPolicy) -> frozenset[PodGroup]:
-    """Return all pod groups that the rules of a NetworkPolicy refer to."""
+    """Return the groups of pods that the peers of a NetworkPolicy's rules select."""
     rules = (rule for direction in _PEER_ADDRESS for rule in allow_rules(policy, direction))
     return frozenset(group for rule in rules for group in rule.groups)
 
 
-def _allow_rule(
+def _build_allow_rule(
     policy: NetworkPolicy,
     direction: str,
     peer: NetworkPolicyPeer | None,
@@ -69,7 +69,7 @@ def _allow_rule(
     groups: list[PodGroup] = []
     peer_group = None
     if peer is not None and peer.get("ipBlock") is None:
-        peer_group = _peer_group(namespace, peer)
+        peer_group = _pod_group_of_peer(namespace, peer)
     elif peer is not None:
         block_matches = _ip_block_matches(peer["ipBlock"], peer_address)
         if block_matches is None:
@@ -85,14 +85,14 @@ def _allow_rule(
         if direction == "Egress":
             peer_group = None
     elif port is not None:
-        matches.append(_port_match(port))
+        matches.append(_port_match_expression(port))
     if peer_group is not None:
         groups.append(peer_group)
         matches.append(f"ip {peer_address} @{peer_group.id}")
     return AllowRule(" ".join(matches), tuple(groups))
 
 
-def _peer_group(namespace: str, peer: NetworkPolicyPeer) -> PodGroup:
+def _pod_group_of_peer(namespace: str, peer: NetworkPolicyPeer) -> PodGroup:
     pod_selector = _encode_selector(peer.get("podSelector"))
     if peer.get("namespaceSelector") is None:
         return PodGroup(namespace, "", pod_selector)
@@ -116,7 +116,7 @@ def _ip_block_matches(block: IPBlock, peer_address: str) -> list[str] | None:
     ]
 
 
-def _port_match(port: NetworkPolicyPort) -> str:
+def _port_match_expression(port: NetworkPolicyPort) -> str:
     protocol = PROTOCOLS[port.get("protocol", "TCP")]
     if port.get("port") is None:
         return f"ip protocol {protocol}"

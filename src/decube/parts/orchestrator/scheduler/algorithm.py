@@ -55,14 +55,14 @@ class SchedulingFailure(NamedTuple):
 
 @dataclass(slots=True)
 class SchedulingPlan:
-    """The outcome of scheduling some pods, which the `Binder` writes."""
+    """The bindings and failures that result from scheduling some pods, not yet written."""
 
     bindings: list[PodBinding] = field(default_factory=list)
     delayed: list[DelayedBinding] = field(default_factory=list)
     failures: list[SchedulingFailure] = field(default_factory=list)
 
     def extend(self, plan: SchedulingPlan) -> None:
-        """Append the outcomes of another plan."""
+        """Append the bindings and failures of another scheduling plan to this one."""
         self.bindings += plan.bindings
         self.delayed += plan.delayed
         self.failures += plan.failures
@@ -79,7 +79,7 @@ class SchedulingAlgorithm:
         """Schedule one pod. A node that was reserved for it earlier competes like any other."""
         cache = self._cache
         reservation = cache.remove_pod(pod.key)
-        plan = self._schedule_one(pod, reservation)
+        plan = self._schedule_one_pod(pod, reservation)
         assigned = cache.pods.get(pod.key)
         if reservation is not None and assigned is not None and assigned.node == reservation.node:
             cache.removals -= 1  # Nothing was freed.
@@ -94,7 +94,9 @@ class SchedulingAlgorithm:
         for pod in pods:
             cache.remove_pod(pod.key)
         label = Selector.equal_to({GROUP_LABEL: info.group})
-        assigned = cache.pod_counts.matching(PodSelector(label, frozenset((info.namespace,)))).sum()
+        assigned = cache.pod_counts.count_matching(
+            PodSelector(label, frozenset((info.namespace,)))
+        ).sum()
         missing = info.group_size - int(assigned)
         if len(pods) < missing:
             return failure_plan(pods, _GROUP_INCOMPLETE)
@@ -102,7 +104,7 @@ class SchedulingAlgorithm:
         for pod in pods:
             node, diagnosis = self._framework.schedule_pod(pod.info)
             if node:
-                self._reserve(pod, node)
+                self._reserve_node(pod, node)
                 plan.bindings.append(PodBinding(pod, node))
             else:
                 plan.failures.append(SchedulingFailure(pod, diagnosis.message(cache.nodes.count)))
@@ -120,21 +122,21 @@ class SchedulingAlgorithm:
             return SchedulingPlan(delayed=delayed, failures=plan.failures)
         return plan
 
-    def _schedule_one(self, pod: QueuedPod, reservation: AssignedPod | None) -> SchedulingPlan:
+    def _schedule_one_pod(self, pod: QueuedPod, reservation: AssignedPod | None) -> SchedulingPlan:
         node, diagnosis = self._framework.schedule_pod(pod.info)
         if node:
-            self._reserve(pod, node)
+            self._reserve_node(pod, node)
             if claims := self._framework.volume_binding.claims_to_bind(pod.info, node):
                 return SchedulingPlan(delayed=[DelayedBinding(pod, node, claims)])
             return SchedulingPlan(bindings=[PodBinding(pod, node)])
         if not self._cache.nodes.count:
             return failure_plan([pod], NO_NODES)
-        return SchedulingPlan(failures=[self._post_filter(pod, diagnosis, reservation)])
+        return SchedulingPlan(failures=[self._try_preemption(pod, diagnosis, reservation)])
 
-    def _post_filter(
+    def _try_preemption(
         self, pod: QueuedPod, diagnosis: Diagnosis, reservation: AssignedPod | None
     ) -> SchedulingFailure:
-        """Try preemption for a pod that fits nowhere, unless its victims are terminating."""
+        """Try preemption for a pod that fits on no node, unless its victims are terminating."""
         cache, node_count = self._cache, self._cache.nodes.count
         message = diagnosis.message(node_count)
         if reservation is not None and any(
@@ -147,11 +149,11 @@ class SchedulingAlgorithm:
             return SchedulingFailure(pod, f"{message} {_POLICY_NEVER}")
         preemption = preempt(self._framework, pod.info, diagnosis)
         if preemption.node:
-            self._reserve(pod, preemption.node)
+            self._reserve_node(pod, preemption.node)
         message = f"{message} {preemption.message(node_count)}"
         return SchedulingFailure(pod, message, preemption.node, preemption.victims)
 
-    def _reserve(self, pod: QueuedPod, node: str) -> None:
+    def _reserve_node(self, pod: QueuedPod, node: str) -> None:
         self._cache.add_pod(pod.key, AssignedPod(pod.info, node, pod.uid))
 
 

@@ -55,7 +55,7 @@ class Binder:
     async def bind_pods(self, bindings: Sequence[PodBinding], *, atomic: bool = False) -> list[int]:
         """Set `spec.nodeName` of pods. Return the revision of each write, 0 if it failed."""
         now = rfc3339(self._clock.now())
-        updates = [_binding_update(binding, now) for binding in bindings]
+        updates = [_pod_binding_update(binding, now) for binding in bindings]
         together = atomic and len(updates) <= BATCH_SIZE_MAX  # The limit of one transaction.
         try:
             revisions = await self._registry.update_many(PODS, updates, atomic=together)
@@ -65,7 +65,7 @@ class Binder:
         for (pod, node), revision in zip(bindings, revisions, strict=True):
             if revision:
                 message = f"Successfully assigned {'/'.join(pod.key)} to {node}"
-                involved = _involved_pod(pod.key, pod.uid)
+                involved = _event_object_for_pod(pod.key, pod.uid)
                 self._recorder.record(EventRecord(involved, "Scheduled", message, "Binding"))
         return revisions
 
@@ -89,13 +89,13 @@ class Binder:
         now, updates = rfc3339(self._clock.now()), []
         for failure in failures:
             pod, message = failure.pod, failure.message
-            involved = _involved_pod(pod.key, pod.uid)
+            involved = _event_object_for_pod(pod.key, pod.uid)
             self._recorder.record(
                 EventRecord(involved, "FailedScheduling", message, "Scheduling", "Warning")
             )
             if message != pod.message:
                 pod.message = message
-                updates.append(_unschedulable_update(failure, now))
+                updates.append(_unschedulable_pod_update(failure, now))
         try:
             await self._registry.update_many(PODS, updates)
             for failure in failures:
@@ -114,7 +114,7 @@ class Binder:
         await self._registry.update(PERSISTENT_VOLUME_CLAIMS, claim_key, annotate, WriteOptions())
 
     async def _prebind_volume(self, name: str, claim_key: ObjectKey) -> None:
-        """Set the `claimRef` of a free volume. The volume controller completes the binding."""
+        """Set a free PersistentVolume's `claimRef`. The volume controller completes the binding."""
         reference = claim_reference(await self._registry.get(PERSISTENT_VOLUME_CLAIMS, *claim_key))
 
         def prebind(volume: PersistentVolume) -> PersistentVolume:
@@ -136,7 +136,7 @@ class Binder:
         }
 
         def mark(pod: Pod) -> Pod:
-            return {**pod, "status": _status_with(pod, condition, now)}
+            return {**pod, "status": _status_with_condition(pod, condition, now)}
 
         try:
             options = WriteOptions(manager="kube-scheduler", subresource="status")
@@ -147,18 +147,18 @@ class Binder:
             return
         message = f"Preempted by pod {failure.pod.uid} on node {failure.nominated_node}"
         self._recorder.record(
-            EventRecord(_involved_pod(key, uid), "Preempted", message, "Preempting")
+            EventRecord(_event_object_for_pod(key, uid), "Preempted", message, "Preempting")
         )
 
 
-def _binding_update(binding: PodBinding, now: str) -> BatchUpdate:
+def _pod_binding_update(binding: PodBinding, now: str) -> BatchUpdate:
     def bind(pod: Pod) -> Pod | None:
         return None if binding_conflict(pod, binding.pod.uid) else bound_pod(pod, binding.node, now)
 
     return BatchUpdate(binding.pod.row, bind)
 
 
-def _unschedulable_update(failure: SchedulingFailure, now: str) -> BatchUpdate:
+def _unschedulable_pod_update(failure: SchedulingFailure, now: str) -> BatchUpdate:
     """Return the update that sets a pod's `PodScheduled` condition and `nominatedNodeName`."""
     condition: PodCondition = {
         "type": "PodScheduled",
@@ -170,7 +170,7 @@ def _unschedulable_update(failure: SchedulingFailure, now: str) -> BatchUpdate:
     def update_status(pod: Pod) -> Pod | None:
         if binding_conflict(pod, failure.pod.uid):
             return None
-        status = _status_with(pod, condition, now)
+        status = _status_with_condition(pod, condition, now)
         if failure.nominated_node:
             status["nominatedNodeName"] = failure.nominated_node
         else:
@@ -180,12 +180,12 @@ def _unschedulable_update(failure: SchedulingFailure, now: str) -> BatchUpdate:
     return BatchUpdate(failure.pod.row, update_status)
 
 
-def _status_with(pod: Pod, condition: PodCondition, now: str) -> PodStatus:
+def _status_with_condition(pod: Pod, condition: PodCondition, now: str) -> PodStatus:
     """Return a copy of a pod's status with a condition added or replaced."""
     status = pod.get("status", {})
     conditions = with_condition(status.get("conditions"), pod_condition(condition, now))
     return {**status, "conditions": conditions}
 
 
-def _involved_pod(key: ObjectKey, uid: str) -> InvolvedObject:
+def _event_object_for_pod(key: ObjectKey, uid: str) -> InvolvedObject:
     return InvolvedObject("v1", "Pod", *key, uid)

@@ -52,7 +52,7 @@ _log = structlog.get_logger("decube.scheduler")
 
 
 class EventHandlers:
-    """Keeps the cache and the queue in step with the stored objects.
+    """Updates the scheduler's cache and queue when pods, nodes and storage objects change.
 
     An assumed pod is one that this scheduler has given a node, and whose binding has not yet come
     back through the watch. Events that are older than the binding must not requeue it.
@@ -69,17 +69,17 @@ class EventHandlers:
         """The revision of each assumed pod's binding, or `_BINDING_IN_FLIGHT`."""
 
     def handle(self, kind: ResourceKind, store_key: bytes, row: KeyValue | None) -> None:
-        """Apply an object's new version, or with None its deletion. Skips malformed objects."""
+        """Update the cache and queue for a changed or (None) deleted object, unless malformed."""
         key = kind.parse_key(store_key)
         try:
             if kind is PODS:
-                self._handle_pod(key, row)
+                self._handle_pod_event(key, row)
             elif kind is NODES:
-                self._handle_node(key[1], row)
+                self._handle_node_event(key[1], row)
             elif kind is NAMESPACES:
-                self._handle_namespace(key[1], row)
+                self._handle_namespace_event(key[1], row)
             elif kind is POD_DISRUPTION_BUDGETS:
-                _update(self._cache.disruption_budgets, key, row, structs.PodDisruptionBudget)
+                _cache_object(self._cache.disruption_budgets, key, row, structs.PodDisruptionBudget)
             else:
                 self._handle_storage(kind, key, row)
         except Exception as error:  # noqa: BLE001 - all other pods must still be scheduled
@@ -103,9 +103,9 @@ class EventHandlers:
         if self._assumed.pop(pod.key, None) is not None:
             self._cache.remove_pod(pod.key)
 
-    def _handle_pod(self, key: ObjectKey, row: KeyValue | None) -> None:
+    def _handle_pod_event(self, key: ObjectKey, row: KeyValue | None) -> None:
         pod = None if row is None else _POD_DECODER.decode(row.value)
-        if row is None or pod is None or not _uses_resources(pod):
+        if row is None or pod is None or not _pod_uses_resources(pod):
             self._remove_pod(key)
             return
         info, metadata = self._pod_infos.get(pod), pod.metadata
@@ -121,7 +121,7 @@ class EventHandlers:
             # Unbound after its binding: the pod was recreated, or the write was lost.
             del self._assumed[key]
             self._cache.remove_pod(key)
-        if not _should_schedule(pod):
+        if not _should_schedule_pod(pod):
             self._remove_pod(key)
             return
         nominated_node = pod.status.nominated_node_name
@@ -134,13 +134,13 @@ class EventHandlers:
         self._queue.remove(key)
         self._cache.remove_pod(key)
 
-    def _handle_node(self, name: str, row: KeyValue | None) -> None:
+    def _handle_node_event(self, name: str, row: KeyValue | None) -> None:
         if row is None:
             self._cache.nodes.remove(name)
         else:
             self._cache.nodes.set(_NODE_DECODER.decode(row.value))
 
-    def _handle_namespace(self, name: str, row: KeyValue | None) -> None:
+    def _handle_namespace_event(self, name: str, row: KeyValue | None) -> None:
         labels = None
         if row is not None:
             labels = msgspec.json.decode(row.value, type=structs.Namespace).metadata.labels
@@ -150,20 +150,20 @@ class EventHandlers:
         storage, name = self._cache.storage, key[1]
         storage.version += 1
         if kind is PERSISTENT_VOLUME_CLAIMS:
-            _update(storage.claims, key, row, structs.PersistentVolumeClaim)
+            _cache_object(storage.claims, key, row, structs.PersistentVolumeClaim)
         elif kind is PERSISTENT_VOLUMES:
-            _update(storage.volumes, name, row, structs.PersistentVolume)
+            _cache_object(storage.volumes, name, row, structs.PersistentVolume)
         elif kind is CSI_NODES:
-            _update(storage.csi_nodes, name, row, structs.CSINode)
+            _cache_object(storage.csi_nodes, name, row, structs.CSINode)
         elif kind is CSI_DRIVERS:
-            _update(storage.drivers, name, row, structs.CSIDriver)
+            _cache_object(storage.drivers, name, row, structs.CSIDriver)
         elif kind is CSI_STORAGE_CAPACITIES:
-            _update(storage.capacities, key, row, structs.CSIStorageCapacity)
+            _cache_object(storage.capacities, key, row, structs.CSIStorageCapacity)
         else:
-            _update(storage.classes, name, row, structs.StorageClass)
+            _cache_object(storage.classes, name, row, structs.StorageClass)
 
 
-def _update(
+def _cache_object(
     objects: dict[KeyT, StructT], key: KeyT, row: KeyValue | None, struct: type[StructT]
 ) -> None:
     """Decode a stored object into a map, or remove it from the map if it was deleted."""
@@ -173,12 +173,12 @@ def _update(
         objects[key] = msgspec.json.decode(row.value, type=struct)
 
 
-def _uses_resources(pod: structs.Pod) -> bool:
+def _pod_uses_resources(pod: structs.Pod) -> bool:
     """Return whether a pod has containers and is not in a terminal phase."""
     return bool(pod.spec.containers) and pod.status.phase not in TERMINAL_PHASES
 
 
-def _should_schedule(pod: structs.Pod) -> bool:
+def _should_schedule_pod(pod: structs.Pod) -> bool:
     """Return whether an unbound pod is this scheduler's, and neither gated nor terminating."""
     return (
         not pod.metadata.deletion_timestamp

@@ -37,7 +37,7 @@ NO_NODES: Final = "no nodes available to schedule pods"
 
 
 class Diagnosis(NamedTuple):
-    """The outcome of the filters for one pod: the feasible nodes, and why the others are not."""
+    """The result of the filter plugins for a pod: feasible nodes, and why the others are not."""
 
     feasible: NodeMask
     rejections: tuple[Rejections, ...]
@@ -62,14 +62,14 @@ class Diagnosis(NamedTuple):
                 remaining &= ~rejection.nodes
         return +counts
 
-    def reasons_at(self, row: int) -> list[str]:
-        """Return the reasons of the first filter that rejected a node."""
+    def rejection_reasons_for_node(self, row: int) -> list[str]:
+        """Return why a node was rejected, according to the first filter plugin that failed."""
         for rejections in self.rejections:
             if reasons := [rejection.reason for rejection in rejections if rejection.nodes[row]]:
                 return reasons
         return []
 
-    def resolvable(self) -> NodeMask:
+    def preemption_candidates(self) -> NodeMask:
         """Return the rejected nodes on which preemption might help."""
         remaining, resolvable = self.exists.copy(), np.zeros_like(self.exists)
         for rejections in self.rejections:
@@ -137,7 +137,7 @@ class Framework:
             result = ScheduleResult("", diagnosis)
             self._failed[pod] = version, result
             return result
-        scores = np.where(diagnosis.feasible, self._run_scorers(pod, diagnosis.feasible), -1)
+        scores = np.where(diagnosis.feasible, self._run_score_plugins(pod, diagnosis.feasible), -1)
         best_rows = np.flatnonzero(scores == scores.max())
         self._round_robin += 1
         row = best_rows[self._round_robin % len(best_rows)]
@@ -157,7 +157,7 @@ class Framework:
                     feasible &= ~rejection.nodes
         return Diagnosis(feasible, tuple(results), exists)
 
-    def _run_scorers(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
+    def _run_score_plugins(self, pod: PodInfo, feasible: NodeMask) -> NodeValues:
         total = self._resources.score(pod)
         for weight, score in self._weighted_scorers:
             scores = score(pod, feasible)

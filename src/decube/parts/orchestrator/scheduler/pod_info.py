@@ -65,7 +65,7 @@ class PodSelector(NamedTuple):
     includes_terminating: bool = True
 
     def matches(self, pod: PodInfo, labels_by_namespace: Mapping[str, Mapping[str, str]]) -> bool:
-        """Return whether a pod is selected."""
+        """Return whether a pod's labels and namespace match this selector."""
         if pod.is_terminating and not self.includes_terminating:
             return False
         return self.labels.matches(pod.labels) and (
@@ -154,8 +154,8 @@ class PodInfoCache:
                 metadata.namespace,
                 metadata.labels,
                 bool(metadata.deletion_timestamp),
-                _is_replica(pod),
-                _claims(pod),
+                _is_replica_pod(pod),
+                _claim_names(pod),
                 _ephemeral_claims(pod),
                 spec,
             )
@@ -178,8 +178,8 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
         is_terminating=bool(pod.metadata.deletion_timestamp),
         requests={**resource_values(pod_requests(api_spec)), POD_COUNT: 1},
         non_zero_requests=(non_zero[CPU].milli, non_zero[MEMORY].value),
-        host_ports=_host_ports(spec),
-        claims=_claims(pod),
+        host_ports=_pod_host_ports(spec),
+        claims=_claim_names(pod),
         ephemeral_claims=_ephemeral_claims(pod),
         required_affinity=tuple(_affinity_term(term, pod) for term in affinity.required),
         required_anti_affinity=tuple(_affinity_term(term, pod) for term in anti_affinity.required),
@@ -188,12 +188,12 @@ def _new_pod_info(pod: Pod, spec: PodSpec) -> PodInfo:
             for sign, terms in ((1, affinity.preferred), (-1, anti_affinity.preferred))
             for term in terms
         ),
-        hard_spread_constraints=tuple(filter(_is_hard, constraints)),
-        soft_spread_constraints=tuple(filterfalse(_is_hard, constraints)),
+        hard_spread_constraints=tuple(filter(_is_do_not_schedule, constraints)),
+        soft_spread_constraints=tuple(filterfalse(_is_do_not_schedule, constraints)),
     )
 
 
-def _host_ports(spec: PodSpec) -> tuple[ContainerPort, ...]:
+def _pod_host_ports(spec: PodSpec) -> tuple[ContainerPort, ...]:
     """Return the ports with a `hostPort`, of regular containers and sidecars."""
     sidecars = (
         container
@@ -204,7 +204,7 @@ def _host_ports(spec: PodSpec) -> tuple[ContainerPort, ...]:
     return tuple(port for container in containers for port in container.ports if port.host_port)
 
 
-def _claims(pod: Pod) -> tuple[str, ...]:
+def _claim_names(pod: Pod) -> tuple[str, ...]:
     return tuple(
         ephemeral_claim_name(pod.metadata.name, volume.name)
         if volume.persistent_volume_claim is None
@@ -224,14 +224,16 @@ def _ephemeral_claims(pod: Pod) -> tuple[tuple[str, str], ...]:
     )
 
 
-def _is_replica(pod: Pod) -> bool:
+def _is_replica_pod(pod: Pod) -> bool:
     """Return whether a ReplicaSet or ReplicationController controls a pod."""
     owners = pod.metadata.owner_references
     return any(owner.controller and owner.kind in _REPLICATING_KINDS for owner in owners)
 
 
 def _affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> AffinityTerm:
-    labels = _selector(term.label_selector, pod, term.match_label_keys, term.mismatch_label_keys)
+    labels = _parse_selector(
+        term.label_selector, pod, term.match_label_keys, term.mismatch_label_keys
+    )
     if term.namespace_selector is None:
         selector = PodSelector(labels, frozenset(term.namespaces or (pod.metadata.namespace,)))
     else:
@@ -241,27 +243,27 @@ def _affinity_term(term: PodAffinityTerm, pod: Pod, weight: int = 0) -> Affinity
 
 
 def _spread_constraints(pod: Pod) -> list[SpreadConstraint]:
-    """Return a pod's topology spread constraints, or the system defaults for a replica."""
+    """Return a pod's topology spread constraints, or the defaults for a ReplicaSet's pod."""
 
     def constraint(labels: Selector, spec: TopologySpreadConstraint) -> SpreadConstraint:
         namespaces = frozenset((pod.metadata.namespace,))
         return SpreadConstraint(PodSelector(labels, namespaces, includes_terminating=False), spec)
 
-    if not pod.spec.topology_spread_constraints and _is_replica(pod):
+    if not pod.spec.topology_spread_constraints and _is_replica_pod(pod):
         # Kubernetes uses the selectors of the owner and of Services. Replicas have equal labels.
         labels = Selector.equal_to(pod.metadata.labels)
         return [constraint(labels, spec) for spec in _DEFAULT_SPREAD_CONSTRAINTS]
     return [
-        constraint(_selector(spec.label_selector, pod, spec.match_label_keys), spec)
+        constraint(_parse_selector(spec.label_selector, pod, spec.match_label_keys), spec)
         for spec in pod.spec.topology_spread_constraints
     ]
 
 
-def _is_hard(constraint: SpreadConstraint) -> bool:
+def _is_do_not_schedule(constraint: SpreadConstraint) -> bool:
     return constraint.spec.when_unsatisfiable == "DoNotSchedule"
 
 
-def _selector(
+def _parse_selector(
     selector: LabelSelector | None,
     pod: Pod,
     match_keys: tuple[str, ...],

@@ -41,7 +41,7 @@ class PreemptionResult(NamedTuple):
         return f"preemption: {no_fit_message(node_count, self.reasons)}"
 
 
-class _Candidate(NamedTuple):
+class _CandidateNode(NamedTuple):
     node: str
     victims: Victims
     budget_violations: int
@@ -53,16 +53,16 @@ def preempt(framework: Framework, pod: PodInfo, diagnosis: Diagnosis) -> Preempt
     PodDisruptionBudgets are violated only if there is no other way.
     """
     cache = framework.cache
-    resolvable = np.flatnonzero(diagnosis.resolvable())
+    resolvable = np.flatnonzero(diagnosis.preemption_candidates())
     reasons = Counter({_NOT_HELPFUL: cache.nodes.count - len(resolvable)})
-    if not cache.has_pod_below(pod.priority):
+    if not cache.has_lower_priority_pod(pod.priority):
         reasons[_NO_VICTIMS] = len(resolvable)
         return PreemptionResult("", [], +reasons)
     if _conflicts_only_over_resources(cache, pod):
         select_victims, attempts_max = _select_victims_by_resources, len(resolvable)
     else:
         select_victims, attempts_max = _select_victims_by_dry_run, _DRY_RUNS_MAX
-    candidates: list[_Candidate] = []
+    candidates: list[_CandidateNode] = []
     for row in resolvable[:attempts_max]:
         node = cache.nodes.names[row]
         potential, protected = _potential_victims(cache, node, pod.priority)
@@ -73,13 +73,13 @@ def preempt(framework: Framework, pod: PodInfo, diagnosis: Diagnosis) -> Preempt
         reasons.update(node_reasons)
         if victims:
             violations = sum(key in protected for key, _ in victims)
-            candidates.append(_Candidate(node, victims, violations))
+            candidates.append(_CandidateNode(node, victims, violations))
         if len(candidates) >= _CANDIDATES_MAX:
             break
     if not candidates:
         reasons[_NOT_HELPFUL] += len(resolvable[attempts_max:])
         return PreemptionResult("", [], +reasons)
-    best = min(candidates, key=_cost)
+    best = min(candidates, key=_preemption_cost)
     return PreemptionResult(best.node, best.victims, Counter())
 
 
@@ -98,18 +98,18 @@ def _conflicts_only_over_resources(cache: SchedulerCache, pod: PodInfo) -> bool:
 def _potential_victims(
     cache: SchedulerCache, node: str, priority: int
 ) -> tuple[Victims, set[ObjectKey]]:
-    """Return a node's lower-priority pods in reprieve order, and the keys that a budget protects.
+    """Return a node's lower-priority pods, in the order to spare them, and those a PDB protects.
 
     Protected pods are reprieved first, then pods of higher priority, then older pods.
     """
     pods = cache.pods_by_node.get(node, {})
     lower = [key for key, pod in pods.items() if pod.priority < priority]
-    protected = {key for key in lower if _violates_budget(cache, pods[key].info)}
+    protected = {key for key in lower if _violates_disruption_budget(cache, pods[key].info)}
     lower.sort(key=lambda key: (key not in protected, -pods[key].priority, pods[key].start_time))
     return [(key, pods[key]) for key in lower], protected
 
 
-def _violates_budget(cache: SchedulerCache, pod: PodInfo) -> bool:
+def _violates_disruption_budget(cache: SchedulerCache, pod: PodInfo) -> bool:
     """Return whether evicting a pod would violate a PodDisruptionBudget."""
     return any(
         namespace == pod.namespace
@@ -123,7 +123,7 @@ def _violates_budget(cache: SchedulerCache, pod: PodInfo) -> bool:
 def _select_victims_by_dry_run(
     framework: Framework, pod: PodInfo, row: int, potential: Victims
 ) -> tuple[Victims, list[str]]:
-    """Return the victims on a node, or why the pod does not fit even without them.
+    """Return the pods to preempt on a node, or why the pod does not fit even without them.
 
     Like `SelectVictimsOnNode`, it removes all potential victims and then reprieves as many as
     possible, in order.
@@ -141,17 +141,17 @@ def _select_victims_by_dry_run(
                 victims.append((key, victim))
         for key, victim in victims:
             cache.add_pod(key, victim)
-    return victims, diagnosis.reasons_at(row)
+    return victims, diagnosis.rejection_reasons_for_node(row)
 
 
 def _select_victims_by_resources(
     framework: Framework, pod: PodInfo, row: int, potential: Victims
 ) -> tuple[Victims, list[str]]:
-    """Select the same victims as a dry run would, but faster, by adding up resource requests."""
+    """Select the pods to preempt on a node by adding up requests, without running the filters."""
     nodes = framework.cache.nodes
     spare = {}
     for name, request in pod.requests.items():
-        column = nodes.column_of(name)
+        column = nodes.resource_index(name)
         free = int(nodes.allocatable[row, column] - nodes.requested[row, column])
         releasable = sum(victim.info.requests.get(name, 0) for _, victim in potential)
         spare[name] = free + releasable - request
@@ -167,7 +167,7 @@ def _select_victims_by_resources(
     return victims, []
 
 
-def _cost(candidate: _Candidate) -> tuple[int, int, int, int, str]:
+def _preemption_cost(candidate: _CandidateNode) -> tuple[int, int, int, int, str]:
     """Return a sort key that ranks candidate nodes like `pickOneNodeForPreemption`.
 
     It compares budget violations, the highest victim priority, the sum of priorities, and the

@@ -44,7 +44,7 @@ class QueuedPod:
 
 
 class SchedulingQueue:
-    """All pending pods. A popped pod stays a member until it is requeued or removed."""
+    """The pods that wait to be scheduled: active, backing off, unschedulable or in progress."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -64,7 +64,7 @@ class SchedulingQueue:
             return
         self.remove(pod.key)
         self._pods[pod.key] = pod
-        self._push_active(pod)
+        self._push_to_active_queue(pod)
 
     def remove(self, key: ObjectKey) -> None:
         """Remove a pod from the queue, if it is there."""
@@ -83,7 +83,7 @@ class SchedulingQueue:
         while self._backoff and self._backoff[0][0] <= now:
             pod = heapq.heappop(self._backoff)[-1]
             if self.is_current(pod):
-                self._push_active(pod)
+                self._push_to_active_queue(pod)
         pods: list[QueuedPod] = []
         while self._active and len(pods) < count:
             pod = heapq.heappop(self._active)[-1]
@@ -103,15 +103,15 @@ class SchedulingQueue:
         return pods
 
     def add_backoff(self, pod: QueuedPod) -> None:
-        """Requeue a popped pod, to be tried again after its backoff."""
+        """Requeue a pod whose scheduling failed, to be tried again after its backoff."""
         if self.is_current(pod):
-            self._start_backoff(pod)
-            self._push_backoff(pod)
+            self._start_pod_backoff(pod)
+            self._push_to_backoff_queue(pod)
 
     def add_unschedulable(self, pod: QueuedPod) -> None:
-        """Set a popped pod aside until `requeue_unschedulable`."""
+        """Keep a pod that fits on no node out of the active queue, until it is requeued."""
         if self.is_current(pod):
-            self._start_backoff(pod)
+            self._start_pod_backoff(pod)
             self._unschedulable[pod.key] = pod
 
     def requeue_unschedulable(self, *, only_pod_dependent: bool = False) -> None:
@@ -124,10 +124,10 @@ class SchedulingQueue:
         for pod in list(self._unschedulable.values()):
             if pod.info.depends_on_pods or pod.info.group or not only_pod_dependent:
                 del self._unschedulable[pod.key]
-                self._push_backoff(pod)
+                self._push_to_backoff_queue(pod)
 
-    def next_pop_in_s(self) -> float:
-        """Return the seconds until `pop` can return a pod, if nothing else happens."""
+    def seconds_until_next_pod(self) -> float:
+        """Return the seconds until a queued pod is ready for its next scheduling attempt."""
         if self._active:
             return 0.0
         now = self._clock.monotonic_s()
@@ -136,14 +136,14 @@ class SchedulingQueue:
             due = min(due, self._backoff[0][0])
         return max(0.0, due - now)
 
-    def _push_active(self, pod: QueuedPod) -> None:
+    def _push_to_active_queue(self, pod: QueuedPod) -> None:
         order = (-pod.info.priority, pod.creation_timestamp, next(self._sequence))
         heapq.heappush(self._active, (*order, pod))
 
-    def _push_backoff(self, pod: QueuedPod) -> None:
+    def _push_to_backoff_queue(self, pod: QueuedPod) -> None:
         heapq.heappush(self._backoff, (pod.backoff_until_s, next(self._sequence), pod))
 
-    def _start_backoff(self, pod: QueuedPod) -> None:
+    def _start_pod_backoff(self, pod: QueuedPod) -> None:
         backoff_s = min(_INITIAL_BACKOFF_S * 2.0**pod.attempts, _BACKOFF_S_MAX)
         pod.attempts += 1
         pod.backoff_until_s = self._clock.monotonic_s() + backoff_s

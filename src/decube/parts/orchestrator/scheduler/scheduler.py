@@ -72,7 +72,7 @@ class Scheduler:
         self._capacity_version = self._pods_version = 0
 
     async def run(self) -> None:
-        """List and watch all objects, and schedule pods. Raises `Compacted` in a group."""
+        """List, watch and schedule pods. If a watch expires, raises `Compacted` (in a group)."""
         revisions = {}
         for kind in WATCHED_KINDS:
             watch_cache = self._watch_caches.of(kind).cache
@@ -82,10 +82,12 @@ class Scheduler:
                     self._handlers.handle(kind, entry.row.key, entry.row)
         async with asyncio.TaskGroup() as tasks:
             for kind, revision in revisions.items():
-                tasks.create_task(self._watch(kind, revision), name=f"scheduler-{kind.resource}")
+                tasks.create_task(
+                    self._watch_kind(kind, revision), name=f"scheduler-{kind.resource}"
+                )
             tasks.create_task(self._schedule_forever(), name="scheduler")
 
-    async def _watch(self, kind: ResourceKind, revision: Revision) -> None:
+    async def _watch_kind(self, kind: ResourceKind, revision: Revision) -> None:
         async for events in self._watch_caches.of(kind).cache.watch(revision):
             for event in events:
                 entry = event.after or event.before
@@ -96,14 +98,14 @@ class Scheduler:
 
     async def _schedule_forever(self) -> None:
         while True:
-            self._requeue_unschedulable()
+            self._requeue_unschedulable_pods()
             if pods := self._queue.pop(_BATCH_SIZE):
-                await self._schedule_batch(pods)
+                await self._schedule_pod_batch(pods)
                 continue
             self._changed.clear()
-            await wait_at_most(self._changed.wait(), self._queue.next_pop_in_s())
+            await wait_at_most(self._changed.wait(), self._queue.seconds_until_next_pod())
 
-    def _requeue_unschedulable(self) -> None:
+    def _requeue_unschedulable_pods(self) -> None:
         """Requeue the unschedulable pods that the changes since the last call may have helped."""
         cache = self._cache
         capacity_version = cache.removals + cache.infrastructure_version
@@ -113,8 +115,8 @@ class Scheduler:
             self._queue.requeue_unschedulable(only_pod_dependent=True)
         self._capacity_version, self._pods_version = capacity_version, cache.pods_version
 
-    async def _schedule_batch(self, pods: list[QueuedPod]) -> None:
-        """Schedule popped pods and write the result. Each pod group is written on its own."""
+    async def _schedule_pod_batch(self, pods: list[QueuedPod]) -> None:
+        """Schedule a batch of pods and write their bindings, separately for each gang of pods."""
         plan, scheduled_groups = SchedulingPlan(), set[tuple[str, str]]()
         for count, pod in enumerate(pods, 1):
             if count % _YIELD_INTERVAL == 0:
@@ -122,15 +124,15 @@ class Scheduler:
             if not self._queue.is_current(pod):
                 continue
             if not pod.info.group:
-                plan.extend(self._plan([pod], is_group=False))
+                plan.extend(self._plan_placement([pod], is_group=False))
             elif (group := (pod.info.namespace, pod.info.group)) not in scheduled_groups:
                 scheduled_groups.add(group)
                 members = self._queue.pop_group(*group)
-                await self._apply(self._plan(members, is_group=True), atomic=True)
-        await self._apply(plan)
+                await self._write_plan(self._plan_placement(members, is_group=True), atomic=True)
+        await self._write_plan(plan)
 
-    def _plan(self, pods: list[QueuedPod], *, is_group: bool) -> SchedulingPlan:
-        """Schedule and assume one pod or one group. An exception fails only these pods."""
+    def _plan_placement(self, pods: list[QueuedPod], *, is_group: bool) -> SchedulingPlan:
+        """Choose nodes for one pod or one gang of pods. An exception fails only these pods."""
         algorithm = self._algorithm
         try:
             plan = algorithm.schedule_group(pods) if is_group else algorithm.schedule_one(pods[0])
@@ -144,8 +146,8 @@ class Scheduler:
             self._handlers.assume_pod(binding.pod)
         return plan
 
-    async def _apply(self, plan: SchedulingPlan, *, atomic: bool = False) -> None:
-        """Write a plan. Pods whose binding fails go to the backoff queue."""
+    async def _write_plan(self, plan: SchedulingPlan, *, atomic: bool = False) -> None:
+        """Write the pod bindings and failures. Pods whose binding fails go to the backoff queue."""
         revisions = await self._binder.bind_pods(plan.bindings, atomic=atomic)
         for (pod, _), revision in zip(plan.bindings, revisions, strict=True):
             if revision:

@@ -17,20 +17,20 @@ _ENTRY: Final = re.compile(
 
 
 class Flow(NamedTuple):
-    """The frontend address of a conntrack entry, and the endpoint to which it is DNATed."""
+    """A conntrack entry: the Service address, and the endpoint to which it is DNATed."""
 
     address: str
     endpoint: str
 
 
 async def clean_stale_entries(endpoints: Mapping[str, Collection[str]]) -> None:
-    """Delete the UDP entries of these frontends that point to none of their current endpoints.
+    """Delete the UDP conntrack entries of Service addresses that point to removed endpoints.
 
     Like kube-proxy's `conntrack.CleanStaleEntries`. Raises `Unavailable`.
     """
     for flow in parse_flows(await run_program("conntrack", "-L", "-p", "udp")):
         if flow.address in endpoints and flow.endpoint not in endpoints[flow.address]:
-            await _delete(flow)
+            await _delete_conntrack_entry(flow)
 
 
 def parse_flows(listing: str) -> set[Flow]:
@@ -43,7 +43,7 @@ def parse_flows(listing: str) -> set[Flow]:
     return flows
 
 
-async def _delete(flow: Flow) -> None:
+async def _delete_conntrack_entry(flow: Flow) -> None:
     ip, _, port = flow.address.split(" . ")
     endpoint_ip, endpoint_port = flow.endpoint.split(" . ")
     original = ("--orig-dst", ip, "--orig-port-dst", port)

@@ -27,7 +27,7 @@ _BATCH_SIZE: Final = 500
 
 
 class DesiredState:
-    """The frontends of all Services. `update_*` marks Services dirty, `recompute` handles them.
+    """The addresses and endpoints that this node must proxy, recomputed for changed Services.
 
     If two Services claim the same address, the older one gets it.
     """
@@ -72,7 +72,7 @@ class DesiredState:
                 self._dirty[service] = None
 
     def update_node(self, changes: Iterable[Change[Node]]) -> None:
-        """Record the addresses and `podCIDRs` of this node. A change marks all Services dirty."""
+        """Record this node's addresses and `podCIDRs`. After a change, all Services are redone."""
         for (_, name), node in changes:
             if node is None or name != self.node.name:
                 continue
@@ -99,16 +99,16 @@ class DesiredState:
         )
 
     def owner_of(self, address: str) -> ObjectKey:
-        """Return the Service that owns a frontend address."""
+        """Return the Service that owns an address (IP, protocol and port)."""
         return self._owners[address]
 
     @property
     def is_dirty(self) -> bool:
-        """Whether any Service changed since its frontends were computed."""
+        """Whether any Service changed since its addresses and endpoints were last computed."""
         return bool(self._dirty)
 
-    def recompute(self) -> KeysView[str]:
-        """Update `frontends` for one batch of dirty Services, and return the changed addresses."""
+    def recompute_services(self) -> KeysView[str]:
+        """Recompute the endpoints of a batch of changed Services. Return the changed addresses."""
         changed: dict[str, None] = {}
         for key in list(islice(self._dirty, _BATCH_SIZE)):
             del self._dirty[key]
@@ -118,7 +118,7 @@ class DesiredState:
     def _recompute_service(self, key: ObjectKey, changed: dict[str, None]) -> None:
         frontends, local_ips = self._valid_frontends(key)
         if local_ips or key in self._local_ips_by_service:
-            self._set_local_ips(key, local_ips)
+            self._set_local_endpoint_ips(key, local_ips)
         for address in self._claimed_addresses.pop(key, ()):
             if address in frontends:
                 continue
@@ -133,7 +133,9 @@ class DesiredState:
         for address, frontend in frontends.items():
             owner = self._owners.setdefault(address, key)
             if owner is not key and owner != key:
-                owner_wins = owner in self._services and self._rank(owner) < self._rank(key)
+                owner_wins = owner in self._services and self._service_age(
+                    owner
+                ) < self._service_age(key)
                 self._contenders[address].add(key if owner_wins else owner)
                 if owner_wins:
                     continue
@@ -143,7 +145,7 @@ class DesiredState:
                 changed[address] = None
 
     def _valid_frontends(self, key: ObjectKey) -> tuple[dict[str, Frontend], set[str]]:
-        """Call `frontends_of`. An invalid Service gets no frontends and is listed in `invalid`."""
+        """Return a Service's addresses with endpoints. If it is invalid, record that instead."""
         self.invalid.pop(key, None)
         service, slices = self._services.get(key), self._slices.of(key)
         try:
@@ -157,12 +159,12 @@ class DesiredState:
             return frontends, local_ips
         return {}, set()
 
-    def _set_local_ips(self, key: ObjectKey, ips: set[str]) -> None:
+    def _set_local_endpoint_ips(self, key: ObjectKey, ips: set[str]) -> None:
         self.local_ips.subtract(self._local_ips_by_service.pop(key, ()))
         if ips:
             self._local_ips_by_service[key] = ips
             self.local_ips.update(ips)
 
-    def _rank(self, key: ObjectKey) -> tuple[str, ObjectKey]:
+    def _service_age(self, key: ObjectKey) -> tuple[str, ObjectKey]:
         """Return a sort key that puts older Services first."""
         return self._services[key]["metadata"].get("creationTimestamp") or "", key

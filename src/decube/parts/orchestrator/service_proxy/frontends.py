@@ -64,7 +64,7 @@ class _PortEndpoints(NamedTuple):
 def frontends_of(
     service: Service | None, slices: Collection[EndpointSlice], node: LocalNode
 ) -> tuple[dict[str, Frontend], set[str]]:
-    """Return the frontends of a Service by address, and the IPs of its endpoints on this node."""
+    """Return the endpoints for each address of a Service, and its endpoint IPs on this node."""
     frontends: dict[str, Frontend] = {}
     local_ips: set[str] = set()
     if service is None:
@@ -127,7 +127,7 @@ def assign_affinity_slots(endpoints: tuple[str, ...]) -> tuple[str, ...]:
 def _external_frontends(
     service: Service, port: ServicePort, endpoints: _PortEndpoints, node: LocalNode
 ) -> Iterator[tuple[str, Frontend]]:
-    """Yield the frontends for the external IPs, node port and load balancer IPs of a port."""
+    """Yield the endpoints behind a Service port's external IPs, node port and load balancer IPs."""
     spec = service["spec"]
     protocol = PROTOCOLS[port.get("protocol", "TCP")]
     frontend = Frontend(
@@ -185,10 +185,12 @@ def _categorize_endpoints(
             else:
                 continue
             category[endpoint["addresses"][0] + suffix] = endpoint.get("nodeName") == node
-    return _PortEndpoints(tuple(ready or terminating), _local(ready) or _local(terminating))
+    return _PortEndpoints(
+        tuple(ready or terminating), _local_endpoints(ready) or _local_endpoints(terminating)
+    )
 
 
-def _local(endpoints: dict[str, bool]) -> tuple[str, ...]:
+def _local_endpoints(endpoints: dict[str, bool]) -> tuple[str, ...]:
     # Fast path: in a large cluster, most Services have no endpoint on this node.
     if True not in endpoints.values():
         return ()

@@ -37,18 +37,18 @@ class HealthCheckServer:
             self._listeners.pop(port).close()
         self.errors = {}
         for port in ports - self._listeners.keys():
-            http = HttpServer(partial(self._respond, port), HEALTH_CHECK_LIMITS)
+            http = HttpServer(partial(self._answer_health_check, port), HEALTH_CHECK_LIMITS)
             try:
                 self._listeners[port] = await asyncio.start_server(http.serve, ALL_INTERFACES, port)
             except OSError as error:
                 self.errors[port] = f"cannot open the health port {port}: {system_reason(error)}"
 
     def close(self) -> None:
-        """Close all ports."""
+        """Stop listening on all health check node ports."""
         while self._listeners:
             self._listeners.popitem()[1].close()
 
-    async def _respond(self, port: int, _: Request) -> Response:
+    async def _answer_health_check(self, port: int, _: Request) -> Response:
         ports = self._desired.health_ports
         key = next((key for key in ports if ports[key] == port), ("", ""))
         count = self._desired.count_local_ready_endpoints(key)

@@ -57,7 +57,7 @@ _TIMEOUT_S: Final = 30.0
 
 
 class Batch(NamedTuple):
-    """The messages of one transaction. The kernel acknowledges the last sequence number."""
+    """The netlink messages of one nftables transaction. The kernel acknowledges the last one."""
 
     messages: bytes
     last_sequence: int
@@ -66,8 +66,8 @@ class Batch(NamedTuple):
 def has_ipv4_table(name: str) -> bool:
     """Return whether an nftables table exists. Blocks. Raises `Unavailable`."""
     payload = _IPV4_HEADER + _string_attribute(1, name)
-    request = _message(_NFT_MSG_GETTABLE, _NLM_F_REQUEST | _NLM_F_ACK, 1, payload)
-    error = _exchange(Batch(bytes(request), 1))
+    request = _encode_message(_NFT_MSG_GETTABLE, _NLM_F_REQUEST | _NLM_F_ACK, 1, payload)
+    error = _send_and_await_ack(Batch(bytes(request), 1))
     if error not in (0, -errno.ENOENT):
         raise Unavailable(f"the kernel does not show its tables: {os.strerror(-error)}")
     return not error
@@ -77,41 +77,43 @@ def has_ipv4_rules(table: str, chain: str) -> bool:
     """Return whether a chain exists and has a rule. Blocks. Raises `Unavailable`."""
     payload = _IPV4_HEADER + _string_attribute(1, table) + _string_attribute(2, chain)
     with _netlink_socket() as kernel:
-        kernel.send(_message(_NFT_MSG_GETRULE, _NLM_F_REQUEST | _NLM_F_DUMP, 1, payload))
+        kernel.send(_encode_message(_NFT_MSG_GETRULE, _NLM_F_REQUEST | _NLM_F_DUMP, 1, payload))
         _, message_type, *_ = _MESSAGE_HEADER.unpack_from(kernel.recv(1 << 16))
     return bool(message_type == _NFT_MSG_NEWRULE)
 
 
 def can_encode(delta: TableDelta) -> bool:
-    """Return whether `encode_batch` supports a delta: no new chains and no interval sets."""
+    """Return whether nftables changes can be sent by netlink: no new chains or interval sets."""
     return not delta.needs_chains and _INTERVAL_SETS.isdisjoint((*delta.removed, *delta.added))
 
 
 def encode_batch(deltas: Iterable[TableDelta]) -> Batch:
     """Encode changes of set elements as one nftables transaction."""
-    messages = [_message(_NFNL_MSG_BATCH_BEGIN, _NLM_F_REQUEST, 0, _BATCH_HEADER)]
+    messages = [_encode_message(_NFNL_MSG_BATCH_BEGIN, _NLM_F_REQUEST, 0, _BATCH_HEADER)]
     for delta in deltas:
         for message_type, flags, sets, slots in (
             (_NFT_MSG_DELSETELEM, 0, delta.removed, _encode_slot_keys(delta.removed_slots)),
             (_NFT_MSG_NEWSETELEM, _NLM_F_CREATE, delta.added, _encode_slots(delta.added_slots)),
         ):
             encoded = [
-                (name, [_encode_element(name, text) for text in sets[name]]) for name in sets
+                (name, [_encode_set_element(name, text) for text in sets[name]]) for name in sets
             ]
             for name, elements in (*encoded, ("endpoints", slots)):
-                for payload in _payloads(name, elements):
-                    message = _message(message_type, _NLM_F_REQUEST | flags, len(messages), payload)
+                for payload in _split_into_payloads(name, elements):
+                    message = _encode_message(
+                        message_type, _NLM_F_REQUEST | flags, len(messages), payload
+                    )
                     messages.append(message)
     last = len(messages) - 1
     message_type, flags = struct.unpack_from("=HH", messages[last], 4)
     struct.pack_into("=HH", messages[last], 4, message_type, flags | _NLM_F_ACK)
-    messages.append(_message(_NFNL_MSG_BATCH_END, _NLM_F_REQUEST, last + 1, _BATCH_HEADER))
+    messages.append(_encode_message(_NFNL_MSG_BATCH_END, _NLM_F_REQUEST, last + 1, _BATCH_HEADER))
     return Batch(b"".join(messages), last)
 
 
 def send_batch(batch: Batch) -> None:
     """Commit a transaction, and wait for the kernel's ACK. Blocks. Raises `Unavailable`."""
-    if batch.last_sequence and (error := _exchange(batch)):
+    if batch.last_sequence and (error := _send_and_await_ack(batch)):
         raise Unavailable(f"the kernel does not change the services: {os.strerror(-error)}")
 
 
@@ -127,8 +129,8 @@ def _netlink_socket() -> Iterator[socket.socket]:
         raise Unavailable(message) from error
 
 
-def _exchange(batch: Batch) -> int:
-    """Send a batch, and return the first error as a negative errno, or 0."""
+def _send_and_await_ack(batch: Batch) -> int:
+    """Send netlink messages to the kernel. Return the first error as a negative errno, or 0."""
     error, sequence = 0, -1
     with _netlink_socket() as kernel:
         kernel.setsockopt(_SOL_NETLINK, _NETLINK_CAP_ACK, 1)
@@ -151,30 +153,30 @@ def _parse_acks(data: bytes) -> Iterator[tuple[int, int]]:
         offset += max(_MESSAGE_HEADER.size, length + 3 & ~3)
 
 
-def _message(message_type: int, flags: int, sequence: int, payload: bytes) -> bytearray:
+def _encode_message(message_type: int, flags: int, sequence: int, payload: bytes) -> bytearray:
     length = _MESSAGE_HEADER.size + len(payload)
     return bytearray(_MESSAGE_HEADER.pack(length, message_type, flags, sequence, 0) + payload)
 
 
-def _attribute(attribute_type: int, value: bytes) -> bytes:
+def _encode_attribute(attribute_type: int, value: bytes) -> bytes:
     header = _ATTRIBUTE_HEADER.pack(_ATTRIBUTE_HEADER.size + len(value), attribute_type)
     return header + value + b"\0" * (-len(value) % 4)
 
 
 def _string_attribute(attribute_type: int, value: str) -> bytes:
-    return _attribute(attribute_type, f"{value}\0".encode())
+    return _encode_attribute(attribute_type, f"{value}\0".encode())
 
 
-def _payloads(set_name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
+def _split_into_payloads(set_name: str, elements: Sequence[bytes]) -> Iterator[bytes]:
     """Split the encoded elements of a set into message payloads."""
     table = TABLE.removeprefix("ip ")
     prefix = _IPV4_HEADER + _string_attribute(1, table) + _string_attribute(2, set_name)
     for start in range(0, len(elements), _ELEMENTS_PER_MESSAGE):
         chunk = b"".join(elements[start : start + _ELEMENTS_PER_MESSAGE])
-        yield prefix + _attribute(3 | _NLA_F_NESTED, chunk)
+        yield prefix + _encode_attribute(3 | _NLA_F_NESTED, chunk)
 
 
-def _encode_element(set_name: str, element: str) -> bytes:
+def _encode_set_element(set_name: str, element: str) -> bytes:
     """Encode a set element in nft syntax, such as `10.96.0.10 . 6 . 80 : goto any_2`."""
     key_text, _, verdict = element.partition(" : ")
     if set_name == _IP_PAIR_SET:
@@ -185,13 +187,13 @@ def _encode_element(set_name: str, element: str) -> bytes:
 
 
 def _encode_slot_keys(slots: Iterable[Slot]) -> list[bytes]:
-    """Encode the keys of elements to delete from the map `endpoints`."""
+    """Encode the keys to delete from the nftables map of Service endpoints."""
     prefix = _element_prefix(_SLOT_KEY_BYTES, 0)
     return [prefix + _encode_address(address) + _encode_index(index) for address, index, _ in slots]
 
 
 def _encode_slots(slots: Iterable[Slot]) -> list[bytes]:
-    """Encode elements to add to the map `endpoints`."""
+    """Encode the elements to add to the nftables map of Service endpoints."""
     prefix, elements = _element_prefix(_SLOT_KEY_BYTES, _ENDPOINT_DATA_BYTES), []
     for address, index, endpoint in slots:
         ip, _, port = endpoint.partition(" . ")
@@ -223,15 +225,15 @@ def _encode_port(port: str) -> bytes:
 
 @lru_cache(1024)
 def _encode_address(address: str) -> bytes:
-    """Encode a frontend address, such as `10.96.0.10 . 6 . 80`."""
+    """Encode a Service's IP, protocol number and port, such as `10.96.0.10 . 6 . 80`."""
     ip, protocol, port = address.split(" . ")
     return socket.inet_aton(ip) + struct.pack(">BBHHH", int(protocol), 0, 0, int(port), 0)
 
 
 @lru_cache
 def _encode_verdict(verdict: str) -> bytes:
-    """Encode the verdict `drop` or `goto CHAIN`."""
+    """Encode the nftables verdict `drop` or `goto CHAIN` for netlink."""
     verb, _, chain = verdict.partition(" ")
-    code = _attribute(1, struct.pack(">i", _NFT_GOTO if verb == "goto" else _NF_DROP))
+    code = _encode_attribute(1, struct.pack(">i", _NFT_GOTO if verb == "goto" else _NF_DROP))
     target = _string_attribute(2, chain) if chain else b""
-    return _attribute(2 | _NLA_F_NESTED, _attribute(2 | _NLA_F_NESTED, code + target))
+    return _encode_attribute(2 | _NLA_F_NESTED, _encode_attribute(2 | _NLA_F_NESTED, code + target))

@@ -40,7 +40,7 @@ async def has_table(name: str = TABLE) -> bool:
 
 
 async def has_rules(table: str, chain: str) -> bool:
-    """Return whether a chain has rules. Other programs can flush or delete it."""
+    """Return whether an nftables chain has rules. Other programs can flush or delete it."""
     return await asyncio.to_thread(has_ipv4_rules, table.removeprefix("ip "), chain)
 
 
@@ -72,7 +72,7 @@ async def commit(script: Iterable[str], *, is_dry_run: bool = False) -> None:
             raise Unavailable(f"nft has not finished within {_COMMIT_TIMEOUT_S:.0f} s") from error
         raise
     if await process.wait():
-        raise Unavailable(f"nft failed: {_first_error(stderr.decode(errors='replace'))}")
+        raise Unavailable(f"nft failed: {_first_nft_error(stderr.decode(errors='replace'))}")
 
 
 async def remove_rules() -> None:
@@ -87,17 +87,19 @@ async def find_missing_features() -> dict[Feature, str]:
 
     Raises `Unavailable` if even the table without optional features is rejected.
     """
-    if not await _dry_run(empty_table()):
+    if not await _dry_run_script(empty_table()):
         return {}
     await commit([empty_table(set(Feature))], is_dry_run=True)
-    errors = {feature: await _dry_run(empty_table(set(Feature) - {feature})) for feature in Feature}
+    errors = {
+        feature: await _dry_run_script(empty_table(set(Feature) - {feature})) for feature in Feature
+    }
     return {feature: error for feature, error in errors.items() if error}
 
 
 async def find_rejected(
     items: Sequence[ItemT], script_of: Callable[[Sequence[ItemT]], str]
 ) -> dict[ItemT, str]:
-    """Bisect a failing transaction, and return the items that cause it, with the errors.
+    """Bisect a failing nftables transaction. Return the items that cause it, with the errors.
 
     After too many dry runs, every item of a group that still fails counts as rejected.
     """
@@ -106,7 +108,7 @@ async def find_rejected(
     while groups:
         group = groups.pop(0)
         dry_runs += 1
-        if not (error := await _dry_run(script_of(group))):
+        if not (error := await _dry_run_script(script_of(group))):
             continue
         if len(group) == 1 or dry_runs + len(groups) >= _DRY_RUNS_MAX:
             rejected |= dict.fromkeys(group, error)
@@ -116,8 +118,8 @@ async def find_rejected(
     return rejected
 
 
-async def _dry_run(script: str) -> str:
-    """Return the error with which a script would fail, or "" if it would succeed."""
+async def _dry_run_script(script: str) -> str:
+    """Return the error with which `nft` would reject a script, or "" if it would succeed."""
     try:
         await commit([script], is_dry_run=True)
     except Unavailable as error:
@@ -141,7 +143,7 @@ async def _write_script(stdin: asyncio.StreamWriter, script: Iterable[str]) -> N
     stdin.close()
 
 
-def _first_error(stderr: str) -> str:
+def _first_nft_error(stderr: str) -> str:
     """Return nft's first error and the command that it quotes, as one line."""
     lines = [line.strip() for line in stderr.strip().splitlines()[:2]]
     return " in: ".join(lines).split("Error: ", 1)[-1][:_ERROR_LENGTH_MAX]

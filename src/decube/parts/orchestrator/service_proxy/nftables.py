@@ -61,27 +61,27 @@ class NftablesProxier:
     async def sync(self, desired: DesiredState) -> None:
         """Commit all pending changes, like kube-proxy's `syncProxyRules`. Raises `Unavailable`."""
         try:
-            await self._commit(desired)
+            await self._sync_rules_once(desired)
         except Unavailable:
             while desired.is_dirty:
-                desired.recompute()
-            await self._diagnose(desired, desired.frontends)
-            await self._commit(desired)
+                desired.recompute_services()
+            await self._diagnose_rejection(desired, desired.frontends)
+            await self._sync_rules_once(desired)
         if self._stale_udp:
             await self._clean_conntrack()
 
     async def verify(self, desired: DesiredState) -> None:
-        """Request a full sync if the rules were flushed, or skipped ones would now load.
+        """Request a full sync if the nftables rules were flushed, or rejected ones now work.
 
         Raises `Unavailable`.
         """
         if not (await has_rules(TABLE, "arriving") and await has_rules(TABLE, "own")):
             self.is_synced = False
         elif self.errors(desired):
-            await self._diagnose(desired, self._rejected)
+            await self._diagnose_rejection(desired, self._rejected)
 
     def errors(self, desired: DesiredState) -> dict[str, str]:
-        """Return an error message for each frontend address that is not fully programmed."""
+        """Return an error message for each Service address whose nftables rules are incomplete."""
         errors = dict.fromkeys(
             self._stale_udp, f"UDP clients keep old endpoints: {self._conntrack_error}"
         )
@@ -95,12 +95,12 @@ class NftablesProxier:
     def close(self) -> None:
         """Do nothing: the rules stay, so Services keep working while the agent restarts."""
 
-    async def _commit(self, desired: DesiredState) -> None:
-        """Make one attempt to sync. Raises `Unavailable`, after which a full sync is needed."""
+    async def _sync_rules_once(self, desired: DesiredState) -> None:
+        """Try once to sync the nftables rules. Raises `Unavailable`; then a full sync is needed."""
         is_full_sync, self.is_synced = not self.is_synced, False
-        deltas = self._deltas(desired, is_full_sync=is_full_sync)
+        deltas = self._compute_deltas(desired, is_full_sync=is_full_sync)
         if not is_full_sync:
-            await _apply([*deltas])
+            await _apply_deltas([*deltas])
         elif await has_table():
             # One transaction, so that the old rules apply until all new ones are loaded.
             scripts = (script for delta in deltas if (script := delta.script()))
@@ -111,29 +111,29 @@ class NftablesProxier:
             await _apply_pipelined(deltas, asyncio.ensure_future(creation))
         self.is_synced = True
 
-    def _deltas(self, desired: DesiredState, *, is_full_sync: bool) -> Iterator[TableDelta]:
-        """Compute the changes to the table lazily, one batch of Services at a time."""
+    def _compute_deltas(self, desired: DesiredState, *, is_full_sync: bool) -> Iterator[TableDelta]:
+        """Yield the pending changes to the nftables table, one batch of Services at a time."""
         if is_full_sync:
             addresses = {*self._frontends, *desired.frontends}
             self._stale_udp.update(address for address in addresses if _UDP in address)
             self._frontends, self._sets, self._chains = {}, {}, set(INITIAL_CHAINS)
-        yield self._set_delta("pod_ranges", frozenset(desired.node.pod_cidrs))
+        yield self._delta_for_set("pod_ranges", frozenset(desired.node.pod_cidrs))
         if is_full_sync:
             yield self._frontend_delta(desired.frontends, desired)
         while desired.is_dirty:
-            yield self._frontend_delta(desired.recompute(), desired)
+            yield self._frontend_delta(desired.recompute_services(), desired)
         hairpins = frozenset(f"{ip} . {ip}" for ip in +desired.local_ips)
-        yield self._set_delta("local_endpoints", hairpins)
+        yield self._delta_for_set("local_endpoints", hairpins)
 
-    def _set_delta(self, name: str, elements: frozenset[str]) -> TableDelta:
-        """Return the delta that gives an nftables set these elements, and update the cache."""
+    def _delta_for_set(self, name: str, elements: frozenset[str]) -> TableDelta:
+        """Return the changes that give an nftables set these elements, and remember them."""
         delta = TableDelta(self._chains)
         delta.update_set(name, self._sets.get(name, ()), elements)
         self._sets[name] = elements
         return delta
 
     def _frontend_delta(self, addresses: Iterable[str], desired: DesiredState) -> TableDelta:
-        """Return the delta that brings frontends to their desired state, and update the cache."""
+        """Return the nftables changes that update some Service addresses, and remember them."""
         delta = TableDelta(self._chains)
         for address in addresses:
             old, new = self._frontends.get(address), desired.frontends.get(address)
@@ -151,8 +151,8 @@ class NftablesProxier:
                 self._frontends[address] = new
         return delta
 
-    async def _diagnose(self, desired: DesiredState, addresses: Iterable[str]) -> None:
-        """Find out by dry runs which features, and which of these frontends, `nft` rejects."""
+    async def _diagnose_rejection(self, desired: DesiredState, addresses: Iterable[str]) -> None:
+        """Find out by dry runs which features, and which Service addresses, `nft` rejects."""
         missing = await find_missing_features()
         frontends = {
             address: without_features(desired.frontends[address], missing)
@@ -189,7 +189,7 @@ class NftablesProxier:
 
 
 async def _apply_pipelined(deltas: Iterator[TableDelta], in_flight: asyncio.Future[None]) -> None:
-    """Apply deltas after `in_flight`, computing each transaction while the previous one commits.
+    """Commit nftables changes, computing each transaction while the previous one is in flight.
 
     Raises `Unavailable`.
     """
@@ -198,14 +198,14 @@ async def _apply_pipelined(deltas: Iterator[TableDelta], in_flight: asyncio.Futu
         # Use few transactions: for each, the kernel validates all verdicts in the table.
         while batch := [*islice(deltas, _DELTAS_PER_TRANSACTION)]:
             await in_flight
-            in_flight = asyncio.ensure_future(_apply(batch))
+            in_flight = asyncio.ensure_future(_apply_deltas(batch))
             await asyncio.sleep(0)
     finally:
         await in_flight
 
 
-async def _apply(deltas: list[TableDelta]) -> None:
-    """Apply deltas in one transaction, over netlink if possible. Raises `Unavailable`."""
+async def _apply_deltas(deltas: list[TableDelta]) -> None:
+    """Commit nftables changes in one transaction, by netlink if possible. Raises `Unavailable`."""
     if all(map(can_encode, deltas)):
         # In a thread, because the kernel can wait for other CPUs.
         await asyncio.to_thread(send_batch, encode_batch(deltas))

@@ -67,9 +67,9 @@ class ServiceProxy:
         try:
             async with asyncio.TaskGroup() as tasks:
                 for watch in (
-                    self._watch(self._nodes, desired.update_node),
-                    self._watch(informers.services, desired.update_services),
-                    self._watch(informers.slices, desired.update_slices),
+                    self._watch_informer(self._nodes, desired.update_node),
+                    self._watch_informer(informers.services, desired.update_services),
+                    self._watch_informer(informers.slices, desired.update_slices),
                 ):
                     tasks.create_task(watch, name="proxy-watch")
                 tasks.create_task(self._resync_loop(), name="proxy-resync")
@@ -78,7 +78,7 @@ class ServiceProxy:
             self._proxier.close()
             self._health_checks.close()
 
-    async def _watch(
+    async def _watch_informer(
         self, informer: SharedInformer[ObjectT], update: Callable[[Iterable[Change[ObjectT]]], None]
     ) -> None:
         async for changes in informer.changes():
@@ -110,7 +110,7 @@ class ServiceProxy:
                 self._problems.report_each(_NOT_SERVED, self._service_errors())
 
     async def _resync_loop(self) -> None:
-        """Periodically request a check of the table, and less often a full sync."""
+        """Periodically request a check of the nftables rules, and less often a full sync."""
         last_full_sync_s = self._clock.monotonic_s()
         while True:
             await self._clock.sleep(_VERIFY_PERIOD_S)

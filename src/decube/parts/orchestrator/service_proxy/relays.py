@@ -29,7 +29,7 @@ class TcpRelay:
         """Accept connections, and relay each to the selected endpoint. Raises `OSError`."""
 
         def accept(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-            task = asyncio.create_task(_relay(select, reader, writer), name="relay")
+            task = asyncio.create_task(_relay_tcp_connection(select, reader, writer), name="relay")
             self._connections.add(task)
             task.add_done_callback(self._connections.discard)
 
@@ -50,7 +50,7 @@ class _UdpSession(NamedTuple):
 
 
 class UdpRelay(asyncio.DatagramProtocol):
-    """Relays the datagrams of one UDP frontend. Each client has its own socket until it is idle."""
+    """Relays datagrams for one UDP Service address. Each client has a socket until it is idle."""
 
     def __init__(self, select: SelectEndpoint) -> None:
         self._select = select
@@ -70,7 +70,7 @@ class UdpRelay(asyncio.DatagramProtocol):
         elif len(self._sessions) < _UDP_SESSIONS_MAX and (endpoint := self._select(client[0])):
             upstream = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             upstream.settimeout(0)
-            upstream.connect(_host_and_port(endpoint))
+            upstream.connect(_split_host_and_port(endpoint))
             self._loop.add_reader(upstream, self._forward_reply, client, upstream)
         else:
             return
@@ -80,7 +80,7 @@ class UdpRelay(asyncio.DatagramProtocol):
             upstream.send(data)
 
     def retain_endpoints(self, endpoints: Collection[str]) -> None:
-        """Close the sessions to all other endpoints, so that their clients are rebalanced."""
+        """Close the UDP sessions to removed endpoints, so that their clients are rebalanced."""
         for client, session in list(self._sessions.items()):
             if session.endpoint not in endpoints:
                 self._close_session(client)
@@ -101,7 +101,7 @@ class UdpRelay(asyncio.DatagramProtocol):
         session.socket.close()
 
 
-async def _relay(
+async def _relay_tcp_connection(
     select: SelectEndpoint, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Relay a TCP connection until both sides have closed it."""
@@ -110,9 +110,11 @@ async def _relay(
         if endpoint := select(writer.get_extra_info("peername")[0]):
             async with asyncio.timeout(_CONNECT_TIMEOUT_S):
                 from_endpoint, to_endpoint = await asyncio.open_connection(
-                    *_host_and_port(endpoint)
+                    *_split_host_and_port(endpoint)
                 )
-            await asyncio.gather(_copy(reader, to_endpoint), _copy(from_endpoint, writer))
+            await asyncio.gather(
+                _copy_stream(reader, to_endpoint), _copy_stream(from_endpoint, writer)
+            )
     except OSError:
         # The client sees a reset, as it would from the endpoint itself.
         writer.transport.abort()
@@ -122,13 +124,13 @@ async def _relay(
             to_endpoint.close()
 
 
-async def _copy(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def _copy_stream(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
     while chunk := await reader.read(_BUFFER_BYTES):
         writer.write(chunk)
         await writer.drain()
     writer.write_eof()
 
 
-def _host_and_port(endpoint: str) -> tuple[str, int]:
+def _split_host_and_port(endpoint: str) -> tuple[str, int]:
     host, port = endpoint.split(" . ")
     return host, int(port)

@@ -73,7 +73,7 @@ class Feature(StrEnum):
     REJECTION = "rejecting connections without endpoints"
 
 
-def _slot_chain(name: str) -> str:
+def _load_balancing_chain(name: str) -> str:
     """Return the commands that create a load-balancing chain, such as `any_3` or `others_same_64`.
 
     `any` picks a random slot and `same` hashes the client's IP. `others` is for external clients.
@@ -97,7 +97,7 @@ _RANDOM_CHAINS: Final = tuple(
 _AFFINITY_CHAINS: Final = ("same_64", "same_1024", "others_same_64", "others_same_1024")
 # Each inserted rule comes before the earlier ones.
 _FEATURE_SCRIPTS: Final = {
-    Feature.AFFINITY: "".join(map(_slot_chain, _AFFINITY_CHAINS)),
+    Feature.AFFINITY: "".join(map(_load_balancing_chain, _AFFINITY_CHAINS)),
     Feature.LOCAL_TRAFFIC: (
         f"insert rule {TABLE} arriving ip saddr != @pod_ranges fib saddr type != local"
         f" {_KEY} vmap @services_for_others\n"
@@ -112,9 +112,9 @@ _FEATURE_SCRIPTS: Final = {
 
 
 def empty_table(missing: Collection[Feature] = ()) -> str:
-    """Return the script that recreates the table, empty and without `missing` features."""
+    """Return the `nft` script that recreates the Service table, empty, with supported features."""
     features = (script for feature, script in _FEATURE_SCRIPTS.items() if feature not in missing)
-    return "".join((_BASE_TABLE, *map(_slot_chain, _RANDOM_CHAINS), *features))
+    return "".join((_BASE_TABLE, *map(_load_balancing_chain, _RANDOM_CHAINS), *features))
 
 
 INITIAL_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM_CHAINS, *_AFFINITY_CHAINS})
@@ -122,7 +122,7 @@ INITIAL_CHAINS: Final = frozenset({"refuse", "drop", *_RANDOM_CHAINS, *_AFFINITY
 
 
 def features_of(frontend: Frontend) -> set[Feature]:
-    """Return the optional features that a frontend needs."""
+    """Return the optional features, such as session affinity, that a Service address needs."""
     needs = {
         Feature.AFFINITY: frontend.has_affinity,
         Feature.LOCAL_TRAFFIC: frontend.external_endpoints is not None,
@@ -133,7 +133,7 @@ def features_of(frontend: Frontend) -> set[Feature]:
 
 
 def without_features(frontend: Frontend, missing: Collection[Feature]) -> Frontend:
-    """Degrade a frontend to the supported features. Without source ranges, it drops traffic."""
+    """Strip unsupported features from a Service address. If source ranges are, drop traffic."""
     if frontend.source_ranges and Feature.SOURCE_RANGES in missing:
         return Frontend((), has_cluster_endpoints=True)
     if Feature.AFFINITY in missing:
@@ -159,8 +159,8 @@ class TableDelta:
         """Elements of the map `endpoints`. They are numerous, so only `script` formats them."""
 
     def update_frontend(self, address: str, old: Frontend | None, new: Frontend | None) -> None:
-        """Record that a frontend is added, changed or removed."""
-        self._update_verdict("services", address, _verdict(old), _verdict(new))
+        """Record the nftables changes for an added, changed or removed Service address."""
+        self._update_verdict("services", address, _nft_verdict(old), _nft_verdict(new))
         self._update_slots(address, 0, old.endpoints if old else (), new.endpoints if new else ())
         old_external = old.external_endpoints if old else None
         new_external = new.external_endpoints if new else None
@@ -182,11 +182,11 @@ class TableDelta:
 
     @property
     def needs_chains(self) -> bool:
-        """Whether the delta creates chains."""
+        """Whether these changes create nftables chains."""
         return bool(self._new_chains)
 
     def script(self) -> str:
-        """Return the delta as `nft` commands, or "" if nothing changes."""
+        """Return these changes as `nft` commands, or "" if there are none."""
         lines = self._new_chains
         removed = [f"{address} . {index}" for address, index, _ in self.removed_slots]
         added = [f"{address} . {index} : {target}" for address, index, target in self.added_slots]
@@ -216,7 +216,7 @@ class TableDelta:
             chain = new.removeprefix("goto ")
             if chain not in self._chains:
                 self._chains.add(chain)
-                self._new_chains.append(_slot_chain(chain))
+                self._new_chains.append(_load_balancing_chain(chain))
             self.added.setdefault(map_name, []).append(f"{address} : {new}")
 
     def _update_slots(
@@ -236,7 +236,7 @@ class TableDelta:
                     self.added_slots.append((address, index, new_endpoint))
 
 
-def _verdict(frontend: Frontend | None) -> str:
+def _nft_verdict(frontend: Frontend | None) -> str:
     if frontend is None:
         return ""
     if frontend.endpoints:
@@ -247,11 +247,11 @@ def _verdict(frontend: Frontend | None) -> str:
 def _external_verdict(frontend: Frontend | None) -> str:
     if frontend is None or frontend.external_endpoints is None:
         return ""
-    verdict = _verdict(frontend._replace(endpoints=frontend.external_endpoints))
+    verdict = _nft_verdict(frontend._replace(endpoints=frontend.external_endpoints))
     return verdict.replace("goto ", "goto others_") if frontend.external_endpoints else verdict
 
 
 def _source_elements(address: str, cidrs: Iterable[str]) -> list[str]:
-    """Return the elements of the set `sources`. CIDRs are merged, because they must not overlap."""
+    """Return `loadBalancerSourceRanges` as nftables set elements, merging overlapping CIDRs."""
     networks = collapse_addresses(IPv4Network(cidr, strict=False) for cidr in cidrs)
     return [f"{address} . {network}" for network in networks]

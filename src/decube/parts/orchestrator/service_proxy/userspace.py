@@ -38,9 +38,9 @@ class UserspaceProxier:
         self._errors: dict[str, str] = {}
 
     async def sync(self, desired: DesiredState) -> None:
-        """Listen on exactly the frontends that have endpoints. Raises `Unavailable`."""
+        """Listen on exactly the Service addresses that have endpoints. Raises `Unavailable`."""
         while desired.is_dirty:
-            desired.recompute()
+            desired.recompute_services()
         served = {address for address, frontend in desired.frontends.items() if frontend.endpoints}
         for address in self._listeners.keys() - served:
             self._listeners.pop(address).close()
@@ -55,15 +55,15 @@ class UserspaceProxier:
                 await run_program("ip", "route", "replace", *route)
                 self._routed_ips.add(ip)
             try:
-                await self._listen(desired, address, protocol, (ip, int(port)))
+                await self._listen_on_service_address(desired, address, protocol, (ip, int(port)))
             except OSError as error:
                 self._errors[address] = f"cannot listen at {ip}:{port}: {system_reason(error)}"
 
     async def verify(self, desired: DesiredState) -> None:
-        """Do nothing: no other program can change the sockets."""
+        """Do nothing: unlike nftables rules, sockets cannot be changed by other programs."""
 
     def errors(self, desired: DesiredState) -> dict[str, str]:  # noqa: ARG002 - shared interface
-        """Return an error message for each frontend address that could not be bound."""
+        """Return an error message for each Service address that could not be bound."""
         return self._errors
 
     def close(self) -> None:
@@ -73,7 +73,7 @@ class UserspaceProxier:
         self._listeners.clear()
         self._tcp_relay.close()
 
-    async def _listen(
+    async def _listen_on_service_address(
         self, desired: DesiredState, address: str, protocol: str, bind_address: tuple[str, int]
     ) -> None:
         def select(client_ip: str) -> str:

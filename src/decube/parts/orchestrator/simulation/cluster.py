@@ -53,7 +53,7 @@ def run(config: ClientConfig, shape: NodeShape, count: int, progress: Callable[[
 
 
 class SimulatedNodes:
-    """A set of simulated nodes of one shape, which share one API client."""
+    """A set of simulated nodes of equal capacity, which share one API client."""
 
     def __init__(self, api: KubernetesClient, clock: Clock, shape: NodeShape, count: int) -> None:
         self._api = api
@@ -73,7 +73,7 @@ class SimulatedNodes:
 
         async def register_remaining() -> None:
             for name in names:
-                await self._register(name)
+                await self._register_node(name)
                 progress(len(self._leases))
 
         await asyncio.gather(*(register_remaining() for _ in range(_CONCURRENCY)))
@@ -88,17 +88,17 @@ class SimulatedNodes:
             tasks.create_task(reports, name="simulated-usage")
             tasks.create_task(run_provisioner(self._api), name="simulated-storage")
 
-    async def _register(self, name: str) -> None:
+    async def _register_node(self, name: str) -> None:
         now, index = self._clock.now(), self._indexes[name]
         try:
             node = await self._api.create(NODES, "", new_node(self._shape, index, now))
         except AlreadyExists:
-            node = await self._update_status(name)
+            node = await self._update_node_status(name)
         owner = node_reference(node)
         self._leases[name] = await ensure_lease(self._api, new_lease(name, now, owner))
         self._renewed_s[name] = self._clock.monotonic_s()
 
-    async def _update_status(self, name: str) -> Node:
+    async def _update_node_status(self, name: str) -> Node:
         """Write a healthy status to an existing Node, and return the Node."""
         node = await self._api.get(NODES, "", name)
         node["status"] |= node_status(self._shape, self._indexes[name], self._clock.now())
@@ -113,10 +113,10 @@ class SimulatedNodes:
                 pause = asyncio.create_task(
                     self._clock.sleep(RENEW_INTERVAL_S * len(batch) / len(names))
                 )
-                await asyncio.gather(*map(self._renew, batch))
+                await asyncio.gather(*map(self._renew_node_lease, batch))
                 await pause
 
-    async def _renew(self, name: str) -> None:
+    async def _renew_node_lease(self, name: str) -> None:
         """Renew a node's Lease. A deleted Lease is not recreated, because its Node is gone too."""
         try:
             if name in self._stale_leases:
@@ -126,7 +126,7 @@ class SimulatedNodes:
             now_s = self._clock.monotonic_s()
             if now_s - self._renewed_s[name] > LEASE_DURATION_S:
                 # The node lifecycle controller has marked the node as not ready.
-                await self._update_status(name)
+                await self._update_node_status(name)
             self._renewed_s[name] = now_s
         except NotFound:
             return

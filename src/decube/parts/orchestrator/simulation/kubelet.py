@@ -62,32 +62,32 @@ class SimulatedKubelet:
     async def run(self) -> None:
         """Sync pods until cancelled. Raises `Unauthenticated`."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._watch(), name="simulated-pods-watch")
-            tasks.create_task(self._run_timers(), name="simulated-pods-timers")
+            tasks.create_task(self._watch_pods(), name="simulated-pods-watch")
+            tasks.create_task(self._enqueue_due_pods(), name="simulated-pods-timers")
             for index in range(_WORKERS):
-                tasks.create_task(self._run_worker(), name=f"simulated-pods-{index}")
+                tasks.create_task(self._run_pod_sync_worker(), name=f"simulated-pods-{index}")
 
     def pods(self) -> list[Pod]:
         """Return the pods that are bound to the simulated nodes."""
         cached = self._informer.objects
         return [cached[key] for key in self._node_of_pod if key in cached]
 
-    async def _watch(self) -> None:
+    async def _watch_pods(self) -> None:
         async for changes in self._informer.changes():
             for key, pod in changes:
                 if pod is None:
-                    self._on_delete(key)
+                    self._on_pod_deleted(key)
                 else:
-                    self._on_update(key, pod)
+                    self._on_pod_updated(key, pod)
 
-    def _on_delete(self, key: ObjectKey) -> None:
+    def _on_pod_deleted(self, key: ObjectKey) -> None:
         node = self._node_of_pod.pop(key, None)
         if node is not None:
             self._due_s.pop(key, None)
             self._pod_ips.release(node, key)
             self._host_ports.release(key)
 
-    def _on_update(self, key: ObjectKey, pod: Pod) -> None:
+    def _on_pod_updated(self, key: ObjectKey, pod: Pod) -> None:
         node = self._nodes.get(pod["spec"]["nodeName"])
         if node is None:
             return
@@ -96,16 +96,16 @@ class SimulatedKubelet:
         self._node_of_pod[key] = node
         if is_terminal(pod):
             self._host_ports.release(key)
-        elif _is_admitted(pod):
+        elif _is_pod_admitted(pod):
             self._host_ports.allocate(node, key, pod)
-        self._requeue(key, 0.0)
+        self._requeue_pod(key, 0.0)
 
-    def _requeue(self, key: ObjectKey, after_s: float) -> None:
+    def _requeue_pod(self, key: ObjectKey, after_s: float) -> None:
         self._due_s[key] = due_s = self._clock.monotonic_s() + after_s
         heapq.heappush(self._timers, (due_s, key))
         self._timers_changed.set()
 
-    async def _run_timers(self) -> None:
+    async def _enqueue_due_pods(self) -> None:
         """Pass each pod whose timer has expired to the workers."""
         while True:
             wait_s = self._timers[0][0] - self._clock.monotonic_s() if self._timers else _IDLE_S
@@ -118,35 +118,35 @@ class SimulatedKubelet:
                 del self._due_s[key]
                 await self._work_queue.put(key)
 
-    async def _run_worker(self) -> None:
+    async def _run_pod_sync_worker(self) -> None:
         while True:
             await self._sync_pod(await self._work_queue.get())
 
     async def _sync_pod(self, key: ObjectKey) -> None:
-        """Compute a pod's next transition and write it."""
+        """Compute the next status of a simulated pod, and write it to the API server."""
         pod, node = self._informer.objects.get(key), self._node_of_pod.get(key)
         if pod is None or node is None:
             return
         addresses = PodAddresses(host_ip(node), self._pod_ips.allocate(node, key))
         transition = next_transition(pod, addresses, self._clock.now())
-        is_starting = _is_admitted(transition.pod) and not _is_admitted(pod)
+        is_starting = _is_pod_admitted(transition.pod) and not _is_pod_admitted(pod)
         if is_starting and not self._host_ports.allocate(node, key, pod):
             transition = PodTransition({**pod, "status": pod["status"] | _HOST_PORT_CONFLICT})
         if transition.requeue_after_s is not None:
-            self._requeue(key, transition.requeue_after_s)
+            self._requeue_pod(key, transition.requeue_after_s)
         if transition.pod is None:
             return
         try:
-            await self._write(pod, transition.pod)
+            await self._write_pod_status(pod, transition.pod)
         except (Conflict, NotFound):
             return  # The watch will deliver the newer version.
         except Unavailable:
-            self._requeue(key, _RETRY_S)  # The informer logs the outage once for all pods.
+            self._requeue_pod(key, _RETRY_S)  # The informer logs the outage once for all pods.
         except DecubeError as error:
             _log.warning("failed to update a pod", pod="/".join(key), error=str(error))
-            self._requeue(key, _RETRY_S)
+            self._requeue_pod(key, _RETRY_S)
 
-    async def _write(self, old: Pod, new: Pod) -> None:
+    async def _write_pod_status(self, old: Pod, new: Pod) -> None:
         """Patch a pod's status, or delete the pod once it has terminated."""
         if new["metadata"].get("deletionGracePeriodSeconds") == 0:
             await delete_terminated_pod(self._api, new)
@@ -154,6 +154,6 @@ class SimulatedKubelet:
             await patch_pod_status(self._api, old, new["status"], ("uid", "resourceVersion"))
 
 
-def _is_admitted(pod: Pod | None) -> bool:
+def _is_pod_admitted(pod: Pod | None) -> bool:
     """Return whether a node has admitted a pod, which shows in its `containerStatuses`."""
     return pod is not None and bool(pod.get("status", {}).get("containerStatuses"))

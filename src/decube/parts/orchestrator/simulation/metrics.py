@@ -43,7 +43,7 @@ _log = structlog.get_logger("decube.simulation")
 async def report_usage(
     api: KubernetesClient, clock: Clock, nodes: Sequence[str], pods: Callable[[], Iterable[Pod]]
 ) -> None:
-    """Post usage reports periodically. Returns if the API server is not DeCube's."""
+    """Post simulated nodes' CPU and memory usage periodically, if the API server is DeCube's."""
     while True:
         reports = node_reports(nodes, pods())
         for start in range(0, len(reports), _NODES_PER_REQUEST):
@@ -62,11 +62,11 @@ def node_reports(nodes: Sequence[str], pods: Iterable[Pod]) -> list[Object]:
     pod_reports: dict[str, list[Object]] = defaultdict(list)
     for pod in pods:
         if phase_of(pod) == "Running":
-            pod_reports[pod["spec"]["nodeName"]].append(_pod_report(pod))
-    return [_node_report(name, pod_reports[name]) for name in nodes]
+            pod_reports[pod["spec"]["nodeName"]].append(_pod_usage_report(pod))
+    return [_node_usage_report(name, pod_reports[name]) for name in nodes]
 
 
-def _node_report(name: str, pods: list[Object]) -> Object:
+def _node_usage_report(name: str, pods: list[Object]) -> Object:
     usages = [container for pod in pods for container in pod["containers"]]
     return {
         "name": name,
@@ -77,22 +77,22 @@ def _node_report(name: str, pods: list[Object]) -> Object:
     }
 
 
-def _pod_report(pod: Pod) -> Object:
+def _pod_usage_report(pod: Pod) -> Object:
     return {
         "namespace": namespace_of(pod),
         "name": name_of(pod),
         "containers": [
             {
                 "name": container["name"],
-                "cpuNanoCores": _usage_nano(pod, container, CPU),
-                "memoryBytes": _usage_nano(pod, container, MEMORY) // _NANO,
+                "cpuNanoCores": _container_usage_nano(pod, container, CPU),
+                "memoryBytes": _container_usage_nano(pod, container, MEMORY) // _NANO,
             }
             for container in pod["spec"]["containers"]
         ],
     }
 
 
-def _usage_nano(pod: Pod, container: Container, resource: str) -> int:
+def _container_usage_nano(pod: Pod, container: Container, resource: str) -> int:
     """Return a container's usage of a resource, in billionths of a core or byte."""
     annotated = annotations_of(pod).get(f"simulation.decube.io/{resource}")
     if annotated is not None:

@@ -58,98 +58,102 @@ def next_transition(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTran
     if is_record(pod):
         return PodTransition()
     if is_terminating(pod):
-        return _terminate(pod, now)
+        return _terminate_pod(pod, now)
     if is_terminal(pod):
         return PodTransition()
     if not pod.get("status", {}).get("containerStatuses"):
-        return _start(pod, addresses, now)
-    return _run(pod, addresses, now)
+        return _start_pod(pod, addresses, now)
+    return _advance_running_pod(pod, addresses, now)
 
 
-def _terminate(pod: Pod, now: datetime) -> PodTransition:
+def _terminate_pod(pod: Pod, now: datetime) -> PodTransition:
     metadata = pod["metadata"]
     grace_s = metadata.get("deletionGracePeriodSeconds", 0)
     if not grace_s:
         return PodTransition()  # Only its finalizers keep it.
     deadline = datetime.fromisoformat(metadata["deletionTimestamp"])
     default_s = _DEFAULT_STOP_S if phase_of(pod) == "Running" else 0.0
-    stop_s = grace_s if _hangs(pod) else min(_seconds(pod, _STOP_SECONDS, default_s), grace_s)
+    stop_s = (
+        grace_s
+        if _pod_hangs(pod)
+        else min(_annotation_seconds(pod, _STOP_SECONDS, default_s), grace_s)
+    )
     remaining_s = (deadline - now).total_seconds() - grace_s + stop_s
     if remaining_s > 0:
         return PodTransition(requeue_after_s=remaining_s)
     return PodTransition({**pod, "metadata": {**metadata, "deletionGracePeriodSeconds": 0}})
 
 
-def _start(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
-    if _hangs(pod):
-        return PodTransition(_in_state(pod, addresses, SimulatedState("Pending"), now))
+def _start_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+    if _pod_hangs(pod):
+        return PodTransition(_pod_in_state(pod, addresses, SimulatedState("Pending"), now))
     scheduled = find_condition(pod.get("status", {}).get("conditions"), "PodScheduled")
-    waited_s = _elapsed_s(scheduled["lastTransitionTime"], now) if scheduled else 0.0
-    remaining_s = _seconds(pod, _START_SECONDS, 0.0) - waited_s
+    waited_s = _seconds_since(scheduled["lastTransitionTime"], now) if scheduled else 0.0
+    remaining_s = _annotation_seconds(pod, _START_SECONDS, 0.0) - waited_s
     if remaining_s > 0:
         return PodTransition(requeue_after_s=remaining_s)
-    started = _in_state(pod, addresses, SimulatedState("Running"), now)
-    return PodTransition(started, _run(started, addresses, now).requeue_after_s)
+    started = _pod_in_state(pod, addresses, SimulatedState("Running"), now)
+    return PodTransition(started, _advance_running_pod(started, addresses, now).requeue_after_s)
 
 
-def _run(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+def _advance_running_pod(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
     """Keep a started pod's status current, and let its containers exit when their time is up."""
-    container, run_s = pod["status"]["containerStatuses"][0], _run_s(pod)
+    container, run_s = pod["status"]["containerStatuses"][0], _run_duration_s(pod)
     running, restarts = container["state"].get("running"), container.get("restartCount", 0)
     if running is None:
-        return _restart(pod, addresses, now)
+        return _restart_containers(pod, addresses, now)
     status = refreshed_status(pod, now)
     if status != pod["status"]:
         return PodTransition({**pod, "status": status}, None if run_s is None else 0.0)
     if run_s is None:
         return PodTransition()
-    remaining_s = run_s - _elapsed_s(running["startedAt"], now)
+    remaining_s = run_s - _seconds_since(running["startedAt"], now)
     if remaining_s > 0:
         return PodTransition(requeue_after_s=remaining_s)
     state = _state_after_exit(pod, restarts, rfc3339(datetime.fromisoformat(running["startedAt"])))
-    requeue_after_s = _backoff_s(restarts) if state.phase == "Running" else None
-    return PodTransition(_in_state(pod, addresses, state, now), requeue_after_s)
+    requeue_after_s = _restart_backoff_s(restarts) if state.phase == "Running" else None
+    return PodTransition(_pod_in_state(pod, addresses, state, now), requeue_after_s)
 
 
-def _restart(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
+def _restart_containers(pod: Pod, addresses: PodAddresses, now: datetime) -> PodTransition:
     """Restart exited containers after the `CrashLoopBackOff` delay."""
     container = pod["status"]["containerStatuses"][0]
     terminated = container.get("lastState", {}).get("terminated")
     if terminated is None:
         return PodTransition()
     restarts = container.get("restartCount", 0)
-    remaining_s = _backoff_s(restarts) - _elapsed_s(terminated["finishedAt"], now)
+    remaining_s = _restart_backoff_s(restarts) - _seconds_since(terminated["finishedAt"], now)
     if remaining_s > 0:
         return PodTransition(requeue_after_s=remaining_s)
     state = SimulatedState("Running", restarts + 1)
-    return PodTransition(_in_state(pod, addresses, state, now), _run_s(pod))
+    return PodTransition(_pod_in_state(pod, addresses, state, now), _run_duration_s(pod))
 
 
 def _state_after_exit(pod: Pod, restarts: int, started_at: str) -> SimulatedState:
     """Apply the pod's `restartPolicy` to its exited containers."""
-    exit_code = _exit_code(pod)
+    exit_code = _container_exit_code(pod)
     policy = pod["spec"].get("restartPolicy", "Always")
     if policy == "Always" or (policy == "OnFailure" and exit_code):
         return SimulatedState("Running", restarts, exit_code, started_at)
     return SimulatedState("Failed" if exit_code else "Succeeded", restarts, exit_code, started_at)
 
 
-def _in_state(pod: Pod, addresses: PodAddresses, state: SimulatedState, now: datetime) -> Pod:
+def _pod_in_state(pod: Pod, addresses: PodAddresses, state: SimulatedState, now: datetime) -> Pod:
     return {**pod, "status": pod_status(pod, addresses, state, now)}
 
 
-def _run_s(pod: Pod) -> float | None:
+def _run_duration_s(pod: Pod) -> float | None:
     """Return how long the containers run, None if they run until the pod is deleted."""
     annotations = annotations_of(pod)
     if _OUTCOME in annotations or _RUN_SECONDS in annotations:
-        return _seconds(pod, _RUN_SECONDS, SHORT_RUN_S)
+        return _annotation_seconds(pod, _RUN_SECONDS, SHORT_RUN_S)
     if predicted := predict_exit(pod):
         return None if predicted.after_s == math.inf else predicted.after_s
     owners = pod["metadata"].get("ownerReferences", ())
     return SHORT_RUN_S if any(owner["kind"] == "Job" for owner in owners) else None
 
 
-def _exit_code(pod: Pod) -> int:
+def _container_exit_code(pod: Pod) -> int:
     outcome = annotations_of(pod).get(_OUTCOME)
     if outcome is not None:
         return int(outcome == "fail")
@@ -157,19 +161,19 @@ def _exit_code(pod: Pod) -> int:
     return predicted.code if predicted else 0
 
 
-def _hangs(pod: Pod) -> bool:
+def _pod_hangs(pod: Pod) -> bool:
     return annotations_of(pod).get(_OUTCOME) == "hang"
 
 
-def _seconds(pod: Pod, annotation: str, default_s: float) -> float:
+def _annotation_seconds(pod: Pod, annotation: str, default_s: float) -> float:
     """Return the seconds in an annotation, or the default if it is missing or not a number."""
     value = annotations_of(pod).get(annotation, "")
     return float(value) if value.replace(".", "", 1).isdecimal() else default_s
 
 
-def _backoff_s(restarts: int) -> float:
+def _restart_backoff_s(restarts: int) -> float:
     return float(min(_INITIAL_BACKOFF_S * 2 ** min(restarts, 5), _BACKOFF_S_MAX))
 
 
-def _elapsed_s(timestamp: str, now: datetime) -> float:
+def _seconds_since(timestamp: str, now: datetime) -> float:
     return (now - datetime.fromisoformat(timestamp)).total_seconds()

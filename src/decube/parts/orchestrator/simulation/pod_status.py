@@ -64,7 +64,7 @@ def pod_status(
     if has_started:
         pod_ip = addresses.host_ip if spec.get("hostNetwork") else addresses.pod_ip
         status["podIP"], status["podIPs"] = pod_ip, [{"ip": pod_ip}]
-    status["conditions"] = _conditions(pod, state, timestamp)
+    status["conditions"] = _pod_conditions(pod, state, timestamp)
     if spec.get("initContainers"):
         status["initContainerStatuses"] = [
             _init_container_status(container, timestamp, has_started=has_started)
@@ -84,7 +84,7 @@ def pod_status(
 def refreshed_status(pod: Pod, now: datetime) -> PodStatus:
     """Return a running pod's status, updated for readiness gates and new ephemeral containers."""
     timestamp, status = rfc3339(now), pod["status"] | _observed_generation(pod)
-    status["conditions"] = _conditions(pod, _RUNNING, timestamp)
+    status["conditions"] = _pod_conditions(pod, _RUNNING, timestamp)
     if containers := pod["spec"].get("ephemeralContainers"):
         started = {old["name"]: old for old in status.get("ephemeralContainerStatuses", ())}
         status["ephemeralContainerStatuses"] = [
@@ -99,8 +99,8 @@ def _observed_generation(pod: Pod) -> PodStatus:
     return {} if generation is None else {"observedGeneration": generation}
 
 
-def _conditions(pod: Pod, state: SimulatedState, timestamp: str) -> list[PodCondition]:
-    """Return a pod's conditions, with the four that a kubelet owns set for a state."""
+def _pod_conditions(pod: Pod, state: SimulatedState, timestamp: str) -> list[PodCondition]:
+    """Return a pod's conditions, with the four that a kubelet owns (such as `Ready`) updated."""
     spec, conditions = pod["spec"], pod.get("status", {}).get("conditions") or []
     has_started, is_terminal = state.phase != "Pending", state.phase in TERMINAL_PHASES
     is_running = state.phase == "Running" and state.exit_code is None
@@ -141,7 +141,7 @@ def _container_status(
 ) -> ContainerStatus:
     current = _container_state(state, timestamp)
     if "waiting" in current and state.exit_code is not None:
-        last_state = _terminated(state, timestamp)
+        last_state = _terminated_state(state, timestamp)
     image = container.get("image", "")
     return {
         "name": container["name"],
@@ -175,10 +175,10 @@ def _container_state(state: SimulatedState, timestamp: str) -> ContainerState:
     if state.phase == "Running":
         message = "back-off restarting failed container"
         return {"waiting": {"reason": "CrashLoopBackOff", "message": message}}
-    return _terminated(state, timestamp)
+    return _terminated_state(state, timestamp)
 
 
-def _terminated(state: SimulatedState, timestamp: str) -> ContainerState:
+def _terminated_state(state: SimulatedState, timestamp: str) -> ContainerState:
     return {
         "terminated": {
             "exitCode": state.exit_code or 0,

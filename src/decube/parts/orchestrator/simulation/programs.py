@@ -29,14 +29,14 @@ class ProgramExit(NamedTuple):
 
 def predict_exit(pod: Pod) -> ProgramExit | None:
     """Return the latest exit time and highest exit code of a pod's containers, None if unknown."""
-    predictions = [_predict_container(container) for container in pod["spec"]["containers"]]
+    predictions = [_predict_container_exit(container) for container in pod["spec"]["containers"]]
     exits = [prediction for prediction in predictions if prediction is not None]
     if len(exits) < len(predictions):
         return None
     return ProgramExit(max(after_s for after_s, _ in exits), max(code for _, code in exits))
 
 
-def _predict_container(container: Container) -> ProgramExit | None:
+def _predict_container_exit(container: Container) -> ProgramExit | None:
     argv = [*container.get("command", ()), *container.get("args", ())]
     if not argv:
         name = container.get("image", "").partition("@")[0].rpartition("/")[2]
@@ -47,10 +47,10 @@ def _predict_container(container: Container) -> ProgramExit | None:
                 argv = shlex.split(script)
             except ValueError:
                 return None
-    return _predict_command(argv)
+    return _predict_command_exit(argv)
 
 
-def _predict_command(argv: list[str]) -> ProgramExit | None:
+def _predict_command_exit(argv: list[str]) -> ProgramExit | None:
     match [_basename(path) for path in argv[:1]], argv[1:]:
         case ["true"], []:
             return ProgramExit(SHORT_RUN_S)

@@ -55,7 +55,7 @@ _log = structlog.get_logger("decube.simulation")
 
 async def run_provisioner(api: KubernetesClient) -> None:
     """Provision and delete volumes until cancelled. Raises `Unauthenticated`."""
-    with _best_effort():
+    with _log_api_errors():
         classes, _ = await api.list(STORAGE_CLASSES, {})
         if not classes:
             await api.create(STORAGE_CLASSES, "", _DEFAULT_CLASS)
@@ -68,19 +68,19 @@ async def _provision_volumes(api: KubernetesClient) -> None:
     async for changes in Informer(api, PERSISTENT_VOLUME_CLAIMS).changes():
         for _, claim in changes:
             if claim and awaits_provisioner(claim, _PROVISIONER):
-                with _best_effort():
-                    await api.create(PERSISTENT_VOLUMES, "", _new_volume(claim))
+                with _log_api_errors():
+                    await api.create(PERSISTENT_VOLUMES, "", _new_volume_for_claim(claim))
 
 
 async def _delete_released_volumes(api: KubernetesClient) -> None:
     async for changes in Informer(api, PERSISTENT_VOLUMES).changes():
         for key, volume in changes:
             if volume and should_delete_volume(volume, _PROVISIONER):
-                with _best_effort():
+                with _log_api_errors():
                     await api.delete(PERSISTENT_VOLUMES, *key)
 
 
-def _new_volume(claim: PersistentVolumeClaim) -> PersistentVolume:
+def _new_volume_for_claim(claim: PersistentVolumeClaim) -> PersistentVolume:
     source: PersistentVolumeSpec = {
         "volumeMode": claim["spec"].get("volumeMode", "Filesystem"),
         "hostPath": {"path": f"/simulated/{provisioned_volume_name(claim)}"},
@@ -90,8 +90,8 @@ def _new_volume(claim: PersistentVolumeClaim) -> PersistentVolume:
 
 
 @contextmanager
-def _best_effort() -> Iterator[None]:
-    """Log API errors, except those that mean another simulation has done the same write."""
+def _log_api_errors() -> Iterator[None]:
+    """Log API errors, except those caused by another simulator provisioning the same volume."""
     try:
         yield
     except Unauthenticated:

@@ -59,7 +59,7 @@ class ClusterUsage(msgspec.Struct, frozen=True):
 
 
 class TrialResult(NamedTuple):
-    """The settled cluster, and the seconds from creating the objects to the last pod change."""
+    """The result of a simulation: the cluster's final usage, and the seconds its pods took."""
 
     usage: ClusterUsage
     seconds: float
@@ -90,7 +90,7 @@ async def run_trial(
     try:
         pods, started_s = Informer(api, PODS), time.monotonic()
         await create_objects()
-        changed_s = await _wait_until_settled(pods)
+        changed_s = await _wait_until_pods_settle(pods)
         nodes, _ = await api.list(NODES, {})
         return TrialResult(cluster_usage(nodes, pods.objects.values()), changed_s - started_s)
     finally:
@@ -126,7 +126,7 @@ def cluster_usage(nodes: Iterable[Node], pods: Iterable[Pod]) -> ClusterUsage:
     )
 
 
-async def _wait_until_settled(pods: Informer[Pod]) -> float:
+async def _wait_until_pods_settle(pods: Informer[Pod]) -> float:
     """Wait until no pod is starting or changing, and return the time of the last change."""
     changed_s = time.monotonic()
 
@@ -138,7 +138,7 @@ async def _wait_until_settled(pods: Informer[Pod]) -> float:
 
     def is_settled() -> bool:
         is_quiet = time.monotonic() - changed_s >= _QUIET_S
-        return is_quiet and not any(map(_is_starting, pods.objects.values()))
+        return is_quiet and not any(map(_is_pod_starting, pods.objects.values()))
 
     task = asyncio.create_task(watch(), name="trial-pods")
     try:
@@ -149,7 +149,7 @@ async def _wait_until_settled(pods: Informer[Pod]) -> float:
     return changed_s
 
 
-def _is_starting(pod: Pod) -> bool:
+def _is_pod_starting(pod: Pod) -> bool:
     """Return whether a pod is pending, but not reported as unschedulable."""
     return phase_of(pod) == "Pending" and not _unschedulable_message(pod)
 

@@ -23,15 +23,15 @@ def desired() -> DesiredState:
 
 def test_only_changed_addresses_are_reported(desired: DesiredState) -> None:
     desired.update_services(changes(service(), service("other", "10.96.0.11")))
-    assert desired.recompute() == {WEB, "10.96.0.11 . 6 . 80"}
+    assert desired.recompute_services() == {WEB, "10.96.0.11 . 6 . 80"}
     assert desired.frontends[WEB].endpoints == (f"{OWN} . 8080", f"{OTHER} . 8080")
     desired.update_services(changes(service()))
-    assert not desired.recompute()
+    assert not desired.recompute_services()
     desired.update_slices([Change(("default", "web-a"), None)])
-    assert desired.recompute() == {WEB}
+    assert desired.recompute_services() == {WEB}
     assert desired.frontends[WEB] == Frontend(())
     desired.update_services([Change(("default", "web"), None)])
-    assert desired.recompute() == {WEB}
+    assert desired.recompute_services() == {WEB}
     assert WEB not in desired.frontends
 
 
@@ -45,7 +45,7 @@ def test_only_changed_addresses_are_reported(desired: DesiredState) -> None:
 )
 def test_some_services_need_no_rules(desired: DesiredState, made: dict[str, object]) -> None:
     desired.update_services(changes(made))
-    assert not desired.recompute()
+    assert not desired.recompute_services()
 
 
 def test_endpoints_of_several_slices_and_named_ports_are_joined(desired: DesiredState) -> None:
@@ -55,7 +55,7 @@ def test_endpoints_of_several_slices_and_named_ports_are_joined(desired: Desired
     second["ports"] = [{"name": "a", "port": 3}]
     desired.update_slices(changes(first, second))
     desired.update_services(changes(service(ports=ports)))
-    desired.recompute()
+    desired.recompute_services()
     found = {address: frontend.endpoints for address, frontend in desired.frontends.items()}
     assert found == {
         f"{ADDRESS} . 6 . 80": (f"{OWN} . 1", f"{OTHER} . 3"),
@@ -69,11 +69,11 @@ def test_an_address_belongs_to_the_older_of_two_services(desired: DesiredState) 
     new["spec"] |= {"clusterIP": "10.96.0.11", "clusterIPs": ["10.96.0.11"]}
     new["metadata"]["creationTimestamp"] = "2026-01-02T00:00:00Z"
     desired.update_services(changes(new, old))
-    desired.recompute()
+    desired.recompute_services()
     assert desired.frontends[shared].endpoints
     desired.update_services([Change(("default", "web"), None)])
-    assert desired.recompute() == {WEB, shared}
-    assert desired.recompute() == {shared}
+    assert desired.recompute_services() == {WEB, shared}
+    assert desired.recompute_services() == {shared}
     assert desired.frontends[shared] == Frontend(())
     assert not desired.is_dirty
 
@@ -81,9 +81,9 @@ def test_an_address_belongs_to_the_older_of_two_services(desired: DesiredState) 
 def test_a_new_address_of_the_node_moves_node_ports(desired: DesiredState) -> None:
     ports = [{"port": 80, "nodePort": 30080}]
     desired.update_services(changes(service(type="NodePort", ports=ports)))
-    assert desired.recompute() == {WEB, "10.99.0.1 . 6 . 30080"}
+    assert desired.recompute_services() == {WEB, "10.99.0.1 . 6 . 30080"}
     desired.update_node(changes(node("one", "10.99.0.7", "10.244.1.0/24")))
-    assert desired.recompute() == {"10.99.0.1 . 6 . 30080", "10.99.0.7 . 6 . 30080"}
+    assert desired.recompute_services() == {"10.99.0.1 . 6 . 30080", "10.99.0.7 . 6 . 30080"}
 
 
 def test_clients_move_only_from_removed_and_to_new_endpoints() -> None:

@@ -46,13 +46,13 @@ class UnknownFields(list[list[str]]):
         ]
 
     def add_parent(self, start: int, name: str) -> None:
-        """Prefix the paths from index `start` on with the name of their parent."""
+        """Prefix the paths of the unknown fields from index `start` on with their parent field."""
         for parts in self[start:]:
             parts.append(name)
 
 
 def normalize(value: Any, struct: str, unknown: UnknownFields) -> dict[str, Any]:  # noqa: ANN401 - any JSON
-    """Return the normalized form of a JSON value as the named struct. Raises `WrongType`."""
+    """Return a JSON value as Go would re-encode it from the named struct. Raises `WrongType`."""
     result: dict[str, Any] = reader_of(struct)(value, unknown)
     return result
 
@@ -67,11 +67,11 @@ def reader_of(type_name: str) -> Reader:
         return _map_reader(type_name[4:])
     if plain := SCALAR_READERS.get(type_name):
         return lambda value, _: plain(value)
-    return _UNION_READERS.get(type_name) or _StructReader(type_name).read
+    return _UNION_READERS.get(type_name) or _StructNormalizer(type_name).read
 
 
-class _StructReader:
-    """Normalizes one struct. It is prepared on first use, because a struct can contain itself."""
+class _StructNormalizer:
+    """Normalizes the JSON of one API struct. Set up on first use, as structs can be recursive."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -79,7 +79,7 @@ class _StructReader:
         # The fields without `omitempty`, each with the factory of its zero value.
         self._zero_values: dict[str, Callable[[UnknownFields], Any]] = {}
 
-    def _prepare(self) -> None:
+    def _build_field_readers(self) -> None:
         readers, always = {}, {}
         for name, field in fields_of(self._name).items():
             # Storage does not distinguish empty lists and maps from none.
@@ -96,7 +96,7 @@ class _StructReader:
         if type(value) is not dict:
             raise_wrong_type(value, self._name.rpartition(".")[2])
         if not self._readers:
-            self._prepare()
+            self._build_field_readers()
         result, readers = {}, self._readers
         for name, item in value.items():
             if name not in readers:
@@ -114,10 +114,10 @@ class _StructReader:
                     unknown.add_parent(unknown_count, name)
                 if read_item or keeps_empty:
                     result[name] = read_item
-        self._add_missing(result, unknown)
+        self._add_missing_fields(result, unknown)
         return result
 
-    def _add_missing(self, result: dict[str, Any], unknown: UnknownFields) -> None:
+    def _add_missing_fields(self, result: dict[str, Any], unknown: UnknownFields) -> None:
         for name, zero_value in self._zero_values.items():
             if name not in result:
                 result[name] = zero_value(unknown)
@@ -163,20 +163,20 @@ def _map_reader(type_name: str) -> Reader:
     return read_map
 
 
-def _schema(value: Any, unknown: UnknownFields) -> Any:  # noqa: ANN401 - any JSON
+def _read_json_schema(value: Any, unknown: UnknownFields) -> Any:  # noqa: ANN401 - any JSON
     return reader_of(_SCHEMA)(value, unknown)
 
 
 _UNION_READERS: Final[dict[str, Reader]] = {
     "schema-or-bool": lambda value, unknown: (
-        value if type(value) is bool else _schema(value, unknown)
+        value if type(value) is bool else _read_json_schema(value, unknown)
     ),
     "schema-or-array": lambda value, unknown: (
-        [_schema(item, unknown) for item in value]
+        [_read_json_schema(item, unknown) for item in value]
         if type(value) is list
-        else _schema(value, unknown)
+        else _read_json_schema(value, unknown)
     ),
     "schema-or-strings": lambda value, unknown: (
-        value if type(value) is list else _schema(value, unknown)
+        value if type(value) is list else _read_json_schema(value, unknown)
     ),
 }

@@ -31,34 +31,34 @@ class MalformedProtobuf(ValueError):
 
 
 def decode(content: bytes) -> dict[str, Any]:
-    """Decode an object. Raises `ValueError`, and `KeyError` for an unknown kind."""
+    """Decode a protobuf object. Raises `ValueError`, and `KeyError` for an unknown kind."""
     if not content.startswith(MAGIC):
         raise MalformedProtobuf("the body does not start with the bytes of protobuf")
-    envelope = dict(_fields(content[len(MAGIC) :]))
-    names = dict(_fields(envelope.get(1, b"")))
-    api_version, kind = (_string(names.get(number, b"")) for number in (1, 2))
+    envelope = dict(_parse_fields(content[len(MAGIC) :]))
+    names = dict(_parse_fields(envelope.get(1, b"")))
+    api_version, kind = (_decode_string(names.get(number, b"")) for number in (1, 2))
     # Clients send the options of a deletion with the version of the deleted kind.
     type_version = "v1" if kind == "DeleteOptions" else api_version
     try:
-        result = _message(type_of(type_version, kind))(envelope.get(2, b""))
+        result = _message_decoder(type_of(type_version, kind))(envelope.get(2, b""))
     except RecursionError as error:
         raise TooDeep from error
     check_limits(msgspec.json.encode(result))
     return {"apiVersion": api_version, "kind": kind, **result}
 
 
-def _fields(content: bytes) -> Iterator[tuple[int, Any]]:
-    """Yield the numbers and raw values of a message's fields."""
+def _parse_fields(content: bytes) -> Iterator[tuple[int, Any]]:
+    """Yield the field number and raw value of each field of a protobuf message."""
     offset, size = 0, len(content)
     while offset < size:
-        tag, offset = _varint(content, offset)
+        tag, offset = _read_varint(content, offset)
         number, wire = tag >> 3, tag & 7
         if wire == _VARINT:
-            value, offset = _varint(content, offset)
+            value, offset = _read_varint(content, offset)
             yield number, value
             continue
         if wire == _BYTES:
-            length, offset = _varint(content, offset)
+            length, offset = _read_varint(content, offset)
         elif wire in (_FIXED64, _FIXED32):
             length = 8 if wire == _FIXED64 else 4
         else:
@@ -69,7 +69,7 @@ def _fields(content: bytes) -> Iterator[tuple[int, Any]]:
         offset += length
 
 
-def _varint(content: bytes, offset: int) -> tuple[int, int]:
+def _read_varint(content: bytes, offset: int) -> tuple[int, int]:
     value = shift = 0
     try:
         while True:
@@ -86,51 +86,54 @@ def _varint(content: bytes, offset: int) -> tuple[int, int]:
 
 
 @cache
-def _message(name: str) -> Callable[[bytes], dict[str, Any]]:
-    """Return the decoder of a struct."""
+def _message_decoder(name: str) -> Callable[[bytes], dict[str, Any]]:
+    """Return a function that decodes the protobuf message of a Kubernetes API struct."""
     by_number = {field.number: (key, field) for key, field in own_fields(name).items()}
 
     def decode_message(content: bytes) -> dict[str, Any]:
         result: dict[str, Any] = {}
-        for number, raw in _fields(content):
+        for number, raw in _parse_fields(content):
             key, field = by_number.get(number, ("", None))
             if field is None:
                 continue  # a field from a newer release
             type_name = field.type
             if key.startswith("<"):
-                result |= _message(type_name)(raw)
+                result |= _message_decoder(type_name)(raw)
             elif type_name.startswith("[]"):
                 items = result.setdefault(key, [])
-                items += _items(type_name[2:], raw)
+                items += _decode_repeated(type_name[2:], raw)
             elif type_name.startswith("map "):
-                entry = dict(_fields(raw))
+                entry = dict(_parse_fields(raw))
                 value = entry.get(2)
-                item = None if value is None else _value(type_name[4:], value)
-                result.setdefault(key, {})[_string(entry.get(1, b""))] = item
+                item = None if value is None else _decode_value(type_name[4:], value)
+                result.setdefault(key, {})[_decode_string(entry.get(1, b""))] = item
             else:
-                result[key] = _value(type_name, raw)
+                result[key] = _decode_value(type_name, raw)
         return result
 
     return decode_message
 
 
-def _items(type_name: str, raw: Any) -> list[Any]:  # noqa: ANN401 - a number or bytes
+def _decode_repeated(type_name: str, raw: Any) -> list[Any]:  # noqa: ANN401 - a number or bytes
     """Decode one element of a repeated field, or all elements of a packed one."""
     if type_name in _NUMBERS and isinstance(raw, bytes):
         offset, result = 0, []
         while offset < len(raw):
-            value, offset = _varint(raw, offset)
-            result.append(_value(type_name, value))
+            value, offset = _read_varint(raw, offset)
+            result.append(_decode_value(type_name, value))
         return result
-    return [_value(type_name, raw)]
+    return [_decode_value(type_name, raw)]
 
 
-def _value(type_name: str, raw: Any) -> Any:  # noqa: ANN401 - any value
+def _decode_value(type_name: str, raw: Any) -> Any:  # noqa: ANN401 - any value
     if type_name.startswith("message "):
-        return [_value(type_name.removeprefix("message []"), item) for _, item in _fields(raw)]
+        return [
+            _decode_value(type_name.removeprefix("message []"), item)
+            for _, item in _parse_fields(raw)
+        ]
     decoder = _SCALAR_DECODERS.get(type_name)
     if decoder is None:
-        return _message(type_name)(_expect_bytes(raw))
+        return _message_decoder(type_name)(_expect_bytes(raw))
     return decoder(raw if type_name in _NUMBERS else _expect_bytes(raw))
 
 
@@ -140,22 +143,22 @@ def _expect_bytes(raw: Any) -> bytes:  # noqa: ANN401 - a number or bytes
     return raw
 
 
-def _string(raw: bytes) -> str:
+def _decode_string(raw: bytes) -> str:
     try:
         return _expect_bytes(raw).decode()
     except UnicodeDecodeError as error:
         raise MalformedProtobuf("a text is not UTF-8") from error
 
 
-def _integer(raw: Any) -> int:  # noqa: ANN401 - a number or bytes
+def _decode_integer(raw: Any) -> int:  # noqa: ANN401 - a number or bytes
     if not isinstance(raw, int):
         raise MalformedProtobuf("a field has another type")
     return raw - (1 << 64) if raw >> 63 else raw
 
 
-def _time(raw: bytes) -> str | None:
-    parts = dict(_fields(raw))
-    seconds, nanoseconds = (_integer(parts.get(number, 0)) for number in (1, 2))
+def _decode_time(raw: bytes) -> str | None:
+    parts = dict(_parse_fields(raw))
+    seconds, nanoseconds = (_decode_integer(parts.get(number, 0)) for number in (1, 2))
     if not seconds and not nanoseconds:
         return None
     try:
@@ -165,57 +168,57 @@ def _time(raw: bytes) -> str | None:
     return f"{timestamp.replace(tzinfo=None).isoformat(timespec='microseconds')}Z"
 
 
-def _int_or_string(raw: bytes) -> int | str:
-    parts = dict(_fields(raw))
-    return _string(parts.get(3, b"")) if parts.get(1) else _integer(parts.get(2, 0))
+def _decode_int_or_string(raw: bytes) -> int | str:
+    parts = dict(_parse_fields(raw))
+    return _decode_string(parts.get(3, b"")) if parts.get(1) else _decode_integer(parts.get(2, 0))
 
 
-def _json(raw: bytes) -> Any:  # noqa: ANN401 - any JSON
-    content = dict(_fields(raw)).get(1, b"")
+def _decode_raw_json(raw: bytes) -> Any:  # noqa: ANN401 - any JSON
+    content = dict(_parse_fields(raw)).get(1, b"")
     try:
         return decode_json(content)[0] if content else None
     except ValueError as error:
         raise MalformedProtobuf(f"a field is not JSON: {error}") from error
 
 
-def _duration(raw: bytes) -> str:
-    nanoseconds = _integer(dict(_fields(raw)).get(1, 0))
+def _decode_duration(raw: bytes) -> str:
+    nanoseconds = _decode_integer(dict(_parse_fields(raw)).get(1, 0))
     return f"{nanoseconds / 10**9:g}s"
 
 
-def _schema(raw: bytes) -> dict[str, Any]:
-    return _message("apiextensions/v1.JSONSchemaProps")(raw)
+def _decode_json_schema(raw: bytes) -> dict[str, Any]:
+    return _message_decoder("apiextensions/v1.JSONSchemaProps")(raw)
 
 
-def _schema_or_bool(raw: bytes) -> Any:  # noqa: ANN401
-    allows, schema = (dict(_fields(raw)).get(number) for number in (1, 2))
-    return bool(allows) if schema is None else _schema(schema)
+def _decode_schema_or_bool(raw: bytes) -> Any:  # noqa: ANN401
+    allows, schema = (dict(_parse_fields(raw)).get(number) for number in (1, 2))
+    return bool(allows) if schema is None else _decode_json_schema(schema)
 
 
-def _schema_or_list(item: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
+def _schema_or_list_decoder(item: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
     def decode_either(raw: bytes) -> Any:  # noqa: ANN401
-        parts = list(_fields(raw))
+        parts = list(_parse_fields(raw))
         single = [value for number, value in parts if number == 1]
-        return _schema(single[0]) if single else [item(value) for _, value in parts]
+        return _decode_json_schema(single[0]) if single else [item(value) for _, value in parts]
 
     return decode_either
 
 
 _NUMBERS: Final = frozenset({"int32", "int64", "bool"})
 _SCALAR_DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
-    "string": _string,
-    "int32": _integer,
-    "int64": _integer,
-    "bool": lambda raw: bool(_integer(raw)),
+    "string": _decode_string,
+    "int32": _decode_integer,
+    "int64": _decode_integer,
+    "bool": lambda raw: bool(_decode_integer(raw)),
     "float64": lambda raw: struct.unpack("<d", raw)[0],
     "bytes": lambda raw: base64.b64encode(raw).decode(),
-    "quantity": lambda raw: _string(dict(_fields(raw)).get(1, b"0")),
-    "int-or-string": _int_or_string,
-    "time": _time,
-    "micro-time": _time,
-    "duration": _duration,
-    "raw": _json,
-    "schema-or-bool": _schema_or_bool,
-    "schema-or-array": _schema_or_list(_schema),
-    "schema-or-strings": _schema_or_list(_string),
+    "quantity": lambda raw: _decode_string(dict(_parse_fields(raw)).get(1, b"0")),
+    "int-or-string": _decode_int_or_string,
+    "time": _decode_time,
+    "micro-time": _decode_time,
+    "duration": _decode_duration,
+    "raw": _decode_raw_json,
+    "schema-or-bool": _decode_schema_or_bool,
+    "schema-or-array": _schema_or_list_decoder(_decode_json_schema),
+    "schema-or-strings": _schema_or_list_decoder(_decode_string),
 }

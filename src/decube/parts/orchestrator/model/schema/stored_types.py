@@ -77,7 +77,7 @@ _REQUIRED: Final = {
 
 
 class _AdmissionSelector(msgspec.Struct, rename="camel"):
-    """A selector that admission evaluates for every request."""
+    """The schema of a label selector that admission evaluates for every request."""
 
     match_labels: dict[str, str] = {}
     match_expressions: list[dict[str, Any]] = []
@@ -94,39 +94,39 @@ def stored_type(struct: str, list_key: str = "") -> type[msgspec.Struct]:
     """Return the msgspec type of a struct. A list item must have its merge key, `list_key`."""
     fields: list[Any] = []
     for name, field in fields_of(struct).items():
-        value_type = _value_type(field.type, field.patch_merge_key)
+        value_type = _msgspec_type_of(field.type, field.patch_merge_key)
         if struct.startswith(_ADMISSION) and field.type == "meta/v1.LabelSelector":
             value_type = _AdmissionSelector
         elif name == "inlineVolumeSpec":  # unlike the spec of a volume, it has no defaults
             value_type = dict[str, msgspec.Raw]
         is_key = name in ("spec", list_key) and not (field.is_omitted or field.is_pointer)
         if is_key or name in _REQUIRED.get(struct, ()):
-            fields.append((_attribute_name(name), value_type))
+            fields.append((_python_attribute_name(name), value_type))
         else:
-            optional_type = value_type | None if _can_be_null(name, field) else value_type
-            fields.append((_attribute_name(name), optional_type, None))
-    names = {_attribute_name(name): name for name in fields_of(struct)}
+            optional_type = value_type | None if _field_can_be_null(name, field) else value_type
+            fields.append((_python_attribute_name(name), optional_type, None))
+    names = {_python_attribute_name(name): name for name in fields_of(struct)}
     return msgspec.defstruct(struct, fields, kw_only=True, gc=False, rename=names)
 
 
-def _attribute_name(name: str) -> str:
+def _python_attribute_name(name: str) -> str:
     return "".join(char if char.isalnum() else "_" for char in name)
 
 
-def _can_be_null(name: str, field: Field) -> bool:
+def _field_can_be_null(name: str, field: Field) -> bool:
     """Return whether the API stores `null` for a field without a value."""
     is_collection = field.type.startswith(("[]", "map ", "message ", "bytes"))
     is_nullable = not field.is_omitted and (is_collection or field.is_pointer)
     return field.type != "raw" and (is_nullable or name == "managedFields")
 
 
-def _value_type(name: str, list_key: str = "") -> Any:  # noqa: ANN401 - a type for msgspec
+def _msgspec_type_of(name: str, list_key: str = "") -> Any:  # noqa: ANN401 - a type for msgspec
     name = name.removeprefix("message ")
     if name.startswith("[]"):
-        return list[_value_type(name[2:], list_key)]  # type: ignore[misc]
+        return list[_msgspec_type_of(name[2:], list_key)]  # type: ignore[misc]
     if name.startswith("map "):
         # Go writes a missing list as `null`.
-        value_type = _value_type(name[4:])
+        value_type = _msgspec_type_of(name[4:])
         is_nullable = name[4:].startswith(("[]", "message ", "bytes"))
         return dict[str, value_type | None if is_nullable else value_type]  # type: ignore[misc]
     return _FIXED_TYPES[name] if name in _FIXED_TYPES else stored_type(name, list_key)

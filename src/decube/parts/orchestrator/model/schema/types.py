@@ -24,7 +24,7 @@ _FILE: Final = "types.json"
 
 
 class Field(msgspec.Struct, frozen=True, array_like=True):
-    """One field of a struct. The module docstring explains the attributes."""
+    """A field of a Kubernetes API struct: its protobuf number, type and patch strategy."""
 
     number: int
     type: str
@@ -51,7 +51,7 @@ class _TypeTable(msgspec.Struct, frozen=True):
 
 
 @cache
-def _table() -> _TypeTable:
+def _load_type_table() -> _TypeTable:
     content = files(__package__).joinpath(_FILE).read_bytes()
     table = msgspec.json.decode(content, type=_TypeTable)
     # Copies, so that the whole file does not stay in memory.
@@ -61,18 +61,18 @@ def _table() -> _TypeTable:
 
 def type_of(api_version: str, kind: str) -> str:
     """Return the struct of a kind, such as `apps/v1.Deployment`. Raises `KeyError`."""
-    return _table().kinds[f"{api_version} {kind}"]
+    return _load_type_table().kinds[f"{api_version} {kind}"]
 
 
 def is_atomic(struct: str) -> bool:
     """Return whether server-side apply treats a struct as a unit (`structType=atomic`)."""
-    return struct in _table().atomic
+    return struct in _load_type_table().atomic
 
 
 @cache
 def own_fields(struct: str) -> dict[str, Field]:
     """Return a struct's direct fields, with inlined structs unexpanded. Raises `KeyError`."""
-    return msgspec.json.decode(_table().types[struct], type=dict[str, Field])
+    return msgspec.json.decode(_load_type_table().types[struct], type=dict[str, Field])
 
 
 @cache

@@ -48,8 +48,8 @@ def raise_wrong_type(value: object, expected: str) -> NoReturn:
     raise WrongType(names.get(type(value), "number"), expected)
 
 
-def _passthrough(*types: type, expected: str) -> Callable[[Any], Any]:
-    """Return a reader that only checks a value's Python type."""
+def _type_checking_reader(*types: type, expected: str) -> Callable[[Any], Any]:
+    """Return a function that checks a JSON value's Python type, and returns it unchanged."""
 
     def read(value: Any) -> Any:  # noqa: ANN401 - any JSON
         if type(value) not in types:
@@ -59,7 +59,7 @@ def _passthrough(*types: type, expected: str) -> Callable[[Any], Any]:
     return read
 
 
-def _integer(type_name: str) -> Callable[[Any], Any]:
+def _integer_reader(type_name: str) -> Callable[[Any], Any]:
     limit = 1 << _BITS[type_name]
 
     def read(value: Any) -> int:  # noqa: ANN401 - any JSON
@@ -72,7 +72,7 @@ def _integer(type_name: str) -> Callable[[Any], Any]:
     return read
 
 
-def _quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
+def _read_quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) not in (str, int, float):
         raise_wrong_type(value, "Quantity")
     text = str(value)
@@ -84,7 +84,7 @@ def _quantity(value: Any) -> str:  # noqa: ANN401 - any JSON
         raise WrongType(str(error), "") from error
 
 
-def _timestamp(precision: str) -> Callable[[Any], Any]:
+def _timestamp_reader(precision: str) -> Callable[[Any], Any]:
     # A status has many timestamps, most of them equal.
     @lru_cache(_TIMES_MAX)
     def read_string(value: str) -> str:
@@ -100,7 +100,7 @@ def _timestamp(precision: str) -> Callable[[Any], Any]:
     return read
 
 
-def _bytes(value: Any) -> str:  # noqa: ANN401 - any JSON
+def _read_base64(value: Any) -> str:  # noqa: ANN401 - any JSON
     if type(value) is not str:
         raise_wrong_type(value, "[]uint8")
     try:
@@ -111,17 +111,17 @@ def _bytes(value: Any) -> str:  # noqa: ANN401 - any JSON
 
 
 SCALAR_READERS: Final[dict[str, Callable[[Any], Any]]] = {
-    "string": _passthrough(str, expected="string"),
-    "bool": _passthrough(bool, expected="bool"),
-    "int32": _integer("int32"),
-    "int64": _integer("int64"),
-    "float64": _passthrough(int, float, expected="float64"),
-    "bytes": _bytes,
-    "quantity": _quantity,
-    "int-or-string": _passthrough(str, int, expected="IntOrString"),
-    "time": _timestamp("seconds"),
-    "micro-time": _timestamp("microseconds"),
-    "duration": _passthrough(str, expected="string"),
+    "string": _type_checking_reader(str, expected="string"),
+    "bool": _type_checking_reader(bool, expected="bool"),
+    "int32": _integer_reader("int32"),
+    "int64": _integer_reader("int64"),
+    "float64": _type_checking_reader(int, float, expected="float64"),
+    "bytes": _read_base64,
+    "quantity": _read_quantity,
+    "int-or-string": _type_checking_reader(str, int, expected="IntOrString"),
+    "time": _timestamp_reader("seconds"),
+    "micro-time": _timestamp_reader("microseconds"),
+    "duration": _type_checking_reader(str, expected="string"),
     "raw": lambda value: value,
 }
 """The reader of each scalar type. Each raises `WrongType`."""

@@ -27,7 +27,7 @@ _DIRTY_ROWS_MAX: Final = 1000
 
 
 class AssignedPod(NamedTuple):
-    """A pod that counts on a node: bound, assumed or nominated."""
+    """A pod whose requests count against a node: it is bound, assumed or nominated there."""
 
     info: PodInfo
     node: str
@@ -42,7 +42,7 @@ class AssignedPod(NamedTuple):
 
 @dataclass(slots=True)
 class StorageObjects:
-    """The objects that the volume plugins read. `version` rises with every change."""
+    """The cached volumes, claims and storage classes. `version` rises with every change."""
 
     claims: dict[ObjectKey, structs.PersistentVolumeClaim] = field(default_factory=dict)
     volumes: dict[str, structs.PersistentVolume] = field(default_factory=dict)
@@ -67,7 +67,7 @@ class SchedulerCache:
         """By protocol and port number, and then by row: the host IPs on which the port is used."""
         self.claim_users: dict[ObjectKey, Counter[int]] = {}
         """By claim, and then by row: the number of pods that use the claim."""
-        self.dirty_rows = DirtyRowLog()
+        self.dirty_rows = ChangedNodesLog()
         self.pods_version = 0
         """Rises whenever a pod is added or removed."""
         self.removals = 0
@@ -76,11 +76,11 @@ class SchedulerCache:
 
     @property
     def infrastructure_version(self) -> int:
-        """Rises with every change of a node or a storage object."""
+        """A counter that rises with every change of a node or a storage object."""
         return self.nodes.version + self.storage.version
 
     def add_pod(self, key: ObjectKey, pod: AssignedPod) -> None:
-        """Count a pod on its node, replacing its previous version."""
+        """Add a pod to its node in the scheduler's cache, replacing its previous version."""
         old = self.pods.get(key)
         if old is not None and (old.info, old.node, old.uid) == (pod.info, pod.node, pod.uid):
             self.pods[key] = self.pods_by_node[pod.node][key] = pod
@@ -88,7 +88,7 @@ class SchedulerCache:
         if old is not None:
             self.remove_pod(key)
         self.pods[key] = self.pods_by_node.setdefault(pod.node, {})[key] = pod
-        self._update_indexes(pod, 1)
+        self._update_pod_indexes(pod, 1)
 
     def remove_pod(self, key: ObjectKey) -> AssignedPod | None:
         """Remove a pod from its node and return it, None if it was not on a node."""
@@ -98,28 +98,28 @@ class SchedulerCache:
             del on_node[key]
             if not on_node:
                 del self.pods_by_node[pod.node]
-            self._update_indexes(pod, -1)
+            self._update_pod_indexes(pod, -1)
             self.removals += 1
         return pod
 
-    def has_pod_below(self, priority: int) -> bool:
+    def has_lower_priority_pod(self, priority: int) -> bool:
         """Return whether any pod on a node has a lower priority than the given one."""
         return any(count and lower < priority for lower, count in self._pods_by_priority.items())
 
     @contextmanager
     def dry_run(self) -> Iterator[None]:
-        """Let a block remove pods without changing the versions. It must add them back."""
+        """Let preemption remove pods on trial, not counted as changes. It must add them back."""
         versions = self.removals, self.pods_version
         try:
             yield
         finally:
             self.removals, self.pods_version = versions
 
-    def _update_indexes(self, pod: AssignedPod, delta: int) -> None:
+    def _update_pod_indexes(self, pod: AssignedPod, delta: int) -> None:
         info, nodes = pod.info, self.nodes
-        row = nodes.row_of(pod.node)
+        row = nodes.node_index(pod.node)
         for name, amount in info.requests.items():
-            column = nodes.column_of(name)  # This can replace `nodes.requested`.
+            column = nodes.resource_index(name)  # This can replace `nodes.requested`.
             nodes.requested[row, column] += delta * amount
         nodes.non_zero_requested[row] += [delta * amount for amount in info.non_zero_requests]
         self.pod_counts.update(info, row, delta)
@@ -141,8 +141,8 @@ class SchedulerCache:
         self.pods_version += 1
 
 
-class DirtyRowLog:
-    """A bounded log of the node rows whose pods changed. `start` is the oldest position kept."""
+class ChangedNodesLog:
+    """A bounded log of the indexes of nodes whose pods changed, to re-evaluate only these."""
 
     def __init__(self) -> None:
         self.start = 0
@@ -150,16 +150,16 @@ class DirtyRowLog:
 
     @property
     def end(self) -> int:
-        """The position after the newest entry."""
+        """The position in the log of changed nodes at which the next entry will be added."""
         return self.start + len(self._rows)
 
     def add(self, row: int) -> None:
-        """Append a row. If the log is full, its older half is dropped."""
+        """Log the index of a node whose pods changed. A full log drops its older half."""
         if len(self._rows) >= _DIRTY_ROWS_MAX:
             del self._rows[: _DIRTY_ROWS_MAX // 2]
             self.start += _DIRTY_ROWS_MAX // 2
         self._rows.append(row)
 
-    def since(self, position: int) -> NodeValues:
-        """Return the rows that were logged from a position on."""
+    def nodes_changed_since(self, position: int) -> NodeValues:
+        """Return the indexes of the nodes whose pods changed since a position in the log."""
         return np.array(self._rows[position - self.start :])

@@ -39,7 +39,7 @@ _NO_NODE: Final = Node()
 
 
 class NodeTable:
-    """The nodes and their resources, one row each. `version` rises whenever a node changes."""
+    """All nodes and their resources, in arrays indexed by node. `version` counts node changes."""
 
     def __init__(self) -> None:
         self.rows: dict[str, int] = {}
@@ -60,7 +60,7 @@ class NodeTable:
 
     @property
     def size(self) -> int:
-        """The number of rows, including unused ones."""
+        """The length of the per-node arrays, including entries that no node uses."""
         return len(self.names)
 
     @property
@@ -70,20 +70,20 @@ class NodeTable:
 
     def set(self, node: Node) -> None:
         """Add or update a node. A heartbeat does not count as a change."""
-        row = self.row_of(node.metadata.name)
+        row = self.node_index(node.metadata.name)
         if self.exists[row] and _scheduling_fields(self.nodes[row]) == _scheduling_fields(node):
             return
         self.nodes[row] = node
         self.exists[row] = True
         allocatable = resource_values(parse_resources(node.status.allocatable))
-        columns = [self.column_of(name) for name in allocatable]
+        columns = [self.resource_index(name) for name in allocatable]
         self.allocatable[row] = 0
         self.allocatable[row, columns] = list(allocatable.values())
-        taints = tuple(map(_without_time, node.spec.taints))
+        taints = tuple(map(_taint_without_time, node.spec.taints))
         if taints not in self.taint_sets:
             self.taint_sets.append(taints)
         self.taint_set_index[row] = self.taint_sets.index(taints)
-        self._invalidate()
+        self._invalidate_cached_results()
 
     def remove(self, name: str) -> None:
         """Mark a node as deleted."""
@@ -91,21 +91,21 @@ class NodeTable:
         if row is not None and self.exists[row]:
             self.exists[row] = False
             self.nodes[row] = _NO_NODE
-            self._invalidate()
+            self._invalidate_cached_results()
 
-    def row_of(self, name: str) -> int:
-        """Return the row of a node name, allocating one if necessary."""
+    def node_index(self, name: str) -> int:
+        """Return a node's index in the per-node arrays, allocating one if necessary."""
         row = self.rows.get(name)
         if row is None:
             if not self._free_rows:
-                self._reclaim_or_grow()
+                self._make_room_for_nodes()
                 self._free_rows = [row for row in reversed(range(self.size)) if not self.names[row]]
             row = self._free_rows.pop()
             self.rows[name], self.names[row] = row, name
         return row
 
-    def column_of(self, resource: str) -> int:
-        """Return the column of a resource name, allocating one if necessary."""
+    def resource_index(self, resource: str) -> int:
+        """Return the index of a resource, such as `cpu`, in the arrays. Adds it if it is new."""
         column = self.columns.setdefault(resource, len(self.columns))
         if column == self.allocatable.shape[1]:
             one_more_column = ((0, 0), (0, 1))
@@ -114,17 +114,17 @@ class NodeTable:
         return column
 
     def full_mask(self, *, value: bool) -> NodeMask:
-        """Return a mask with the same value for every row."""
+        """Return a boolean array that selects all nodes or no node."""
         return (np.ones if value else np.zeros)(self.size, np.bool_)
 
-    def mask_where(self, predicate: Callable[[Node], bool]) -> NodeMask:
-        """Return a mask of the existing nodes that satisfy a predicate."""
+    def select_nodes(self, predicate: Callable[[Node], bool]) -> NodeMask:
+        """Return a boolean array that selects the existing nodes that satisfy a predicate."""
         mask = np.zeros(self.size, np.bool_)
         for row in np.flatnonzero(self.exists):
             mask[row] = predicate(self.nodes[row])
         return mask
 
-    def domains(self, topology_key: str) -> NodeValues:
+    def topology_domains(self, topology_key: str) -> NodeValues:
         """Return the id of each node's topology domain: equal label values have equal ids.
 
         Nodes without the label have the id 0.
@@ -142,17 +142,17 @@ class NodeTable:
 
     def sum_by_domain(self, topology_key: str, counts: NodeValues) -> NodeValues:
         """Return for each node the sum of `counts` in its topology domain, 0 without a domain."""
-        domains = self.domains(topology_key)
+        domains = self.topology_domains(topology_key)
         sums = np.bincount(domains, counts)
         sums[0] = 0
         return sums[domains].astype(np.int64)
 
-    def _invalidate(self) -> None:
+    def _invalidate_cached_results(self) -> None:
         self.version += 1
         self._domains.clear()
 
-    def _reclaim_or_grow(self) -> None:
-        """Free the rows of deleted nodes. If half of the table stays in use, double its size."""
+    def _make_room_for_nodes(self) -> None:
+        """Free the array entries of deleted nodes. If half stay in use, double the arrays."""
         has_no_pods = self.requested[:, self.columns[POD_COUNT]] == 0
         for row in np.flatnonzero(~self.exists & has_no_pods):
             del self.rows[self.names[row]]
@@ -168,11 +168,11 @@ class NodeTable:
             np.pad(table, ((0, extra), (0, 0)))
             for table in (self.allocatable, self.requested, self.non_zero_requested)
         )
-        self._invalidate()
+        self._invalidate_cached_results()
 
 
-def _without_time(taint: Taint) -> Taint:
-    """Return a taint without `timeAdded`, so that equally tainted nodes share a taint set."""
+def _taint_without_time(taint: Taint) -> Taint:
+    """Return a taint without `timeAdded`, so that equal taints of two nodes compare equal."""
     return {
         "key": taint.get("key", ""),
         "value": taint.get("value", ""),

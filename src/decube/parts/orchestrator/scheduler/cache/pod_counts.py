@@ -49,28 +49,28 @@ class PodCounts:
             del self.namespace_labels[name]
         else:
             self.namespace_labels[name] = labels
-        self._invalidate()
+        self._drop_selector_counts()
 
     def update(self, pod: PodInfo, row: int, delta: int) -> None:
         """Count a pod that was added to a node (`delta` 1) or removed from it (-1)."""
-        self._resize()
+        self._grow_count_arrays()
         rows = self._rows_by_pod.setdefault(pod, Counter())
         rows[row] += delta
         if not rows[row]:
             del rows[row]
-        for counts in self._counts_including(pod):
+        for counts in self._counts_of_matching_selectors(pod):
             counts[row] += delta
-        for term in _terms_of(pod):
+        for term in _affinity_terms_of(pod):
             if term not in self._by_term:
                 self._by_term[term] = np.zeros(self._size, np.int64)
                 self._terms_selecting.clear()
             self._by_term[term][row] += delta
         if not rows:
-            self._forget(pod)
+            self._drop_cached_pod_info(pod)
 
-    def matching(self, *selectors: PodSelector) -> NodeValues:
+    def count_matching(self, *selectors: PodSelector) -> NodeValues:
         """Return the number of pods on each node that match all the selectors."""
-        self._resize()
+        self._grow_count_arrays()
         counts = self._by_selectors.get(selectors)
         if counts is None:
             if len(self._by_selectors) >= _SELECTORS_MAX:
@@ -84,8 +84,8 @@ class PodCounts:
         return counts
 
     def terms_selecting(self, pod: PodInfo) -> list[tuple[ExistingTerm, NodeValues]]:
-        """Return the existing pods' terms that select a pod, each with its count on each node."""
-        self._resize()
+        """Return existing pods' affinity terms that select a pod, with their counts per node."""
+        self._grow_count_arrays()
         terms = self._terms_selecting.get(pod)
         if terms is None:
             terms = self._terms_selecting[pod] = [
@@ -99,7 +99,7 @@ class PodCounts:
         """Return whether a pod matches all the selectors."""
         return all(selector.matches(pod, self.namespace_labels) for selector in selectors)
 
-    def _counts_including(self, pod: PodInfo) -> list[NodeValues]:
+    def _counts_of_matching_selectors(self, pod: PodInfo) -> list[NodeValues]:
         """Return the count arrays of all selectors that match a pod."""
         arrays = self._selector_counts_of.get(pod)
         if arrays is None:
@@ -110,33 +110,33 @@ class PodCounts:
             ]
         return arrays
 
-    def _forget(self, pod: PodInfo) -> None:
-        """Drop the entries of a `PodInfo` whose last pod has left its node."""
+    def _drop_cached_pod_info(self, pod: PodInfo) -> None:
+        """Drop the cached results for a `PodInfo` once no node has a pod with that `PodInfo`."""
         del self._rows_by_pod[pod]
         self._selector_counts_of.pop(pod, None)
         self._terms_selecting.pop(pod, None)
-        for term in _terms_of(pod):
+        for term in _affinity_terms_of(pod):
             if term in self._by_term and not self._by_term[term].any():
                 del self._by_term[term]
                 self._terms_selecting.clear()
 
-    def _invalidate(self) -> None:
-        """Drop the counts by selector. They are rebuilt on their next use."""
+    def _drop_selector_counts(self) -> None:
+        """Drop the cached pod counts of all label selectors. They are rebuilt on next use."""
         self._by_selectors.clear()
         self._selector_counts_of.clear()
         self._terms_selecting.clear()
 
-    def _resize(self) -> None:
-        """Grow the count arrays if the node table has grown."""
+    def _grow_count_arrays(self) -> None:
+        """Grow the arrays of per-node pod counts to the size of the scheduler's node table."""
         if self._size == self._nodes.size:
             return
         padding = (0, self._nodes.size - self._size)
         self._size = self._nodes.size
         self._by_term = {term: np.pad(counts, padding) for term, counts in self._by_term.items()}
-        self._invalidate()
+        self._drop_selector_counts()
 
 
-def _terms_of(pod: PodInfo) -> list[ExistingTerm]:
+def _affinity_terms_of(pod: PodInfo) -> list[ExistingTerm]:
     return [
         ExistingTerm(term, is_required_anti_affinity)
         for terms, is_required_anti_affinity in (

@@ -24,16 +24,16 @@ class ImageLocalityPlugin:
         self._nodes = nodes
         self._version = -1
         self._scaled_sizes: dict[str, NodeValues] = {}
-        self._scores = PodMemo(self._compute_scores)
+        self._scores = PodMemo(self._compute_node_scores)
 
     def score(self, pod: PodInfo, _feasible: NodeMask) -> NodeValues | None:
-        """Return the score of each node, None if no node reports any image."""
+        """Score each node by the pod's images that it has. None if no node reports any image."""
         if self._version != self._nodes.version:
             self._version = self._nodes.version
-            self._index_images()
+            self._index_image_sizes()
         return self._scores.get(pod, self._version) if self._scaled_sizes else None
 
-    def _index_images(self) -> None:
+    def _index_image_sizes(self) -> None:
         """Index image sizes, scaled by the share of nodes with the image: `scaledImageScore`."""
         nodes = self._nodes
         self._scaled_sizes = {}
@@ -46,7 +46,7 @@ class ImageLocalityPlugin:
             spread = np.count_nonzero(sizes) / nodes.count
             sizes[:] = (sizes * spread).astype(np.int64)
 
-    def _compute_scores(self, pod: PodInfo) -> NodeValues:
+    def _compute_node_scores(self, pod: PodInfo) -> NodeValues:
         containers = (*pod.spec.init_containers, *pod.spec.containers)
         total = np.zeros(self._nodes.size, np.int64)
         for container in containers:

@@ -21,7 +21,7 @@ ValueT = TypeVar("ValueT")
 
 
 class Rejection(NamedTuple):
-    """The nodes that a filter rejects for one reason."""
+    """The nodes that a filter plugin rejects for a pod, all for the same reason."""
 
     reason: str
     nodes: NodeMask
@@ -44,7 +44,7 @@ def normalize(values: NodeValues, feasible: NodeMask) -> NodeValues:
 
 
 class PodMemo(Generic[ValueT]):
-    """Memoizes a function of a `PodInfo` until the version of its other inputs changes."""
+    """Caches a plugin's result for each pod, until the cluster state that it used changes."""
 
     def __init__(self, compute: Callable[[PodInfo], ValueT]) -> None:
         self._compute = compute

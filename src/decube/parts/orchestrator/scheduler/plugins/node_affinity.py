@@ -21,8 +21,8 @@ class NodeAffinityPlugin:
 
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
-        self._matching = PodMemo(self._match_required)
-        self._weights = PodMemo(self._sum_preferred)
+        self._matching = PodMemo(self._match_required_affinity)
+        self._weights = PodMemo(self._sum_preferred_weights)
 
     def matching_nodes(self, pod: PodInfo) -> NodeMask:
         """Return the nodes that satisfy a pod's `nodeSelector` and required node affinity."""
@@ -34,32 +34,32 @@ class NodeAffinityPlugin:
         return (unresolvable(reason, ~self.matching_nodes(pod)),)
 
     def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
-        """Score each node by the weights of the preferred terms that it matches."""
-        if not _preferred_terms(pod):
+        """Score each node by the weights of the preferred node affinity terms that it matches."""
+        if not _preferred_affinity_terms(pod):
             return None
         return normalize(self._weights.get(pod, self._nodes.version), feasible)
 
-    def _match_required(self, pod: PodInfo) -> NodeMask:
+    def _match_required_affinity(self, pod: PodInfo) -> NodeMask:
         node_selector, node_affinity = pod.spec.node_selector, pod.spec.affinity.node_affinity
         required = RequiredNodeAffinity(
             {"nodeSelector": node_selector, "affinity": {"nodeAffinity": node_affinity}}
         )
         if required.matches_all:
             return self._nodes.full_mask(value=True)
-        return self._mask(required)
+        return self._nodes_matching(required)
 
-    def _sum_preferred(self, pod: PodInfo) -> NodeValues:
+    def _sum_preferred_weights(self, pod: PodInfo) -> NodeValues:
         weights = np.zeros(self._nodes.size, np.int64)
-        for term in _preferred_terms(pod) or ():
+        for term in _preferred_affinity_terms(pod) or ():
             matcher = NodeTermMatcher(term.get("preference", {}))
-            weights += term.get("weight", 0) * self._mask(matcher)
+            weights += term.get("weight", 0) * self._nodes_matching(matcher)
         return weights
 
-    def _mask(self, matcher: RequiredNodeAffinity | NodeTermMatcher) -> NodeMask:
-        return self._nodes.mask_where(
+    def _nodes_matching(self, matcher: RequiredNodeAffinity | NodeTermMatcher) -> NodeMask:
+        return self._nodes.select_nodes(
             lambda node: matcher.matches(node.metadata.name, node.metadata.labels)
         )
 
 
-def _preferred_terms(pod: PodInfo) -> list[PreferredSchedulingTerm] | None:
+def _preferred_affinity_terms(pod: PodInfo) -> list[PreferredSchedulingTerm] | None:
     return pod.spec.affinity.node_affinity.get("preferredDuringSchedulingIgnoredDuringExecution")

@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 
 
 @dataclass(slots=True)
-class _FitState:
-    """The memoized results for one pod. The masks have one line for each of `resources`."""
+class _CachedNodeFit:
+    """Cached for one pod: which nodes lack each requested resource, and the nodes' scores."""
 
     nodes_version: int
     log_position: int
@@ -40,42 +40,44 @@ class NodeResourcesPlugin:
     def __init__(self, cache: SchedulerCache) -> None:
         self._nodes = cache.nodes
         self._dirty_rows = cache.dirty_rows
-        self._states: WeakKeyDictionary[PodInfo, _FitState] = WeakKeyDictionary()
+        self._states: WeakKeyDictionary[PodInfo, _CachedNodeFit] = WeakKeyDictionary()
 
     def filter(self, pod: PodInfo) -> Rejections:
         """Reject, for each requested resource, the nodes that have too little of it left."""
-        state = self._current_state(pod)
+        state = self._current_node_fit(pod)
         reasons = map(insufficient_reason, state.resources)
         return tuple(map(Rejection, reasons, state.insufficient, state.exceeds_allocatable))
 
     def score(self, pod: PodInfo) -> NodeValues:
         """Return the sum of the least-allocated and the balanced-allocation score of each node."""
-        return self._current_state(pod).scores
+        return self._current_node_fit(pod).scores
 
-    def _current_state(self, pod: PodInfo) -> _FitState:
+    def _current_node_fit(self, pod: PodInfo) -> _CachedNodeFit:
         nodes, log = self._nodes, self._dirty_rows
         state = self._states.get(pod)
         if state is None or state.nodes_version != nodes.version or state.log_position < log.start:
             resources = [name for name, amount in pod.requests.items() if amount]
             masks = np.zeros((len(resources), nodes.size), np.bool_)
             scores = np.zeros(nodes.size, np.int64)
-            state = _FitState(nodes.version, 0, resources, masks, masks.copy(), scores)
+            state = _CachedNodeFit(nodes.version, 0, resources, masks, masks.copy(), scores)
             self._states[pod] = state
-            self._evaluate(pod, state, np.arange(nodes.size))
+            self._recompute_node_fit(pod, state, np.arange(nodes.size))
         elif state.log_position < log.end:
-            self._evaluate(pod, state, log.since(state.log_position))
+            self._recompute_node_fit(pod, state, log.nodes_changed_since(state.log_position))
         state.log_position = log.end
         return state
 
-    def _evaluate(self, pod: PodInfo, state: _FitState, rows: NodeValues) -> None:
-        """Recompute the memoized results for some rows of the node table."""
+    def _recompute_node_fit(self, pod: PodInfo, state: _CachedNodeFit, rows: NodeValues) -> None:
+        """Recompute whether a pod's requests fit on the given nodes, and these nodes' scores."""
         nodes = self._nodes
         for index, name in enumerate(state.resources):
-            column, request = nodes.column_of(name), pod.requests[name]
+            column, request = nodes.resource_index(name), pod.requests[name]
             allocatable = nodes.allocatable[rows, column]
             state.insufficient[index, rows] = request > allocatable - nodes.requested[rows, column]
             state.exceeds_allocatable[index, rows] = request > allocatable
-        state.scores[rows] = _least_allocated(nodes, pod, rows) + _balanced(nodes, pod, rows)
+        state.scores[rows] = _least_allocated_score(nodes, pod, rows) + _balance_gain_score(
+            nodes, pod, rows
+        )
 
 
 def insufficient_reason(resource: str) -> str:
@@ -83,7 +85,7 @@ def insufficient_reason(resource: str) -> str:
     return "Too many pods" if resource == POD_COUNT else f"Insufficient {resource}"
 
 
-def _least_allocated(nodes: NodeTable, pod: PodInfo, rows: NodeValues) -> NodeValues:
+def _least_allocated_score(nodes: NodeTable, pod: PodInfo, rows: NodeValues) -> NodeValues:
     """Return the mean percentage of CPU and memory that stays free, like `leastResourceScorer`."""
     total, resource_count = np.zeros(len(rows), np.int64), np.zeros(len(rows), np.int64)
     for index, name in enumerate((CPU, MEMORY)):
@@ -94,16 +96,16 @@ def _least_allocated(nodes: NodeTable, pod: PodInfo, rows: NodeValues) -> NodeVa
     return total // np.maximum(resource_count, 1)
 
 
-def _balanced(nodes: NodeTable, pod: PodInfo, rows: NodeValues) -> NodeValues | int:
+def _balance_gain_score(nodes: NodeTable, pod: PodInfo, rows: NodeValues) -> NodeValues | int:
     """Score nodes by how much the pod improves the balance of their CPU and memory use."""
     requests = [pod.requests.get(name, 0) for name in (CPU, MEMORY)]
     if not any(requests):
         return 0
-    improvement = _balance(nodes, rows, requests) - _balance(nodes, rows, [0, 0])
+    improvement = _resource_balance(nodes, rows, requests) - _resource_balance(nodes, rows, [0, 0])
     return MAX_NODE_SCORE // 2 + (MAX_NODE_SCORE // 2 + improvement) // 2
 
 
-def _balance(nodes: NodeTable, rows: NodeValues, extra_requests: list[int]) -> NodeValues:
+def _resource_balance(nodes: NodeTable, rows: NodeValues, extra_requests: list[int]) -> NodeValues:
     """Return 100 if equal fractions of CPU and memory are requested, and less as they differ."""
     columns = [nodes.columns[CPU], nodes.columns[MEMORY]]
     cpu, memory = (nodes.allocatable[rows, column] for column in columns)

@@ -40,13 +40,13 @@ class InterPodAffinityPlugin:
         nodes = self._nodes
         selectors = [term.selector for term in pod.required_affinity]
         keys = [term.topology_key for term in pod.required_affinity]
-        matching = self._pod_counts.matching(*selectors)
-        has_match = any(nodes.domains(key)[matching > 0].any() for key in keys)
+        matching = self._pod_counts.count_matching(*selectors)
+        has_match = any(nodes.topology_domains(key)[matching > 0].any() for key in keys)
         is_first = not has_match and self._pod_counts.matches(pod, *selectors)
         rejected = nodes.full_mask(value=False)
         for key in keys:
             rejected |= (
-                nodes.domains(key) if is_first else nodes.sum_by_domain(key, matching)
+                nodes.topology_domains(key) if is_first else nodes.sum_by_domain(key, matching)
             ) == 0
         return (unresolvable("node(s) didn't match pod affinity rules", rejected),)
 
@@ -56,7 +56,7 @@ class InterPodAffinityPlugin:
             return ()
         rejected = self._nodes.full_mask(value=False)
         for term in pod.required_anti_affinity:
-            matching = self._pod_counts.matching(term.selector)
+            matching = self._pod_counts.count_matching(term.selector)
             rejected |= self._nodes.sum_by_domain(term.topology_key, matching) > 0
         return (Rejection("node(s) didn't match pod anti-affinity rules", rejected),)
 
@@ -69,9 +69,11 @@ class InterPodAffinityPlugin:
         return (Rejection("node(s) didn't satisfy existing pods anti-affinity rules", rejected),)
 
     def score(self, pod: PodInfo, feasible: NodeMask) -> NodeValues | None:
-        """Score nodes by the pod's preferred terms, and by existing pods' terms that select it."""
+        """Score nodes by the preferred pod affinity of this pod, and by existing pods' terms."""
         pod_counts = self._pod_counts
-        terms = [(term, pod_counts.matching(term.selector)) for term in pod.preferred_affinity]
+        terms = [
+            (term, pod_counts.count_matching(term.selector)) for term in pod.preferred_affinity
+        ]
         terms += [
             (existing.term, counts)
             for existing, counts in pod_counts.terms_selecting(pod)

@@ -53,7 +53,7 @@ class TaintTolerationPlugin:
 
     def __init__(self, nodes: NodeTable) -> None:
         self._nodes = nodes
-        self._tolerated = PodMemo(self._match_tolerations)
+        self._tolerated = PodMemo(self._find_tolerated_nodes)
 
     def tolerated_nodes(self, pod: PodInfo) -> NodeMask:
         """Return the nodes whose `NoSchedule` and `NoExecute` taints a pod tolerates."""
@@ -78,7 +78,7 @@ class TaintTolerationPlugin:
         counts = np.array(by_taint_set, np.int64)[self._nodes.taint_set_index]
         return MAX_NODE_SCORE - normalize(counts, feasible)
 
-    def _match_tolerations(self, pod: PodInfo) -> NodeMask:
+    def _find_tolerated_nodes(self, pod: PodInfo) -> NodeMask:
         by_taint_set = [
             not untolerated_taints(taints, pod.spec.tolerations)
             for taints in self._nodes.taint_sets

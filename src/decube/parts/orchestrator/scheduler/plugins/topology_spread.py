@@ -44,12 +44,12 @@ class PodTopologySpreadPlugin:
             return ()
         nodes = self._nodes
         missing_label, skewed = nodes.full_mask(value=False), nodes.full_mask(value=False)
-        labeled = self._with_topology_labels(constraints, nodes.exists)
+        labeled = self._nodes_with_topology_labels(constraints, nodes.exists)
         for constraint in constraints:
-            spec, eligible = constraint.spec, self._eligible(pod, constraint, labeled)
-            domains = nodes.domains(spec.topology_key)
+            spec, eligible = constraint.spec, self._eligible_nodes(pod, constraint, labeled)
+            domains = nodes.topology_domains(spec.topology_key)
             missing_label |= (domains == 0) & ~skewed
-            matching = np.where(eligible, self._pod_counts.matching(constraint.selector), 0)
+            matching = np.where(eligible, self._pod_counts.count_matching(constraint.selector), 0)
             in_domain = nodes.sum_by_domain(spec.topology_key, matching)
             domain_count = len(np.unique(domains[eligible]))
             global_minimum = 0
@@ -69,35 +69,39 @@ class PodTopologySpreadPlugin:
             return None
         # The system's default constraints also apply to nodes without the topology labels.
         explicit = constraints if pod.spec.topology_spread_constraints else ()
-        labeled = self._with_topology_labels(explicit, self._nodes.exists)
-        scored = self._with_topology_labels(explicit, feasible)
+        labeled = self._nodes_with_topology_labels(explicit, self._nodes.exists)
+        scored = self._nodes_with_topology_labels(explicit, feasible)
         total = np.zeros(self._nodes.size)
         for constraint in constraints:
             spec = constraint.spec
-            domains = self._nodes.domains(spec.topology_key)
-            matching = self._pod_counts.matching(constraint.selector)
+            domains = self._nodes.topology_domains(spec.topology_key)
+            matching = self._pod_counts.count_matching(constraint.selector)
             if spec.topology_key == LABEL_HOSTNAME:
                 weight = _topology_weight(np.count_nonzero(scored))
                 total += np.where(domains > 0, matching * weight + (spec.max_skew - 1), 0)
             else:
                 # Computed for the domains, of which there are few, and then looked up by node.
                 weight = _topology_weight(np.count_nonzero(np.bincount(domains[scored])))
-                counts = np.bincount(domains, matching * self._eligible(pod, constraint, labeled))
+                counts = np.bincount(
+                    domains, matching * self._eligible_nodes(pod, constraint, labeled)
+                )
                 by_domain = counts * weight + (spec.max_skew - 1)
                 by_domain[0] = 0
                 total += by_domain[domains]
-        return _normalize_reversed(np.rint(total).astype(np.int64), scored)
+        return _normalize_scores_reversed(np.rint(total).astype(np.int64), scored)
 
-    def _with_topology_labels(
+    def _nodes_with_topology_labels(
         self, constraints: Iterable[SpreadConstraint], nodes: NodeMask
     ) -> NodeMask:
-        """Narrow a mask to the nodes that have the `topologyKey` label of every constraint."""
+        """Keep only the nodes that have the `topologyKey` label of every spread constraint."""
         for constraint in constraints:
-            nodes = nodes & (self._nodes.domains(constraint.spec.topology_key) > 0)
+            nodes = nodes & (self._nodes.topology_domains(constraint.spec.topology_key) > 0)
         return nodes
 
-    def _eligible(self, pod: PodInfo, constraint: SpreadConstraint, nodes: NodeMask) -> NodeMask:
-        """Narrow a mask by a constraint's `nodeAffinityPolicy` and `nodeTaintsPolicy`."""
+    def _eligible_nodes(
+        self, pod: PodInfo, constraint: SpreadConstraint, nodes: NodeMask
+    ) -> NodeMask:
+        """Keep the nodes that a constraint's `nodeAffinityPolicy` and `nodeTaintsPolicy` admit."""
         if constraint.spec.node_affinity_policy == "Honor":
             nodes = nodes & self._affinity.matching_nodes(pod)
         if constraint.spec.node_taints_policy == "Honor":
@@ -110,8 +114,8 @@ def _topology_weight(domain_count: SupportsInt) -> float:
     return float(np.log(int(domain_count) + 2))
 
 
-def _normalize_reversed(values: NodeValues, scored: NodeMask) -> NodeValues:
-    """Give the lowest value the highest score, and the nodes outside of `scored` the score 0."""
+def _normalize_scores_reversed(values: NodeValues, scored: NodeMask) -> NodeValues:
+    """Scale node scores so that the lowest raw value scores highest. Unscored nodes get 0."""
     scored_values = values[scored]
     if not len(scored_values):
         return np.zeros_like(values)

@@ -41,7 +41,7 @@ class VolumeBindingPlugin:
         self._cache = cache
         self._nodes = cache.nodes
         self._storage = cache.storage
-        self._rejections = PodMemo(self._find_rejections)
+        self._rejections = PodMemo(self._find_rejected_nodes)
 
     def pre_filter(self, pod: PodInfo) -> str:
         """Return why the pod's claims make it unschedulable on every node, or ""."""
@@ -54,7 +54,7 @@ class VolumeBindingPlugin:
             owners = [owner.uid for owner in claim.metadata.owner_references]
             if any(own == name and uid not in owners for own, uid in pod.ephemeral_claims):
                 return f'persistentvolumeclaim "{name}" was not created for this pod'
-            if not _is_bound(claim) and not self._is_binding_delayed(claim):
+            if not _is_claim_bound(claim) and not self._is_binding_delayed(claim):
                 return "pod has unbound immediate PersistentVolumeClaims"
         return ""
 
@@ -68,13 +68,13 @@ class VolumeBindingPlugin:
         row = self._nodes.rows[node]
         for name in pod.claims:
             claim = self._storage.claims[pod.namespace, name]
-            if _is_bound(claim):
+            if _is_claim_bound(claim):
                 continue
             chosen = {binding.volume for binding in bindings}
             candidates = (
                 volume.metadata.name
                 for volume in self._matching_volumes(pod.namespace, claim)
-                if volume.metadata.name not in chosen and self._accessible_from(volume)[row]
+                if volume.metadata.name not in chosen and self._nodes_with_access(volume)[row]
             )
             bindings.append(ClaimBinding(name, next(candidates, "")))
         return bindings
@@ -88,14 +88,14 @@ class VolumeBindingPlugin:
             and not claim.spec.volume_name
         )
 
-    def _find_rejections(self, pod: PodInfo) -> Rejections:
+    def _find_rejected_nodes(self, pod: PodInfo) -> Rejections:
         conflict = self._nodes.full_mask(value=False)
         no_volume, no_capacity = conflict.copy(), conflict.copy()
         for name in pod.claims:
             claim = self._storage.claims[pod.namespace, name]
-            if _is_bound(claim):
+            if _is_claim_bound(claim):
                 volume = self._storage.volumes.get(claim.spec.volume_name)
-                conflict |= ~self._accessible_from(volume)
+                conflict |= ~self._nodes_with_access(volume)
             else:
                 bindable, has_capacity = self._bindable_nodes(pod.namespace, claim)
                 no_volume |= ~bindable
@@ -106,26 +106,26 @@ class VolumeBindingPlugin:
             unresolvable("node(s) did not have enough free storage", no_capacity),
         )
 
-    def _accessible_from(self, volume: PersistentVolume | None) -> NodeMask:
+    def _nodes_with_access(self, volume: PersistentVolume | None) -> NodeMask:
         """Return the nodes that match a volume's `nodeAffinity`. A missing volume matches none."""
         required = None if volume is None else volume.spec.node_affinity.required
         if required is None:
             return self._nodes.full_mask(value=volume is not None)
         matcher = NodeSelectorMatcher(required)
-        return self._nodes.mask_where(
+        return self._nodes.select_nodes(
             lambda node: matcher.matches(node.metadata.name, node.metadata.labels)
         )
 
     def _bindable_nodes(
         self, namespace: str, claim: PersistentVolumeClaim
     ) -> tuple[NodeMask, NodeMask]:
-        """Return the nodes on which a claim can be bound, and the subset with enough capacity."""
+        """Return the nodes on which a claim can be bound, and those of them with enough storage."""
         if selected_name := claim.metadata.annotations.get(SELECTED_NODE):
-            selected = self._nodes.mask_where(lambda node: node.metadata.name == selected_name)
+            selected = self._nodes.select_nodes(lambda node: node.metadata.name == selected_name)
             return selected, selected
         bindable, has_capacity = self._provisionable_nodes(claim)
         for volume in self._matching_volumes(namespace, claim):
-            accessible = self._accessible_from(volume)
+            accessible = self._nodes_with_access(volume)
             bindable, has_capacity = bindable | accessible, has_capacity | accessible
         return bindable, has_capacity
 
@@ -137,7 +137,7 @@ class VolumeBindingPlugin:
             return nowhere, nowhere
         allowed = self._nodes.full_mask(value=True)
         if terms := storage_class.allowed_topologies:
-            allowed = self._nodes.mask_where(
+            allowed = self._nodes.select_nodes(
                 lambda node: any(_matches_topology(term, node.metadata.labels) for term in terms)
             )
         driver = self._storage.drivers.get(storage_class.provisioner)
@@ -156,7 +156,7 @@ class VolumeBindingPlugin:
             and parse_quantity(capacity.maximum_volume_size or capacity.capacity or "0").nano
             >= requested
         ]
-        return self._nodes.mask_where(
+        return self._nodes.select_nodes(
             lambda node: any(selector.matches(node.metadata.labels) for selector in selectors)
         )
 
@@ -178,7 +178,7 @@ class VolumeBindingPlugin:
                 yield volume
 
 
-def _is_bound(claim: PersistentVolumeClaim) -> bool:
+def _is_claim_bound(claim: PersistentVolumeClaim) -> bool:
     is_complete = BIND_COMPLETED in claim.metadata.annotations or claim.status.phase == "Bound"
     return bool(claim.spec.volume_name) and is_complete
 

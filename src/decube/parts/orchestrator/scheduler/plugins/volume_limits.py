@@ -48,20 +48,20 @@ class NodeVolumeLimitsPlugin:
         """Reject the nodes where the pod's volumes would exceed a limit in the CSINode object."""
         if not pod.claims:
             return ()
-        return (Rejection("node(s) exceed max volume count", self._over_limit(pod)),)
+        return (Rejection("node(s) exceed max volume count", self._nodes_over_volume_limit(pod)),)
 
-    def _over_limit(self, pod: PodInfo) -> NodeMask:
+    def _nodes_over_volume_limit(self, pod: PodInfo) -> NodeMask:
         rejected = self._nodes.full_mask(value=False)
         needed: defaultdict[str, set[str]] = defaultdict(set)
         for name in pod.claims:
-            driver, handle = self._driver_and_handle(pod.namespace, name)
+            driver, handle = self._csi_driver_and_handle(pod.namespace, name)
             needed[driver].add(handle)
-        limits = self._limits(needed.keys())
+        limits = self._csi_volume_limits(needed.keys())
         if not limits:
             return rejected
         attached: defaultdict[tuple[str, int], set[str]] = defaultdict(set)
         for key, rows in self._claim_users.items():
-            driver, handle = self._driver_and_handle(*key)
+            driver, handle = self._csi_driver_and_handle(*key)
             if driver in needed:
                 for row in rows:
                     attached[driver, row].add(handle)
@@ -70,8 +70,8 @@ class NodeVolumeLimitsPlugin:
             rejected[row] |= bool(new) and len(new) + len(attached[driver, row]) > limit
         return rejected
 
-    def _limits(self, drivers: Container[str]) -> dict[tuple[str, int], int]:
-        """Return the volume limits of some CSI drivers, by driver and node row."""
+    def _csi_volume_limits(self, drivers: Container[str]) -> dict[tuple[str, int], int]:
+        """Return the maximum number of volumes for each of the given CSI drivers on each node."""
         return {
             (driver.name, self._nodes.rows[node]): driver.allocatable.count
             for node, csi_node in self._storage.csi_nodes.items()
@@ -81,7 +81,7 @@ class NodeVolumeLimitsPlugin:
             and node in self._nodes.rows
         }
 
-    def _driver_and_handle(self, namespace: str, name: str) -> tuple[str, str]:
+    def _csi_driver_and_handle(self, namespace: str, name: str) -> tuple[str, str]:
         """Return a claim's CSI driver and volume handle, or empty strings.
 
         An unbound claim counts as one volume of its class's provisioner.
