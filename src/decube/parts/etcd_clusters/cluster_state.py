@@ -87,7 +87,7 @@ async def fetch_cluster_state(context: ManagerContext) -> ClusterState:
         own=own,
         leader=leaders[0] if leaders else NO_MEMBER,
         members=tuple(
-            _member_state(member, status, metadata_by_url)
+            _build_member_state(member, status, metadata_by_url)
             for member, status in zip(member_list.members, statuses, strict=True)
         ),
         size=context.machines.desired_size(shared.size),
@@ -97,7 +97,7 @@ async def fetch_cluster_state(context: ManagerContext) -> ClusterState:
     )
 
 
-def _member_state(
+def _build_member_state(
     member: Member, status: StatusResponse | None, metadata_by_url: Mapping[str, MemberMetadata]
 ) -> MemberState:
     metadata = next(

@@ -37,7 +37,7 @@ class StatusSource(Protocol):
 
 
 class ClusterStatusCache:
-    """Caches the cluster statuses of this server's `own` manager and of remote `managers`."""
+    """Caches the status of the etcd clusters that this server manages or is configured to show."""
 
     def __init__(self, own: StatusSource | None, managers: Sequence[str], clock: Clock) -> None:
         self._own = own
@@ -54,7 +54,7 @@ class ClusterStatusCache:
             return []
         async with self._lock:
             if self._clock.monotonic_s() - self._fetched_s >= FRESH_S:
-                self._clusters = await self._fetch_all()
+                self._clusters = await self._fetch_all_statuses()
                 self._fetched_s = self._clock.monotonic_s()
             return self._clusters
 
@@ -68,10 +68,10 @@ class ClusterStatusCache:
                 yield
             await self._clock.sleep(_POLL_S)
 
-    async def _fetch_all(self) -> list[KnownCluster]:
+    async def _fetch_all_statuses(self) -> list[KnownCluster]:
         results = await asyncio.gather(*(self._fetch_remote(address) for address in self._managers))
         if self._own is not None:
-            results.insert(0, await self._fetch_own(self._own))
+            results.insert(0, await self._fetch_local_status(self._own))
         for result in results:
             if result.status is not None and result.status.cluster_id:
                 addresses = (
@@ -87,7 +87,7 @@ class ClusterStatusCache:
                 clusters[cluster] = result
         return list(clusters.values())
 
-    async def _fetch_own(self, own: StatusSource) -> KnownCluster:
+    async def _fetch_local_status(self, own: StatusSource) -> KnownCluster:
         try:
             return KnownCluster(status=await own.status())
         except DecubeError as error:
@@ -96,7 +96,7 @@ class ClusterStatusCache:
     async def _fetch_remote(self, address: str) -> KnownCluster:
         try:
             async with asyncio.timeout(2 * _TIMEOUT_S):
-                status = await in_network_thread(lambda: _get_status(address))
+                status = await in_network_thread(lambda: _request_cluster_status(address))
         except TimeoutError:
             return KnownCluster(manager=address, problem="its manager responds too slowly")
         except DecubeError as error:
@@ -104,7 +104,7 @@ class ClusterStatusCache:
         return KnownCluster(manager=address, status=status)
 
 
-def _get_status(address: str) -> ClusterStatus:
+def _request_cluster_status(address: str) -> ClusterStatus:
     """Fetch the cluster status from a manager's `apiAddr`, without TLS. Raises `Unavailable`."""
     try:
         with open_url(f"http://{address}/cluster", timeout_s=_TIMEOUT_S) as response:

@@ -53,8 +53,8 @@ _OTHER_FAILURE: Final = re.compile(
 _log = structlog.get_logger("decube.cluster")
 
 
-class _Restart:
-    """A requested restart. If `set_aside` gives a reason, the machine rejoins without its data."""
+class _RestartRequest:
+    """A request to restart etcd, optionally moving its data away to rejoin as a new member."""
 
     def __init__(self, set_aside: str = "") -> None:
         self.set_aside = set_aside
@@ -84,7 +84,7 @@ class MemberLifecycle:
         self._events = context.events
         self._logs = LogForwarder(context.options.directory / LOG_FILE)
         self._process: EtcdProcess | None = None
-        self._restart: _Restart | None = None
+        self._restart: _RestartRequest | None = None
         self._corruption = CorruptionDetector(context)
         # Whether this member knows a leader.
         self._has_leader = False
@@ -100,19 +100,19 @@ class MemberLifecycle:
         """Keep the etcd member running until cancelled."""
         backoff = Backoff(_RESTART_BACKOFF, clock=self._clock)
         process = EtcdProcess.adopt(self._options.directory)
-        if process is not None and self._has_other_address(process):
+        if process is not None and self._listens_on_other_urls(process):
             _log.warning("starts etcd again, because its address has changed", pid=process.pid)
             await process.stop()
             process = None
         while True:
             if process is None:
-                process = await self._start()
+                process = await self._start_etcd()
             else:
                 _log.info("adopts the running etcd", pid=process.pid, version=process.version)
-            self._on_started(process)
+            self._on_etcd_started(process)
             started_s = self._clock.monotonic_s()
             try:
-                await self._supervise(process)
+                await self._supervise_etcd(process)
             except asyncio.CancelledError:
                 if not self._options.keep_running:
                     await process.stop(
@@ -154,8 +154,8 @@ class MemberLifecycle:
             process.arguments
         ) or process.trusted != trusted_ca_hash(member)
 
-    def _has_other_address(self, process: EtcdProcess) -> bool:
-        """Return whether an adopted etcd listens on other client URLs than the configured ones."""
+    def _listens_on_other_urls(self, process: EtcdProcess) -> bool:
+        """Return whether an etcd left by an earlier manager listens on unconfigured client URLs."""
         desired = command_line(self._options.member, None, Version.parse(process.version))
         addresses = {argument for argument in desired if argument.startswith("--listen-client")}
         return not addresses <= set(process.arguments)
@@ -165,16 +165,16 @@ class MemberLifecycle:
 
         Returns when the process has started. `running` is set when it responds.
         """
-        await self._request_restart(_Restart())
+        await self._request_restart(_RestartRequest())
 
     async def rejoin(self, reason: str) -> None:
-        """Set the member's data aside, so that the machine rejoins its cluster as a new member.
+        """Move the local etcd data away, so that the machine rejoins as a new member.
 
         `reason` is one word, for the directory name. Returns when the data has been set aside.
         """
-        await self._request_restart(_Restart(reason))
+        await self._request_restart(_RestartRequest(reason))
 
-    async def _request_restart(self, restart: _Restart) -> None:
+    async def _request_restart(self, restart: _RestartRequest) -> None:
         if self._restart is not None or (self._process is None and restart.set_aside):
             raise Conflict("etcd is starting on this machine: try again")
         self._restart = restart
@@ -182,7 +182,7 @@ class MemberLifecycle:
             await self._process.stop()
         await restart.done.wait()
 
-    def _on_started(self, process: EtcdProcess) -> None:
+    def _on_etcd_started(self, process: EtcdProcess) -> None:
         self._process = process
         self._has_responded = False
         if self._restart is not None:
@@ -190,19 +190,19 @@ class MemberLifecycle:
             self._restart = None
 
     def _handle_requested_exit(self) -> bool:
-        """Return whether etcd exited for a requested restart, and set its data aside if asked."""
+        """Return whether etcd exited for a requested restart, and move its data away if asked."""
         if self._restart is not None and self._restart.set_aside:
             self._set_data_aside(self._restart.set_aside)
             self._restart.done.set()
         return self._restart is not None
 
     def _set_data_aside(self, reason: str) -> None:
-        """Set the local data aside, so that the machine rejoins as a new member."""
+        """Move the local etcd data away, so that the machine rejoins as a new member."""
         moved = self._disk.set_aside(reason)
         _log.warning("the data of this member was set aside", reason=reason, path=str(moved))
         self._state_file.update(member_id=NO_MEMBER, cluster_id=0)
 
-    async def _start(self) -> EtcdProcess:
+    async def _start_etcd(self) -> EtcdProcess:
         initial_cluster = None
         self._bootstrapper.remember_data()
         if self._disk.has_data and self._orders.must_set_data_aside():
@@ -229,16 +229,16 @@ class MemberLifecycle:
         trusted = trusted_ca_hash(self._options.member)
         return EtcdProcess.start(binary, arguments, self._options.directory, trusted)
 
-    async def _supervise(self, process: EtcdProcess) -> None:
+    async def _supervise_etcd(self, process: EtcdProcess) -> None:
         """Poll etcd and forward its log until it exits."""
         exited = asyncio.create_task(process.wait(), name="etcd")
         try:
             while not exited.done():
-                is_running = await self._poll_status()
+                is_running = await self._poll_etcd_status()
                 self._logs.forward()
                 if self._restart is None and self._orders.must_set_data_aside():
                     # The next start sets the data aside.
-                    self._restart = _Restart()
+                    self._restart = _RestartRequest()
                     await process.stop()
                 await asyncio.wait(
                     {exited}, timeout=_RUNNING_POLL_S if is_running else _STARTING_POLL_S
@@ -247,7 +247,7 @@ class MemberLifecycle:
             exited.cancel()
             self.running.clear()
 
-    async def _poll_status(self) -> bool:
+    async def _poll_etcd_status(self) -> bool:
         """Fetch etcd's status and publish it. Return whether the member serves clients."""
         self._bootstrapper.remember_data()
         try:
@@ -303,7 +303,7 @@ def indicates_corruption(log_lines: Iterable[str]) -> bool:
 
 
 class CorruptionDetector:
-    """Counts etcd starts that failed on corrupt data. `waits_for` is why the data is kept.
+    """Detects corrupt etcd data by counting the starts that failed because of it.
 
     A port in use, a full disk or a wrong flag also make etcd exit, but its last log lines tell
     these cases apart.

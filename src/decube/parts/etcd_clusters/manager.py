@@ -159,7 +159,7 @@ class Manager:
         """Return the tasks that run until they are cancelled."""
         read_only = {
             **read_routes(self.service),
-            "/metrics": metrics_route(self.service, self._counters),
+            "/metrics": metrics_route(self.service, self._collect_metric_counters),
         }
         unix_socket, tcp_socket = self._listeners
         tasks = [
@@ -180,7 +180,7 @@ class Manager:
             tasks.append(Task("api", lambda: serve(tcp_socket, ManagerRouter(read_only, {}))))
         return tasks
 
-    def _counters(self) -> ManagerCounters:
+    def _collect_metric_counters(self) -> ManagerCounters:
         member = self.context.options.member
         files = {"server": member.client_tls, "peer": member.peer_tls}
         expiry = {role: expiry_of(tls.cert_file) for role, tls in files.items() if tls is not None}
@@ -225,12 +225,12 @@ class StatusPublisher:
         while True:
             self._machines.update(
                 waits_for=self._healer.waits_for or self._maintainer.waits_for,
-                last_backup=_created_at(self._schedule.last),
-                last_verified=_created_at(self._schedule.last_verified),
+                last_backup=_backup_timestamp(self._schedule.last),
+                last_verified=_backup_timestamp(self._schedule.last_verified),
                 backup_problem=self._schedule.problem,
             )
             await self._clock.sleep(_PUBLISH_INTERVAL_S)
 
 
-def _created_at(backup: Backup | None) -> str:
+def _backup_timestamp(backup: Backup | None) -> str:
     return rfc3339(backup.created_at) if backup is not None else ""

@@ -89,12 +89,12 @@ async def fetch_overview(context: ManagerContext) -> ClusterOverview:
             members = response.members
         except DecubeError:
             members = ()
-    probed = await asyncio.gather(*(_probe(context, member) for member in members))
+    probed = await asyncio.gather(*(_probe_member(context, member) for member in members))
     overview = ClusterOverview(tuple(probed), machines.others(), own, None)
     return overview._replace(settings=await _read_shared_settings(context, overview))
 
 
-async def _probe(context: ManagerContext, member: Member) -> ProbedMember:
+async def _probe_member(context: ManagerContext, member: Member) -> ProbedMember:
     is_own = context.options.member.peer_url in member.peer_urls
     url = context.options.local_url if is_own else next(iter(member.client_urls), "")
     try:
@@ -106,7 +106,7 @@ async def _probe(context: ManagerContext, member: Member) -> ProbedMember:
 async def _read_shared_settings(
     context: ManagerContext, overview: ClusterOverview
 ) -> SharedSettings | None:
-    """Read the shared settings. Return None without quorum."""
+    """Read the cluster-wide settings from etcd. Return None without quorum."""
     if overview.leader is None or overview.failure_tolerance < 0:
         return None
     urls = [probed.url for probed in overview.members if probed.status is not None]
@@ -144,7 +144,7 @@ def cluster_status(overview: ClusterOverview, size: int) -> ClusterStatus:
         paused=settings.paused if settings else "",
         version=settings.version if settings else "",
         machines=machines,
-        waits_for=_waits_for(leader_metadata, peers),
+        waits_for=_blocked_change_reason(leader_metadata, peers),
         last_backup=max(peer.last_backup for peer in peers),
         last_verified=max(peer.last_verified for peer in peers),
         backup_problem=next((peer.backup_problem for peer in peers if peer.backup_problem), ""),
@@ -152,7 +152,7 @@ def cluster_status(overview: ClusterOverview, size: int) -> ClusterStatus:
     )
 
 
-def _waits_for(leader: MemberMetadata | None, peers: Sequence[MemberMetadata]) -> str:
+def _blocked_change_reason(leader: MemberMetadata | None, peers: Sequence[MemberMetadata]) -> str:
     """Return why the next automatic change is blocked, preferring the leader's reason."""
     if leader is None or leader.waits_for:
         return leader.waits_for if leader else ""
@@ -188,8 +188,8 @@ def _machine_statuses(overview: ClusterOverview) -> tuple[MachineStatus, ...]:
         machine = next((by_url.pop(url) for url in probed.member.peer_urls if url in by_url), None)
         is_own = overview.own.peer_url in probed.member.peer_urls
         metadata = overview.own if is_own else machine.metadata if machine else None
-        reason = _member_reason(probed, metadata, machine)
-        status = _member_status(probed, leader, leader_index, reason)
+        reason = _describe_member_problem(probed, metadata, machine)
+        status = _build_member_status(probed, leader, leader_index, reason)
         address = metadata.api_address if metadata is not None else ""
         statuses.append(msgspec.structs.replace(status, api_address=address))
     if not any(overview.own.peer_url in probed.member.peer_urls for probed in overview.members):
@@ -205,7 +205,7 @@ def _machine_statuses(overview: ClusterOverview) -> tuple[MachineStatus, ...]:
     return tuple(sorted(statuses, key=lambda machine: machine.name))
 
 
-def _member_reason(
+def _describe_member_problem(
     probed: ProbedMember, metadata: MemberMetadata | None, machine: Machine | None
 ) -> str:
     if probed.status is not None:
@@ -223,7 +223,7 @@ def _absence_reason(machine: Machine) -> str:
     return f"the machine has not responded for {machine.silent_s:.0f} s"
 
 
-def _member_status(
+def _build_member_status(
     probed: ProbedMember, leader: ProbedMember | None, leader_index: int, reason: str
 ) -> MachineStatus:
     member, status = probed.member, probed.status

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class ClusterService:
-    """Reads a cluster's status, history and backups. `changes` and `restores` modify it."""
+    """Serves the status, event history and backups of an etcd cluster, and changes to it."""
 
     def __init__(
         self,

@@ -146,7 +146,7 @@ class JobsPart(Part):
         return job_service_calls(self.services) | octavius_calls(self.services, self._registrations)
 
     def tasks(self) -> tuple[Task, ...]:
-        """Return the background tasks. The last four change the store only on the leader."""
+        """Return the background tasks of jobs. The last four write only on the leader."""
         logs = self.services.logs
         return (
             Task("job-logs", logs.writer.run),
@@ -169,7 +169,7 @@ class JobsPart(Part):
                 await self.services.dispatcher.handle_lost_executors()
 
     async def _collect_garbage(self) -> None:
-        """Periodically free leaked concurrency slots, and delete runs older than `jobs.history`."""
+        """Periodically free the concurrency quota of deleted runs, and delete expired runs."""
         retention = timedelta(seconds=self._needs.settings.jobs.history.seconds)
         is_leader, history = self._needs.is_leader, self.services.history
         while True:

@@ -48,54 +48,54 @@ PREFIXES: Final = (_RUNS, SLOTS_PREFIX, _SCHEDULES, _EXECUTORS, _OUTBOX, _REGIST
 
 
 def result_keys(rows: Iterable[bytes]) -> frozenset[bytes]:
-    """Map the keys of unfinished runs to the keys that the runs have once they finish."""
-    return frozenset(_finished_key(key) for key in rows if key.startswith(_RUNS))
+    """Map the store key of each unfinished run to the key it moves to when it finishes."""
+    return frozenset(_finished_run_key(key) for key in rows if key.startswith(_RUNS))
 
 
 def plan_jobs(rollback: Rollback, plan: RecoveryPlan) -> None:
     """Add the repairs of runs, schedules, notifications and executors to a recovery plan."""
-    unfinished = _plan_runs(rollback, plan)
+    unfinished = _plan_run_repairs(rollback, plan)
     _plan_slots(rollback, unfinished, plan)
     for key, value in rows_with_prefix(_SCHEDULES, rollback.restored).items():
-        _plan_schedule(rollback, key, value, plan)
-    _plan_notifications(rollback, plan)
+        _plan_schedule_repair(rollback, key, value, plan)
+    _plan_notification_cleanup(rollback, plan)
     plan.writes |= dict.fromkeys(rows_with_prefix(_EXECUTORS, rollback.restored))
     if rollback.is_complete:
         plan.writes |= dict.fromkeys(rows_with_prefix(_REGISTRATIONS, rollback.restored))
         plan.writes |= rows_with_prefix(_REGISTRATIONS, rollback.later)
 
 
-def _plan_runs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
+def _plan_run_repairs(rollback: Rollback, plan: RecoveryPlan) -> list[Run]:
     """Plan the repair of unfinished runs, and return the runs that stay unfinished."""
     later, unfinished = rollback.later or {}, []
     keys = rows_with_prefix(_RUNS, rollback.restored).keys()
     for key in sorted(
         keys | rows_with_prefix(_RUNS, later).keys() if rollback.is_complete else keys
     ):
-        value = later.get(_finished_key(key)) if key not in later else None
-        if value is not None and (run := _decode(value, Run)) is not None:
-            plan.writes |= {key: None, _finished_key(key): value}
+        value = later.get(_finished_run_key(key)) if key not in later else None
+        if value is not None and (run := _try_decode_json(value, Run)) is not None:
+            plan.writes |= {key: None, _finished_run_key(key): value}
             _report(plan, run, "finished", f"has ended as {run.status.state} since the snapshot")
             continue
         value = later.get(key) or rollback.restored.get(key, b"")
-        if (run := _decode(value, Run)) is None:
+        if (run := _try_decode_json(value, Run)) is None:
             continue  # no server starts an unreadable run
         if key not in keys and run.status.state not in DISPATCHED_STATES:
             _report(plan, run, "removed", "was queued after the snapshot and has not started")
             continue
         is_known = rollback.is_complete and key in later
         changed = mark_restored(run) if is_known else mark_in_doubt(run, rollback.cause)
-        plan.writes[key] = _encode(value, run, changed)
+        plan.writes[key] = _encode_keeping_unknown_fields(value, run, changed)
         if key not in keys:
-            plan.writes[_finished_key(key)] = None
+            plan.writes[_finished_run_key(key)] = None
             if run.spec.idempotency_key:
                 plan.writes[idempotency_key(run.spec)] = run.metadata.name.encode()
         unfinished.append(changed)
-        _report_unfinished(plan, changed)
+        _report_unfinished_run(plan, changed)
     return unfinished
 
 
-def _report_unfinished(plan: RecoveryPlan, run: Run) -> None:
+def _report_unfinished_run(plan: RecoveryPlan, run: Run) -> None:
     status = run.status
     if not status.is_in_doubt:
         where = f"on executor {status.executor}" if status.state in DISPATCHED_STATES else "to wait"
@@ -112,24 +112,24 @@ def _report(plan: RecoveryPlan, run: Run, outcome: Outcome, message: str) -> Non
 
 
 def _plan_slots(rollback: Rollback, unfinished: Iterable[Run], plan: RecoveryPlan) -> None:
-    """Rebuild the keys of concurrency slots from the runs that hold them."""
+    """Plan to rebuild the keys that enforce concurrency limits, from the unfinished runs."""
     plan.writes |= dict.fromkeys(rows_with_prefix(SLOTS_PREFIX, rollback.restored))
     for run in unfinished:
         for slot in run.status.slots:
             plan.writes[SLOTS_PREFIX + slot.encode()] = run.metadata.name.encode()
 
 
-def _plan_schedule(rollback: Rollback, key: bytes, value: bytes, plan: RecoveryPlan) -> None:
+def _plan_schedule_repair(rollback: Rollback, key: bytes, value: bytes, plan: RecoveryPlan) -> None:
     """Keep a schedule from launching again for a time that may already have had its run."""
-    schedule = _decode(value, Schedule)
+    schedule = _try_decode_json(value, Schedule)
     if schedule is None:
         return
-    later = _decode((rollback.later or {}).get(key, b""), Schedule)
+    later = _try_decode_json((rollback.later or {}).get(key, b""), Schedule)
     changed = schedule
     if later is not None and later.status.decided_until > schedule.status.decided_until:
         changed = replace(schedule, status=later.status)
     is_known = rollback.is_complete and later is not None and later.spec == schedule.spec
-    if not is_known and (due := _due_time(changed, rollback.now)):
+    if not is_known and (due := _format_due_launch_time(changed, rollback.now)):
         reason = f"it may have run before the {rollback.cause}"
         status = replace(
             changed.status, decided_until=due, last_time=due, last_run="", last_reason=reason
@@ -141,10 +141,10 @@ def _plan_schedule(rollback: Rollback, key: bytes, value: bytes, plan: RecoveryP
         message = f"job {schedule.spec.job}: times up to {changed.status.decided_until} are done"
         plan.report("schedule", schedule.metadata.name, "continues", message)
     if changed is not schedule:
-        plan.writes[key] = _encode(value, schedule, changed)
+        plan.writes[key] = _encode_keeping_unknown_fields(value, schedule, changed)
 
 
-def _due_time(schedule: Schedule, now: datetime) -> str:
+def _format_due_launch_time(schedule: Schedule, now: datetime) -> str:
     try:
         due = due_time(schedule, now)
     except (ValueError, TypeError, DecubeError):
@@ -152,8 +152,8 @@ def _due_time(schedule: Schedule, now: datetime) -> str:
     return "" if due is None else rfc3339(due.astimezone(now.tzinfo))
 
 
-def _plan_notifications(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Drop notifications that were probably sent. A promotion keeps them: at least once."""
+def _plan_notification_cleanup(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Plan to drop probably sent notifications after a restore; a failover keeps them."""
     if rollback.cause == "promotion":
         return
     unsent: Mapping[bytes, bytes] = (
@@ -167,18 +167,18 @@ def _plan_notifications(rollback: Rollback, plan: RecoveryPlan) -> None:
             plan.report("notification", key_suffix(key, _OUTBOX), "skipped", message)
 
 
-def _finished_key(key: bytes) -> bytes:
+def _finished_run_key(key: bytes) -> bytes:
     return _FINISHED + key.removeprefix(_RUNS)
 
 
-def _decode(value: bytes, kind: type[T]) -> T | None:
+def _try_decode_json(value: bytes, kind: type[T]) -> T | None:
     try:
         return msgspec.json.decode(value, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None
 
 
-def _encode(value: bytes, old: T, new: T) -> bytes:
+def _encode_keeping_unknown_fields(value: bytes, old: T, new: T) -> bytes:
     """Encode a changed object, preserving the fields that only a newer release knows."""
     old_json, new_json = (
         msgspec.json.decode(msgspec.json.encode(version)) for version in (old, new)

@@ -40,14 +40,14 @@ _LAST_WITHOUT_DOWNGRADE: Final = Version(3, 5)
 
 
 class MemberChanges:
-    """Applies an administrator's changes to the cluster's members. `back_up` creates a backup."""
+    """Applies an administrator's pause, switchover, replace, resize and upgrade to etcd members."""
 
     def __init__(self, context: ManagerContext, back_up: Callable[[], Awaitable[object]]) -> None:
         self._context = context
         self._back_up = back_up
 
     async def pause(self, request: PauseRequest) -> ChangePlan:
-        """Pause automatic changes. Members that exit are still restarted."""
+        """Pause automatic changes to the etcd cluster. Members that exit are still restarted."""
         current = settings_of(await fetch_overview(self._context)).paused
         if current:
             return ChangePlan(steps=(f"they are paused already: {current}",), done=True)
@@ -59,7 +59,7 @@ class MemberChanges:
         return ChangePlan(steps=steps, done=not request.dry_run)
 
     async def resume(self, request: PauseRequest) -> ChangePlan:
-        """Resume automatic changes."""
+        """Resume the automatic healing and maintenance of the etcd cluster."""
         current = settings_of(await fetch_overview(self._context)).paused
         if not current:
             return ChangePlan(steps=("they are not paused",), done=True)
@@ -81,7 +81,7 @@ class MemberChanges:
         await self._context.etcd.move_leader(leader.url, to.member.id)
 
     async def replace(self, request: ReplaceRequest) -> ChangePlan:
-        """Remove a member. Its machine then sets its data aside and rejoins as a new member."""
+        """Remove an etcd member. Its machine then moves its data away and joins as a new member."""
         overview = await fetch_overview(self._context)
         require_not_paused(overview, "nothing would take the place of the member")
         target = find_member(overview, request.member)
@@ -99,21 +99,21 @@ class MemberChanges:
             others = (
                 probed for probed in overview.voters if probed.status and probed is not target
             )
-            await self._remove(target, next(others).url)
+            await self._remove_member_under_lock(target, next(others).url)
         return ChangePlan(steps=tuple(steps), done=not request.dry_run)
 
-    async def _remove(self, target: ProbedMember, url: str) -> None:
-        """Remove a member under the cluster lock, through another member, since it will exit."""
+    async def _remove_member_under_lock(self, target: ProbedMember, url: str) -> None:
+        """Remove an etcd member under the cluster lock, by calling another member's API."""
         keys = SharedKeys(self._context.etcd, url)
         name = self._context.options.member.name
         async with cluster_lock(keys, name, f"replacing {target.name}"):
             validate_removal(await fetch_overview(self._context), target)
-            await self._remove_when_connected(url, target)
+            await self._remove_member_with_retries(url, target)
         await self._context.events.with_keys(keys).record(
             f"removed {target.name}", "an administrator replaces it"
         )
 
-    async def _remove_when_connected(self, url: str, target: ProbedMember) -> None:
+    async def _remove_member_with_retries(self, url: str, target: ProbedMember) -> None:
         """Remove a member, retrying while etcd requires its members to be connected for 5 s."""
         clock = self._context.clock
         deadline_s = clock.monotonic_s() + _CONNECTED_S_MAX
@@ -153,7 +153,7 @@ class MemberChanges:
         return ChangePlan(steps=tuple(steps), done=not request.dry_run)
 
     async def _change_settings(self, action: str, details: str, **fields: object) -> None:
-        """Update the shared settings through any responding member, and record an event."""
+        """Update the cluster-wide settings in etcd through any member, and record an event."""
         overview = await fetch_overview(self._context)
         keys = SharedKeys(
             self._context.etcd, next(probed.url for probed in overview.members if probed.status)
@@ -163,7 +163,7 @@ class MemberChanges:
 
 
 def settings_of(overview: ClusterOverview) -> SharedSettings:
-    """Return the shared settings. Raises `Unavailable` without quorum."""
+    """Return the cluster-wide settings stored in etcd. Raises `Unavailable` without quorum."""
     if overview.settings is None:
         raise Unavailable(
             f"the cluster cannot be changed now: {unhealthy_reason(overview)}",
@@ -173,7 +173,7 @@ def settings_of(overview: ClusterOverview) -> SharedSettings:
 
 
 def require_not_paused(overview: ClusterOverview, effect: str) -> None:
-    """Raise `Conflict` if automatic changes are paused. `effect` explains why that matters."""
+    """Raise `Conflict` if an administrator has paused automatic changes to the etcd cluster."""
     paused = settings_of(overview).paused
     if paused:
         raise Conflict(
@@ -292,11 +292,11 @@ def upgrade_path(overview: ClusterOverview, version_string: str) -> Sequence[str
     step = 1 if target.minor >= start else -1
     lines = [f"{target.major}.{minor}" for minor in range(start + step, target.minor, step)]
     for version in (*lines, version_string):
-        _check_installed(overview, version)
+        _require_etcd_version_installed(overview, version)
     return [*lines, version_string]
 
 
-def _check_installed(overview: ClusterOverview, version: str) -> None:
+def _require_etcd_version_installed(overview: ClusterOverview, version: str) -> None:
     """Raise `Conflict` unless every member's machine has a binary of this version."""
     for peer in overview.live_metadata:
         versions = [

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 class RestoreCommand:
-    """Handles restore requests by issuing a `RestoreOrder` on this machine."""
+    """Handles a request to restore the etcd cluster from a backup, starting on this machine."""
 
     def __init__(
         self,
@@ -44,7 +44,7 @@ class RestoreCommand:
         absent = with_absent_data(machines.metadata, machines.others(), remembered)
         pending = self._orders.pending()
         if pending is not None and request.snapshot in ("", pending.backup) and not request.empty:
-            return self._follow_pending(request, pending)
+            return self._join_pending_restore(request, pending)
         backup = None if request.empty else await self._select_backup(request.snapshot)
         owners = sorted(peer.name for peer in peers if peer.has_data)
         missing = max(machines.desired_size(0) - len(peers), machines.missing_count() or 0)
@@ -53,7 +53,7 @@ class RestoreCommand:
         )
         if loses and not request.replace_data:
             raise Conflict(f"this would {loses}", hint="--replace-data does it, after a question")
-        order = self._new_order(backup, peers, absent)
+        order = self._build_restore_order(backup, peers, absent)
         if not request.dry_run:
             # Everything that can fail comes before the first etcd stops.
             if backup is None:
@@ -65,8 +65,8 @@ class RestoreCommand:
             steps=self._describe_steps(owners, backup), done=not request.dry_run, loses=loses
         )
 
-    def _follow_pending(self, request: RestoreRequest, pending: RestoreOrder) -> ChangePlan:
-        """Join a restore that was ordered on another machine, setting the local data aside."""
+    def _join_pending_restore(self, request: RestoreRequest, pending: RestoreOrder) -> ChangePlan:
+        """Join a restore begun on another machine, moving the local etcd data out of the way."""
         steps = (
             "etcd stops on this machine, and its data is set aside",
             f"it joins the cluster that {pending.machine} bootstraps again",
@@ -90,7 +90,7 @@ class RestoreCommand:
             )
         return newest
 
-    def _new_order(
+    def _build_restore_order(
         self,
         backup: Backup | None,
         peers: Sequence[MemberMetadata],
@@ -132,7 +132,7 @@ class RestoreCommand:
 
 
 def _describe_data_loss(owners: Sequence[str], missing: int, backup: Backup | None) -> str:
-    """Describe the data that a restore replaces, "" if all machines are reachable and empty."""
+    """Describe the etcd data that a restore would replace; "" if there is certainly none."""
     state = f"the state of {backup.created_at:%F %T} UTC" if backup is not None else "nothing"
     if owners:
         return f"replace the data on {', '.join(owners)} by {state}"

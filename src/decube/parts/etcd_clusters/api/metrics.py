@@ -61,7 +61,7 @@ def render_metrics(status: ClusterStatus, counters: ManagerCounters) -> bytes:
         kind = "counter" if metric.name.endswith("_total") else "gauge"
         lines += [f"# HELP {metric.name} {metric.help}", f"# TYPE {metric.name} {kind}"]
         for label_value, value in metric.values.items():
-            label = f'{{{metric.label}="{_escaped(label_value)}"}}' if metric.label else ""
+            label = f'{{{metric.label}="{_escape_label(label_value)}"}}' if metric.label else ""
             lines.append(f"{metric.name}{label} {float(value)}")
     return ("\n".join(lines) + "\n").encode()
 
@@ -80,17 +80,17 @@ def _cluster_metrics(status: ClusterStatus) -> Iterator[Metric]:
     yield _unlabeled(
         "last_backup_timestamp_seconds",
         "Newest backup; 0: none.",
-        _unix_seconds(status.last_backup),
+        _to_unix_seconds(status.last_backup),
     )
     yield _unlabeled(
         "last_verified_backup_timestamp_seconds",
         "Newest backup that was restored as a trial; 0: none.",
-        _unix_seconds(status.last_verified),
+        _to_unix_seconds(status.last_verified),
     )
     yield _unlabeled(
         "last_removal_timestamp_seconds",
         "Last automatic removal of a member; 0: none.",
-        _unix_seconds(status.last_removal),
+        _to_unix_seconds(status.last_removal),
     )
 
 
@@ -132,9 +132,9 @@ def _unlabeled(name: str, description: str, value: float) -> Metric:
     return Metric(f"decube_cluster_{name}", description, {"": value})
 
 
-def _unix_seconds(timestamp: str) -> float:
+def _to_unix_seconds(timestamp: str) -> float:
     return datetime.fromisoformat(timestamp).timestamp() if timestamp else 0.0
 
 
-def _escaped(label_value: str) -> str:
+def _escape_label(label_value: str) -> str:
     return label_value.replace("\\", r"\\").replace('"', r"\"").replace("\n", r"\n")

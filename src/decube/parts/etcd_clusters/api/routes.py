@@ -68,7 +68,7 @@ def _error_response(status: int, code: str, message: str) -> Response:
 
 
 def read_routes(service: ClusterService) -> Mapping[str, Route]:
-    """Return the GET routes.
+    """Return the GET routes of the etcd manager's API: status, members, backups and health.
 
     The health checks are for load balancers, as in Patroni: 200 if this member has the role that
     the path names, otherwise 503.
@@ -100,7 +100,7 @@ def read_routes(service: ClusterService) -> Mapping[str, Route]:
         "/": leader,
         "/primary": leader,
         "/leader": leader,
-        "/replica": check(_is_replica),
+        "/replica": check(_is_up_to_date_follower),
         "/health": check(lambda _status, _request: True),
         "/readiness": check(lambda status, _: bool(status.leader) and not status.is_learner),
         "/liveness": liveness,
@@ -123,24 +123,24 @@ def _health_response(
     fields = {
         "state": "running",
         "role": role if status.leader else "",
-        "lag": _lag(status),
+        "lag": _count_unapplied_entries(status),
         "version": status.version,
     }
     code = HTTPStatus.OK if predicate(status, request) else HTTPStatus.SERVICE_UNAVAILABLE
     return json_response(fields, code)
 
 
-def _lag(status: StatusResponse) -> int:
+def _count_unapplied_entries(status: StatusResponse) -> int:
     """Return how many committed entries this member has not applied."""
     return max(0, status.raft_index - status.raft_applied_index)
 
 
-def _is_replica(status: StatusResponse, request: Request) -> bool:
+def _is_up_to_date_follower(status: StatusResponse, request: Request) -> bool:
     lag_max = request.query.get("lag", "")
     if lag_max and not lag_max.isdecimal():
         raise Invalid(f'lag "{lag_max}" is not a number of raft entries', field="lag")
     follows = status.leader not in (0, status.header.member_id) and not status.is_learner
-    return follows and (not lag_max or _lag(status) <= int(lag_max))
+    return follows and (not lag_max or _count_unapplied_entries(status) <= int(lag_max))
 
 
 def write_routes(service: ClusterService) -> Mapping[str, Route]:
@@ -148,7 +148,7 @@ def write_routes(service: ClusterService) -> Mapping[str, Route]:
     changes = service.changes
 
     async def snapshot(_: Request) -> Response | JsonLines:
-        return _snapshot_lines(service)
+        return _stream_backup_progress(service)
 
     return {
         "/pause": _change_route(PauseRequest, changes.pause),
@@ -173,7 +173,7 @@ def _change_route(body_type: type[Body], change: Callable[[Body], Awaitable[Chan
     return route
 
 
-async def _snapshot_lines(service: ClusterService) -> JsonLines:
+async def _stream_backup_progress(service: ClusterService) -> JsonLines:
     """Create a backup. Yield its progress as JSON lines, and last the backup or the error."""
     progress = (0, 0)
 

@@ -44,7 +44,7 @@ async def create_backup(
     compression: Compression,
     recipients: Recipients | None,
 ) -> BackupManifest:
-    """Store a snapshot stream as chunks, then commit the manifest. See `BackupService.create`."""
+    """Store an etcd snapshot as a backup: first its chunks, then its manifest."""
     form = ChunkFormat(compression, recipients)
     snapshot = SnapshotVerifier(database)
     try:
@@ -79,7 +79,7 @@ async def read_database(
     backup: Backup,
     load_keys: Callable[[], DecryptionKeys | None],
 ) -> AsyncGenerator[bytes, None]:
-    """Stream a backup's database and trailer. The bytes are verified only when the stream ends.
+    """Stream a backup's etcd database and its SHA-256. They are verified only at the end.
 
     Raises `Damaged`, `Denied` without the right key, and `NotFound` if the backup was deleted.
     """

@@ -26,17 +26,17 @@ _FNV_PRIME: Final = 0x100000001B3
 
 
 def database_bytes(head: bytes) -> int | None:
-    """Return a bbolt file's size from its first `HEAD_BYTES`, None if they are not bbolt's."""
+    """Return a bbolt database's size from its first bytes, or None if it is not bbolt."""
     if len(head) < HEAD_BYTES:
         return None
     meta = head[_META_OFFSET:HEAD_BYTES]
     magic, version, page_bytes, _, _, _, _, pages, _, checksum = _META.unpack(meta)
-    if (magic, version) != (_MAGIC, _VERSION) or checksum != _fnv_64a(meta[:-8]):
+    if (magic, version) != (_MAGIC, _VERSION) or checksum != _fnv_64a_hash(meta[:-8]):
         return None
     return int(pages * page_bytes)
 
 
-def _fnv_64a(content: bytes) -> int:
+def _fnv_64a_hash(content: bytes) -> int:
     digest = _FNV_OFFSET
     for byte in content:
         digest = (digest ^ byte) * _FNV_PRIME % (1 << 64)
@@ -54,11 +54,11 @@ class SnapshotVerifier:
         self.checksum = ""
 
     async def checked(self) -> AsyncGenerator[bytes, None]:
-        """Yield the database in blocks, then the trailer. Raises `Unavailable` if it is corrupt."""
+        """Yield the etcd database, then its SHA-256. Raises `Unavailable` if it is corrupt."""
         digest = hashlib.sha256()
         held = b""
         is_first = True
-        async for block in _blocks(self._pieces):
+        async for block in _coalesce_into_blocks(self._pieces):
             joined = held + block
             if is_first and database_bytes(joined) is None:
                 raise Unavailable("etcd sent something else than its database: try again")
@@ -74,7 +74,7 @@ class SnapshotVerifier:
         yield held
 
 
-async def _blocks(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
+async def _coalesce_into_blocks(pieces: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Coalesce etcd's 32 KiB messages into larger blocks, to save thread switches."""
     buffered: list[bytes] = []
     size = 0

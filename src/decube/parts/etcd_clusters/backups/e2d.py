@@ -51,7 +51,7 @@ _AGE_PREFIX: Final = "age-secret-key-"
 
 
 class E2dFile:
-    """e2d's snapshot file `name` as a read-only backup. `key` is derived from the CA's key."""
+    """The snapshot file of the etcd manager e2d, presented as a read-only backup."""
 
     def __init__(self, location: Location, name: str, key: bytes | None) -> None:
         self._location = location
@@ -59,13 +59,13 @@ class E2dFile:
         self._key = key
 
     async def find(self) -> Backup | None:
-        """Return the file as a backup, None if there is none."""
+        """Return e2d's snapshot file as a backup, or None if the file does not exist."""
         try:
-            return self._backup(await self._location.find(self._name))
+            return self._describe_as_backup(await self._location.find(self._name))
         except NotFound:
             return None
 
-    def _backup(self, stored: StoredObject) -> Backup:
+    def _describe_as_backup(self, stored: StoredObject) -> Backup:
         return Backup(
             id=E2D_ID,
             created_at=stored.modified_at,
@@ -78,7 +78,7 @@ class E2dFile:
         )
 
     async def database(self, backup: Backup) -> AsyncGenerator[bytes, None]:
-        """Stream the decoded database and its trailer. Raises `Unavailable` if the file changes.
+        """Stream the etcd database and its SHA-256. Raises `Unavailable` if the file changes.
 
         The bytes must not be used before the end of the stream.
         """
@@ -96,14 +96,14 @@ class E2dFile:
                 yield piece
 
         decoded = decode_e2d_snapshot(pieces(), self._key)
-        await self._check_unchanged(backup)
+        await self._require_file_unchanged(backup)
         while (piece := await asyncio.to_thread(next, decoded, None)) is not None:
             yield piece
-        await self._check_unchanged(backup)
+        await self._require_file_unchanged(backup)
 
-    async def _check_unchanged(self, backup: Backup) -> None:
+    async def _require_file_unchanged(self, backup: Backup) -> None:
         """Raise `Unavailable` if the file was replaced: range reads could mix two versions."""
-        if self._backup(await self._location.find(self._name)) != backup:
+        if self._describe_as_backup(await self._location.find(self._name)) != backup:
             raise Unavailable(f"{_SUBJECT} in {backup.location} has changed: try again")
 
 
@@ -115,7 +115,7 @@ def decode_e2d_snapshot(pieces: Iterator[bytes], key: bytes | None) -> Iterator[
     source = _ByteReader(pieces)
     is_plain = True
     if source.peek(len(_GZIP)) == _GZIP:
-        source, is_plain = _ByteReader(_decompressed(source)), False
+        source, is_plain = _ByteReader(_decompress_stream(source)), False
     is_encrypted = source.peek(len(_ENCRYPTED)) == _ENCRYPTED
     if is_encrypted:
         if key is None:
@@ -123,7 +123,7 @@ def decode_e2d_snapshot(pieces: Iterator[bytes], key: bytes | None) -> Iterator[
                 f"{_SUBJECT} is encrypted, and there is no key to decrypt it",
                 hint="set caKey to the private key of the CA that e2d used",
             )
-        source, is_plain = _ByteReader(_decrypted(source, key)), False
+        source, is_plain = _ByteReader(_decrypt_stream(source, key)), False
     remaining = database_bytes(source.peek(HEAD_BYTES))
     if remaining is None and is_encrypted:
         raise Denied(f"the private key of the CA does not decrypt {_SUBJECT}")
@@ -173,7 +173,7 @@ class _ByteReader:
             raise Damaged(f"{_SUBJECT} is damaged: it is longer than its database")
 
 
-def _decompressed(source: _ByteReader) -> Iterator[bytes]:
+def _decompress_stream(source: _ByteReader) -> Iterator[bytes]:
     decompressor = zlib.decompressobj(_GZIP_WINDOW)
     try:
         while not decompressor.eof:
@@ -184,14 +184,14 @@ def _decompressed(source: _ByteReader) -> Iterator[bytes]:
         raise Damaged(f"{_SUBJECT} is damaged: it does not decompress") from error
 
 
-def _decrypted(source: _ByteReader, key: bytes) -> Iterator[bytes]:
+def _decrypt_stream(source: _ByteReader, key: bytes) -> Iterator[bytes]:
     from cryptography.exceptions import InvalidSignature  # noqa: PLC0415 - only where it is used
     from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
     from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes  # noqa: PLC0415
     from cryptography.hazmat.primitives.hmac import HMAC  # noqa: PLC0415
 
     source.read_exactly(len(_ENCRYPTED))
-    remaining = _read_size(source)
+    remaining = _read_varint_size(source)
     iv = source.read_exactly(_IV_BYTES)
     decryptor = Cipher(algorithms.AES256(key), modes.CTR(iv)).decryptor()
     mac = HMAC(key, hashes.SHA512_256())
@@ -206,7 +206,7 @@ def _decrypted(source: _ByteReader, key: bytes) -> Iterator[bytes]:
         raise Damaged(f"{_SUBJECT} is damaged: its authentication code is wrong") from error
 
 
-def _read_size(source: _ByteReader) -> int:
+def _read_varint_size(source: _ByteReader) -> int:
     """Read a signed varint, which must not be negative."""
     value = 0
     for position in range(_VARINT_BYTES_MAX):
@@ -239,22 +239,22 @@ def age_keys(key: bytes) -> tuple[Recipients, DecryptionKeys]:
     from cryptography.hazmat.primitives.kdf.hkdf import HKDF  # noqa: PLC0415
 
     secret = HKDF(hashes.SHA256(), length=32, salt=None, info=_PURPOSE).derive(key)
-    identity = pyrage.x25519.Identity.from_str(_bech32(_AGE_PREFIX, secret).upper())
+    identity = pyrage.x25519.Identity.from_str(_encode_bech32(_AGE_PREFIX, secret).upper())
     return Recipients([identity.to_public()]), DecryptionKeys([identity], "the CA's private key")
 
 
-def _bech32(prefix: str, content: bytes) -> str:
+def _encode_bech32(prefix: str, content: bytes) -> str:
     """Encode bytes as Bech32 (BIP 173), the format of age keys."""
     bits = int.from_bytes(content) << (-len(content) * 8 % 5)
     count = -(-len(content) * 8 // 5)
     values = [bits >> 5 * (count - 1 - position) & 31 for position in range(count)]
     expanded = [*(ord(char) >> 5 for char in prefix), 0, *(ord(char) & 31 for char in prefix)]
-    check = _polymod([*expanded, *values, *[0] * 6]) ^ 1
+    check = _bech32_checksum([*expanded, *values, *[0] * 6]) ^ 1
     values += [check >> 5 * (5 - position) & 31 for position in range(6)]
     return f"{prefix}1{''.join(_BECH32[value] for value in values)}"
 
 
-def _polymod(values: Iterable[int]) -> int:
+def _bech32_checksum(values: Iterable[int]) -> int:
     check = 1
     for value in values:
         top = check >> 25

@@ -59,7 +59,7 @@ def open_backups(
             setting="snapshot.extraArgs",
             names=sorted(settings.extra_args),
         )
-    recipients, load_keys = _encryption(settings, e2d_key)
+    recipients, load_keys = _backup_encryption_keys(settings, e2d_key)
     locations = open_locations(settings, directory, os.environ, metadata_allowed=metadata_allowed)
     store = BackupStore(
         index=ManifestIndex(
@@ -81,10 +81,10 @@ def open_backups(
     return BackupService(store, options)
 
 
-def _encryption(
+def _backup_encryption_keys(
     settings: BackupSettings, e2d_key: bytes | None
 ) -> tuple[Recipients | None, Callable[[], DecryptionKeys | None]]:
-    """Return the recipients of new backups, and a function that loads the decryption keys."""
+    """Return the public keys that encrypt new backups, and a loader of the decryption keys."""
     if settings.identity_file:
         # It is read again for each use; checking it now reports a mistake at the start.
         with errors_for_setting("snapshot.identityFile"):
@@ -111,7 +111,7 @@ def _encryption(
 
 
 class BackupLocations(NamedTuple):
-    """The location and folder of the backups, and the location and key of e2d's file, if any.
+    """The directories or buckets that hold a cluster's backups and e2d's snapshot file, if any.
 
     `is_own` is true for the manager's own directory, which is created on demand.
     """
@@ -135,10 +135,10 @@ def open_locations(
     if settings.file:
         with errors_for_setting("snapshot.file"):
             parent, key = parse_file_url(settings.file)
-            e2d = (_open(parent, environment, metadata_allowed=allowed), key)
+            e2d = (_open_location(parent, environment, metadata_allowed=allowed), key)
     if settings.location:
         with errors_for_setting("snapshot.location"):
-            location = _open(settings.location, environment, metadata_allowed=allowed)
+            location = _open_location(settings.location, environment, metadata_allowed=allowed)
             return BackupLocations(location, FOLDER, is_own=False, e2d=e2d)
     if e2d is not None:
         return BackupLocations(e2d[0], f"{e2d[1]}.backups", is_own=False, e2d=e2d)
@@ -169,14 +169,14 @@ def parse_file_url(url: str) -> tuple[str, str]:
     return (f"{bucket}/{prefix}" if prefix else bucket), name
 
 
-def _open(url: str, environment: Mapping[str, str], *, metadata_allowed: bool) -> Location:
+def _open_location(url: str, environment: Mapping[str, str], *, metadata_allowed: bool) -> Location:
     """Open a directory or bucket. A DigitalOcean Spaces URL is opened as an S3 bucket."""
     missing = ""
     if match := _SPACES.match(url):
         bucket = urlsplit(url).path.strip("/")
         if not bucket:
             raise Invalid(f"{url} names no bucket")
-        environment = _spaces_environment(match[1], environment)
+        environment = _digitalocean_spaces_env(match[1], environment)
         metadata_allowed = False
         missing = f"no credentials for {url}: set {' and '.join(_SPACES_KEYS)}"
         url = f"s3://{bucket}"
@@ -190,7 +190,7 @@ def _open(url: str, environment: Mapping[str, str], *, metadata_allowed: bool) -
     return location
 
 
-def _spaces_environment(region: str, environment: Mapping[str, str]) -> Mapping[str, str]:
+def _digitalocean_spaces_env(region: str, environment: Mapping[str, str]) -> Mapping[str, str]:
     """Return the AWS environment variables that address a region of DigitalOcean Spaces.
 
     An endpoint that is already set takes precedence. Spaces accepts signatures for any region.

@@ -58,7 +58,7 @@ class BackupManifest(msgspec.Struct, frozen=True, kw_only=True):
     chunks: tuple[ChunkEntry, ...]
 
 
-def _manifest_error(manifest: BackupManifest) -> str | None:
+def _find_manifest_error(manifest: BackupManifest) -> str | None:
     for name in ("cluster_id", "etcd_version"):
         if not _WORD.fullmatch(value := getattr(manifest, name)):
             return f"{name} is {quoted(value)}"
@@ -74,5 +74,5 @@ BACKUP_FORMAT: Final = ManifestFormat(
     version=FORMAT_VERSION,
     type=BackupManifest,
     id_prefix="backup",
-    defect=_manifest_error,
+    defect=_find_manifest_error,
 )

@@ -55,7 +55,7 @@ class RestoreTool:
         Blocks, because it runs the candidates for their versions. Raises `Invalid`, saying what to
         install.
         """
-        return cls(*_find_tool(etcd, explicit))
+        return cls(*_find_restore_tool(etcd, explicit))
 
     @property
     def raises_revision(self) -> bool:
@@ -73,7 +73,7 @@ class RestoreTool:
         peer_url: str,
         raise_revision_by: int = 0,
     ) -> None:
-        """Create the data directory `to` of a member from a database file with its trailer.
+        """Create an etcd member's data directory `to` from a snapshot file.
 
         `initial_cluster` maps the names of all members to their peer URLs. The directory appears
         when it is complete. Raises `AlreadyExists` if there is data, `Damaged` for a damaged file,
@@ -98,14 +98,14 @@ class RestoreTool:
             flags += [f"--bump-revision={raise_revision_by}", "--mark-compacted"]
         try:
             await asyncio.to_thread(_prepare_directories, database, to, partial)
-            await self._run("snapshot", "restore", str(database), *flags)
-            await asyncio.to_thread(_publish_directory, partial, to)
+            await self._run_tool("snapshot", "restore", str(database), *flags)
+            await asyncio.to_thread(_rename_restored_directory, partial, to)
         except OSError as error:
             raise translate_os_error("write", to, error) from error
         finally:
             await asyncio.to_thread(shutil.rmtree, partial, ignore_errors=True)
 
-    async def _run(self, *arguments: str) -> None:
+    async def _run_tool(self, *arguments: str) -> None:
         process = await asyncio.create_subprocess_exec(
             self.program,
             *arguments,
@@ -158,18 +158,18 @@ def _prepare_directories(database: Path, to: Path, partial: Path) -> None:
     to.parent.mkdir(parents=True, exist_ok=True)
 
 
-def _publish_directory(partial: Path, to: Path) -> None:
+def _rename_restored_directory(partial: Path, to: Path) -> None:
     """Durably rename the restored directory to its final name, replacing an empty one."""
     partial.rename(to)
     sync_directory(to.parent)
 
 
-def _find_tool(etcd: Path, explicit: Path | None) -> tuple[Path, Version]:
+def _find_restore_tool(etcd: Path, explicit: Path | None) -> tuple[Path, Version]:
     """Find the `etcdutl` or `etcdctl` that matches an etcd binary, and its version."""
     etcd_version = read_version(etcd)
     name = "etcdutl" if etcd_version >= _FIRST_WITH_ETCDUTL else "etcdctl"
     mismatches: list[str] = []
-    for program in [explicit] if explicit is not None else _candidates(etcd, name):
+    for program in [explicit] if explicit is not None else _candidate_tool_paths(etcd, name):
         try:
             version = read_version(program)
         except Invalid as error:
@@ -185,18 +185,18 @@ def _find_tool(etcd: Path, explicit: Path | None) -> tuple[Path, Version]:
     )
 
 
-def _sibling_tool(etcd: Path, name: str) -> Path:
+def _tool_path_next_to_etcd(etcd: Path, name: str) -> Path:
     return etcd.with_name(etcd.name.replace("etcd", name, 1))
 
 
-def _candidates(etcd: Path, name: str) -> Iterator[Path]:
+def _candidate_tool_paths(etcd: Path, name: str) -> Iterator[Path]:
     """Yield the programs of a name that are next to etcd or its link target, or in PATH."""
     located = Path(shutil.which(etcd) or etcd)
     paths = [
         path
         for program in (located, located.resolve())
         # Versions in one directory have names such as etcd-3.6 and etcdutl-3.6.
-        for path in (program.with_name(name), _sibling_tool(program, name))
+        for path in (program.with_name(name), _tool_path_next_to_etcd(program, name))
     ]
     paths.append(Path(shutil.which(name) or ""))
     yield from dict.fromkeys(path for path in paths if path.is_file())

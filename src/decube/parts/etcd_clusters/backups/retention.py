@@ -16,7 +16,7 @@ REVISIONS_PER_S: Final = 10_000
 
 
 def revision_bump(backup: Backup, now: datetime) -> int:
-    """Return the `--bump-revision` for restoring a backup now.
+    """Return by how much a restore must raise etcd's revision (`--bump-revision`).
 
     Clients have seen revisions after the backup, which the restored cluster must not reuse. The
     bump is a billion, plus ten thousand for each second since the backup, which is more than etcd

@@ -62,7 +62,7 @@ class BackupSchedule:
                     await self.create(only_if_changed=True)
                     # Prune first: verification can fail every time, and the disk must not fill up.
                     await self.backups.prune()
-                    await self._verify_if_due()
+                    await self._verify_backup_if_due()
                 self.problem = ""
             except DecubeError as error:
                 if error.message != self.problem:
@@ -102,7 +102,7 @@ class BackupSchedule:
                     self.last = last
                     return last
             self.last = await self.backups.create(
-                _with_progress(context.etcd.snapshot(url), status.db_size, report),
+                _stream_with_progress(context.etcd.snapshot(url), status.db_size, report),
                 revision=header.revision,
                 cluster_id=f"{header.cluster_id:x}",
                 etcd_version=status.version,
@@ -110,7 +110,7 @@ class BackupSchedule:
         _log.info("created a backup", id=self.last.id, revision=self.last.revision)
         return self.last
 
-    async def _verify_if_due(self) -> None:
+    async def _verify_backup_if_due(self) -> None:
         """Test-restore the newest backup, unless one was verified within the interval.
 
         A new cluster does so at once, which shows whether this machine can restore backups.
@@ -133,7 +133,7 @@ class BackupSchedule:
             self.last_verified = newest
 
 
-async def _with_progress(
+async def _stream_with_progress(
     pieces: AsyncIterator[bytes], total: int, report: Progress
 ) -> AsyncIterator[bytes]:
     done = 0

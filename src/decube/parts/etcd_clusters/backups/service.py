@@ -50,7 +50,7 @@ _log = structlog.get_logger("decube.backups")
 
 @dataclass(frozen=True, slots=True)
 class BackupStore:
-    """The storage of backups. A directory must exist, unless it is the manager's own."""
+    """The directory or bucket for backups. Only the manager's own directory may be missing."""
 
     index: ManifestIndex[BackupManifest]
     is_own: bool = False
@@ -59,7 +59,7 @@ class BackupStore:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BackupOptions:
-    """The compression, encryption and retention of backups. `scratch` is for test restores."""
+    """The compression, encryption and retention of backups, and the directory for test restores."""
 
     scratch: Path
     compression: Compression = "zstd"
@@ -95,30 +95,30 @@ class BackupService:
         # An idle manager does not need zstd.
         from decube.parts.etcd_clusters.backups import chunks  # noqa: PLC0415
 
-        await self._check_location()
+        await self._require_backup_directory()
         options = self._options
         now = options.clock.now()
         backup_id = self._index.format.new_id(now, options.ids)
         draft = chunks.BackupDraft(backup_id, now, revision, cluster_id, etcd_version)
-        with self._using(backup_id):
+        with self._protect_from_pruning(backup_id):
             try:
                 manifest = await chunks.create_backup(
                     self._index, draft, database, options.compression, options.recipients
                 )
             except DecubeError:
-                await self._check_location()  # it may be gone
+                await self._require_backup_directory()  # it may be gone
                 raise
-        return self._backup(manifest, verified=False)
+        return self._backup_from_manifest(manifest, verified=False)
 
     async def list(self) -> Sequence[Backup]:
         """List the complete backups, newest first, followed by e2d's snapshot file.
 
         Damaged backups are logged and skipped, unless there is no other. Storage errors are raised.
         """
-        backups = await self._native_backups()
+        backups = await self._list_decube_backups()
         e2d = await self._e2d.find() if self._e2d is not None else None
         if not backups and e2d is None:
-            await self._check_newest()
+            await self._check_newest_manifest()
         return [*backups, *([e2d] if e2d is not None else [])]
 
     async def newest(self) -> Backup | None:
@@ -127,8 +127,8 @@ class BackupService:
         Raises `Damaged` or `Unimplemented` if the newest is unreadable, because falling back to an
         older one would silently lose writes. Storage errors are raised.
         """
-        backups = await self._native_backups()
-        await self._check_newest()
+        backups = await self._list_decube_backups()
+        await self._check_newest_manifest()
         if backups:
             # The revisions of a cluster only grow, but a clock can be wrong.
             cluster = [backup for backup in backups if backup.cluster_id == backups[0].cluster_id]
@@ -136,14 +136,14 @@ class BackupService:
         return await self._e2d.find() if self._e2d is not None else None
 
     async def fetch(self, backup: Backup, to: Path) -> None:
-        """Download a backup's database and trailer to the file `to`, which appears once verified.
+        """Download a backup's etcd snapshot to the file `to`, which appears once verified.
 
         Raises `Damaged`, `Denied` without the right key, `NotFound` if the backup was deleted, and
         any storage error.
         """
-        await asyncio.to_thread(_remove_partial, to)
-        with self._using(backup.id):
-            async with aclosing(self._database(backup)) as pieces:
+        await asyncio.to_thread(_remove_partial_downloads, to)
+        with self._protect_from_pruning(backup.id):
+            async with aclosing(self._stream_database(backup)) as pieces:
                 await DirectoryLocation(to.parent).write(to.name, pieces)
 
     async def verify(self, backup: Backup, tool: RestoreTool) -> None:
@@ -171,7 +171,7 @@ class BackupService:
         if backup.id != E2D_ID:
             record = {"verified_at": rfc3339(self._options.clock.now()), "tool": str(tool.version)}
             content = msgspec.json.encode(record) + b"\n"
-            await self._index.location.write(self._verified_key(backup.id), _single_chunk(content))
+            await self._index.location.write(self._marker_path(backup.id), _single_chunk(content))
         _log.info("a backup was verified", id=backup.id, tool=str(tool.version))
 
     async def prune(self) -> int:
@@ -180,7 +180,7 @@ class BackupService:
         Backups that this process is reading stay until the next call.
         """
         options = self._options
-        backups = await self._native_backups()
+        backups = await self._list_decube_backups()
         removed = len(await self._unfinished.remove_abandoned(lambda: set(self._in_use)))
         for backup in expired(
             backups,
@@ -193,19 +193,19 @@ class BackupService:
                 removed += 1
         return removed
 
-    async def _native_backups(self) -> Sequence[Backup]:
-        """Return the backups with a readable manifest, newest first, without e2d's file."""
-        await self._check_location()
+    async def _list_decube_backups(self) -> Sequence[Backup]:
+        """Return DeCube's own backups that have a readable manifest, newest first."""
+        await self._require_backup_directory()
         manifests = await self._index.all()
         if not manifests:
             return []
         stored = {entry.key for entry in await self._index.location.list_objects(self._index.root)}
         return [
-            self._backup(manifest, verified=self._verified_key(manifest.id) in stored)
+            self._backup_from_manifest(manifest, verified=self._marker_path(manifest.id) in stored)
             for manifest in manifests
         ]
 
-    async def _check_newest(self) -> None:
+    async def _check_newest_manifest(self) -> None:
         """Raise an error if the manifest of the newest backup is unreadable."""
         newest = await self._index.newest()
         if (error := newest.unreadable) is None:
@@ -217,14 +217,14 @@ class BackupService:
         failed.details = {**error.details, "previous": previous}
         raise failed from error
 
-    def _database(self, backup: Backup) -> AsyncGenerator[bytes, None]:
+    def _stream_database(self, backup: Backup) -> AsyncGenerator[bytes, None]:
         if backup.id == E2D_ID and self._e2d is not None:
             return self._e2d.database(backup)
         from decube.parts.etcd_clusters.backups import chunks  # noqa: PLC0415 - zstd, as above
 
         return chunks.read_database(self._index, backup, self._options.load_keys)
 
-    async def _check_location(self) -> None:
+    async def _require_backup_directory(self) -> None:
         """Raise `Unavailable` if a directory does not exist: its disk may not be mounted."""
         location = self._index.location
         if self._is_own or location.files is None:
@@ -254,10 +254,10 @@ class BackupService:
                 hint="create it for the user of the manager, or change snapshot.location",
             ) from error
 
-    def _verified_key(self, backup_id: str) -> str:
+    def _marker_path(self, backup_id: str) -> str:
         return f"{self._index.folder(backup_id)}/{VERIFIED}"
 
-    def _backup(self, manifest: BackupManifest, *, verified: bool) -> Backup:
+    def _backup_from_manifest(self, manifest: BackupManifest, *, verified: bool) -> Backup:
         return Backup(
             id=manifest.id,
             created_at=datetime.fromisoformat(manifest.created_at),
@@ -271,7 +271,7 @@ class BackupService:
         )
 
     @contextmanager
-    def _using(self, backup_id: str) -> Iterator[None]:
+    def _protect_from_pruning(self, backup_id: str) -> Iterator[None]:
         """Protect a backup from pruning by this process while it is in use."""
         self._in_use[backup_id] += 1
         try:
@@ -281,7 +281,7 @@ class BackupService:
             self._in_use += Counter()  # removes counts of 0
 
 
-def _remove_partial(file: Path) -> None:
+def _remove_partial_downloads(file: Path) -> None:
     """Delete the partial files of a download that a killed manager left behind."""
     if file.parent.is_dir():
         for sibling in file.parent.iterdir():

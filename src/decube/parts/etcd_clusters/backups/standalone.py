@@ -50,8 +50,8 @@ async def standalone_etcd(
     await asyncio.to_thread(shutil.rmtree, scratch, ignore_errors=True)
     process = None
     try:
-        with _suspended(running):
-            await asyncio.to_thread(_copy_data, context.options.member, scratch)
+        with _suspend_process(running):
+            await asyncio.to_thread(_copy_member_data, context.options.member, scratch)
         index = await asyncio.to_thread(commit_all, scratch / MEMBER / "wal")
         _log.info("starts etcd on a copy of the data, to read it without the others", index=index)
         arguments = command_line(member, None, context.binary.version)
@@ -67,7 +67,7 @@ async def standalone_etcd(
 def _standalone_options(member: MemberOptions, directory: Path) -> MemberOptions:
     """Return the options of the standalone etcd: free loopback ports, and the same certificates."""
     scheme = member.client_url.partition("://")[0]
-    client, peer = (f"{scheme}://127.0.0.1:{port}" for port in _free_ports())
+    client, peer = (f"{scheme}://127.0.0.1:{port}" for port in _find_free_ports())
     tuning = msgspec.structs.replace(
         member.tuning,
         metrics_url="",
@@ -86,14 +86,14 @@ def _standalone_options(member: MemberOptions, directory: Path) -> MemberOptions
     )
 
 
-def _free_ports() -> tuple[int, int]:
+def _find_free_ports() -> tuple[int, int]:
     address = ("127.0.0.1", 0)
     with socket.create_server(address) as client, socket.create_server(address) as peer:
         return client.getsockname()[1], peer.getsockname()[1]
 
 
 @contextlib.contextmanager
-def _suspended(running: EtcdProcess | None) -> Iterator[None]:
+def _suspend_process(running: EtcdProcess | None) -> Iterator[None]:
     """Suspend a process with SIGSTOP, so that a copy of its files is crash-consistent."""
     if running is None:
         yield
@@ -105,7 +105,7 @@ def _suspended(running: EtcdProcess | None) -> Iterator[None]:
         os.kill(running.pid, signal.SIGCONT)
 
 
-def _copy_data(member: MemberOptions, destination: Path) -> None:
+def _copy_member_data(member: MemberOptions, destination: Path) -> None:
     destination.mkdir(mode=0o700)
     shutil.copytree(member.directory / MEMBER, destination / MEMBER)
     if member.wal_directory is not None:

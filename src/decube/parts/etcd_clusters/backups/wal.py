@@ -54,7 +54,7 @@ def commit_all(directory: Path) -> int:
     files = sorted(directory.glob("*.wal"))
     if not files:
         raise Damaged(f"there is no log in {directory}")
-    records = _read(files[-1])
+    records = _read_wal_file(files[-1])
     torn = 0
     if len(records) > 1 and not _has_valid_crc(records[-1], records[-2].crc):
         # A torn write, which etcd would drop too.
@@ -62,11 +62,11 @@ def commit_all(directory: Path) -> int:
         torn = last.end - last.start
     if not records:
         raise Damaged(f"the log {files[-1]} cannot be read")
-    end = _tail_of(records)
+    end = _last_raft_state(records)
     for file in reversed(files[:-1]):
         if end.last:
             break
-        end = end._replace(last=_tail_of(_read(file)).last)
+        end = end._replace(last=_last_raft_state(_read_wal_file(file)).last)
     if end.last:
         state = b"".join(
             bytes([number << 3]) + _varint(value)
@@ -74,18 +74,18 @@ def commit_all(directory: Path) -> int:
         )
         with files[-1].open("r+b") as log:
             log.seek(records[-1].end)
-            frame = _frame(_STATE, _crc32c(records[-1].crc, state), state)
+            frame = _encode_wal_frame(_STATE, _crc32c(records[-1].crc, state), state)
             log.write(frame.ljust(torn, b"\0"))
     return end.last
 
 
-def _read(file: Path) -> list[_Record]:
+def _read_wal_file(file: Path) -> list[_Record]:
     """Return the records of a WAL file."""
     with file.open("rb") as log, mmap.mmap(log.fileno(), 0, prot=mmap.PROT_READ) as content:
-        return list(_records(content))
+        return list(_parse_wal_records(content))
 
 
-def _records(content: mmap.mmap) -> Iterator[_Record]:
+def _parse_wal_records(content: mmap.mmap) -> Iterator[_Record]:
     """Yield the records of a WAL file, up to the zero padding or a truncated frame."""
     offset = 0
     while length := int.from_bytes(content[offset : offset + 8], "little"):
@@ -94,21 +94,21 @@ def _records(content: mmap.mmap) -> Iterator[_Record]:
         start, end = offset + 8, offset + 8 + size
         if end + padding > len(content):
             return
-        fields = dict(_fields(content[start:end]))
+        fields = dict(_parse_protobuf_fields(content[start:end]))
         data = fields.get(3, b"")
         data = data if isinstance(data, bytes) else b""
         yield _Record(_int_field(fields, 1), _int_field(fields, 2), data, offset, end + padding)
         offset = end + padding
 
 
-def _tail_of(records: Iterable[_Record]) -> _WalTail:
+def _last_raft_state(records: Iterable[_Record]) -> _WalTail:
     end = _WalTail()
     for record in records:
         if record.kind == _STATE:
-            fields = dict(_fields(record.data))
+            fields = dict(_parse_protobuf_fields(record.data))
             end = end._replace(term=_int_field(fields, 1), vote=_int_field(fields, 2))
         elif record.kind == _ENTRY:
-            fields = dict(_fields(record.data))
+            fields = dict(_parse_protobuf_fields(record.data))
             end = end._replace(
                 term=max(end.term, _int_field(fields, 2)), last=_int_field(fields, 3)
             )
@@ -120,7 +120,7 @@ def _int_field(fields: dict[int, int | bytes], number: int) -> int:
     return value if isinstance(value, int) else 0
 
 
-def _fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
+def _parse_protobuf_fields(message: bytes) -> Iterator[tuple[int, int | bytes]]:
     """Yield the field numbers and values of a protobuf message, up to an unknown wire type."""
     offset = 0
     while offset < len(message):
@@ -155,7 +155,7 @@ def _varint(value: int) -> bytes:
     return bytes([*out, value])
 
 
-def _frame(kind: int, crc: int, data: bytes) -> bytes:
+def _encode_wal_frame(kind: int, crc: int, data: bytes) -> bytes:
     record = b"\x08" + _varint(kind) + b"\x10" + _varint(crc) + b"\x1a" + _varint(len(data)) + data
     padding = -len(record) % 8
     length = len(record) | ((0x80 | padding) << 56 if padding else 0)

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 def with_absent_data(
     own: MemberMetadata, machines: Sequence[Machine], remembered: Sequence[MemberMetadata] = ()
 ) -> list[MemberMetadata]:
-    """Return the last known metadata of the unreachable machines that have data.
+    """Return the last known gossip metadata of the unreachable machines that have etcd data.
 
     A machine that came back under another address does not count as unreachable.
     """
@@ -54,7 +54,7 @@ def with_absent_data(
 def machines_with_data(
     own: MemberMetadata, machines: Sequence[Machine], remembered: Sequence[MemberMetadata]
 ) -> tuple[MemberMetadata, ...]:
-    """Return the other machines known to have data, to be persisted in the state file.
+    """Return the other machines known to have etcd data, to remember across restarts.
 
     While a cluster runs, its machines know which others belong to it. Machines that gossip no
     longer lists are then forgotten.
@@ -67,14 +67,14 @@ def machines_with_data(
     replaced = replaced_clusters((own, *present))
     reachable = [peer for peer in present if peer.has_data and peer.cluster_id not in replaced]
     by_name = {
-        peer.name: _persisted_fields(peer)
+        peer.name: _metadata_to_persist(peer)
         for peer in (*absent, *reachable)
         if peer.name != own.name
     }
     return tuple(by_name[name] for name in sorted(by_name))
 
 
-def _persisted_fields(metadata: MemberMetadata) -> MemberMetadata:
+def _metadata_to_persist(metadata: MemberMetadata) -> MemberMetadata:
     return MemberMetadata(
         name=metadata.name,
         peer_url=metadata.peer_url,

@@ -71,7 +71,7 @@ class Bootstrap(msgspec.Struct, frozen=True):
 
 
 class Rebootstrap(msgspec.Struct, frozen=True):
-    """A bootstrap step: start a new single-member cluster, as a restore order demands."""
+    """A bootstrap step: start a new single-member etcd cluster for a requested restore."""
 
     order: RestoreOrder
 
@@ -113,7 +113,7 @@ def next_step(
     existing = _step_for_existing_cluster(others, restoring)
     if existing is not None:
         return existing
-    return _agreement_step(own, others)
+    return _next_proposal_step(own, others)
 
 
 def _retry_bootstrap(
@@ -151,7 +151,7 @@ def _step_for_existing_cluster(
     return None
 
 
-def _agreement_step(own: MemberMetadata, others: Sequence[MemberMetadata]) -> BootstrapStep:
+def _next_proposal_step(own: MemberMetadata, others: Sequence[MemberMetadata]) -> BootstrapStep:
     for peer in others:
         if peer.size != own.size:
             return Wait(
@@ -165,12 +165,12 @@ def _agreement_step(own: MemberMetadata, others: Sequence[MemberMetadata]) -> Bo
     if own not in initial_members:
         return Wait(f"{_join_names([peer.name for peer in initial_members])} bootstrap the cluster")
     if own is not initial_members[0]:
-        return _acceptor_step(own, initial_members[0])
-    return _proposer_step(own, initial_members, others)
+        return _next_step_as_acceptor(own, initial_members[0])
+    return _next_step_as_proposer(own, initial_members, others)
 
 
-def _acceptor_step(own: MemberMetadata, proposer: MemberMetadata) -> BootstrapStep:
-    """Accept the proposer's proposal if its round is higher than the last accepted one."""
+def _next_step_as_acceptor(own: MemberMetadata, proposer: MemberMetadata) -> BootstrapStep:
+    """Accept another machine's proposal for a new cluster, if newer than the last accepted."""
     proposal = proposer.accepted
     if (
         proposal is None
@@ -183,24 +183,24 @@ def _acceptor_step(own: MemberMetadata, proposer: MemberMetadata) -> BootstrapSt
     return Accept(proposal)
 
 
-def _proposer_step(
+def _next_step_as_proposer(
     own: MemberMetadata, initial_members: Sequence[MemberMetadata], others: Sequence[MemberMetadata]
 ) -> BootstrapStep:
-    """As the proposer: propose until all initial members have accepted, then commit."""
+    """Propose a new etcd cluster until all its initial members have accepted, then commit."""
     members = tuple(InitialMember(peer.name, peer.peer_url) for peer in initial_members)
     proposal = own.accepted
     if proposal is None or proposal.proposer != own.name or proposal.members != members:
-        return Propose(_next_round(own, others), members)
+        return Propose(_next_proposal_round(own, others), members)
     missing = [peer.name for peer in initial_members if peer.accepted != proposal]
     if any(peer.name in missing and peer.round >= proposal.round for peer in initial_members):
-        return Propose(_next_round(own, others), members)
+        return Propose(_next_proposal_round(own, others), members)
     if missing:
         reasons = [peer.reason for peer in initial_members if peer.name in missing and peer.reason]
         return Wait(reasons[0] if reasons else f"{_join_names(missing)} must accept the cluster")
     return Commit(proposal)
 
 
-def _next_round(own: MemberMetadata, others: Sequence[MemberMetadata]) -> int:
+def _next_proposal_round(own: MemberMetadata, others: Sequence[MemberMetadata]) -> int:
     return max(peer.round for peer in (own, *others)) + 1
 
 

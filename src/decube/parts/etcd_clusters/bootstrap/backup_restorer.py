@@ -65,13 +65,13 @@ class BackupRestorer:
 
     async def source(self, backup: Backup) -> RestoreSource:
         """Fetch and verify a backup, and return its checksum and revision bump."""
-        checksum = await self._fetch(backup)
-        tool = await self._find_tool()
+        checksum = await self._download_backup(backup)
+        tool = await self._find_restore_tool()
         raise_by = revision_bump(backup, self._context.clock.now()) if tool.raises_revision else 0
         return RestoreSource(backup=backup.id, checksum=checksum, raise_revision_by=raise_by)
 
     async def restore_alone(self, order: RestoreOrder) -> InitialCluster:
-        """Restore the backup of an order, and return a single-member initial cluster."""
+        """Restore the backup that an administrator chose, as a single-member etcd cluster."""
         member = self._context.options.member
         only_member = InitialMember(member.name, member.peer_url)
         token = new_token()
@@ -97,18 +97,18 @@ class BackupRestorer:
 
     async def prepare(self, source: RestoreSource) -> None:
         """Fetch a backup if necessary, and verify its checksum. Raises `Conflict` if it differs."""
-        if await self._fetch(await self.find(source.backup)) != source.checksum:
+        if await self._download_backup(await self.find(source.backup)) != source.checksum:
             raise Conflict(f"the backup {source.backup} differs from that of other machines")
 
-    async def _fetch(self, backup: Backup) -> str:
+    async def _download_backup(self, backup: Backup) -> str:
         """Download the database of a backup, and return its SHA-256."""
         if backup.etcd_version:
             self._context.binaries.select_for_data(Version.parse(backup.etcd_version))
-        database = self._database(backup.id)
+        database = self._database_path(backup.id)
         if not await asyncio.to_thread(database.exists):
             self._directory.mkdir(mode=0o700, exist_ok=True)
             await self._backups.fetch(backup, database)
-        return await asyncio.to_thread(_sha256, database)
+        return await asyncio.to_thread(_file_sha256, database)
 
     async def restore(self, proposal: BootstrapProposal, source: RestoreSource) -> None:
         """Restore a backup into the local data directory, with the proposal's initial members."""
@@ -116,9 +116,9 @@ class BackupRestorer:
         restored = options.member.directory / "restored"
         await self.prepare(source)
         await asyncio.to_thread(shutil.rmtree, restored, ignore_errors=True)
-        tool = await self._find_tool()
+        tool = await self._find_restore_tool()
         await tool.restore(
-            self._database(source.backup),
+            self._database_path(source.backup),
             restored,
             name=options.member.name,
             initial_cluster={member.name: member.peer_url for member in proposal.members},
@@ -131,10 +131,10 @@ class BackupRestorer:
         await asyncio.to_thread(shutil.rmtree, self._directory, ignore_errors=True)
         _log.warning("restored a backup", id=source.backup)
 
-    async def _find_tool(self) -> RestoreTool:
+    async def _find_restore_tool(self) -> RestoreTool:
         return await asyncio.to_thread(RestoreTool.find, self._context.binary.path)
 
-    def _database(self, backup_id: str) -> Path:
+    def _database_path(self, backup_id: str) -> Path:
         return self._directory / f"{backup_id}.db"
 
 
@@ -143,6 +143,6 @@ def new_token() -> str:
     return f"decube-{secrets.token_hex(8)}"
 
 
-def _sha256(path: Path) -> str:
+def _file_sha256(path: Path) -> str:
     with path.open("rb") as file:
         return hashlib.file_digest(file, "sha256").hexdigest()

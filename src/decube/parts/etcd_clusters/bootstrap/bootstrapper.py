@@ -44,7 +44,7 @@ _log = structlog.get_logger("decube.cluster")
 
 
 class Bootstrapper:
-    """Executes the steps that `agreement` and the restore orders decide, and persists each."""
+    """Bootstraps or joins an etcd cluster step by step, and saves its progress to disk."""
 
     def __init__(
         self,
@@ -63,20 +63,20 @@ class Bootstrapper:
 
     async def find_cluster(self) -> InitialCluster:
         """Bootstrap or join a cluster, and return the initial cluster to start etcd with."""
-        self._reset()
+        self._reset_bootstrap_state()
         if self._options.has_peers and self._options.size == 1:
             await self._machines.wait_for_change(_PEER_WAIT_S)
         while True:
             if self._orders.must_set_data_aside():
                 self._orders.mark_data_set_aside()
-                self._reset()
+                self._reset_bootstrap_state()
             self.remember_others()
-            initial_cluster = await self._execute(self._next_step())
+            initial_cluster = await self._execute_step(self._next_bootstrap_step())
             if initial_cluster is not None:
                 return initial_cluster
 
-    def _next_step(self) -> BootstrapStep:
-        """Return the next step. A pending restore order overrides the bootstrap protocol."""
+    def _next_bootstrap_step(self) -> BootstrapStep:
+        """Return the next bootstrap step. A pending restore from a backup takes precedence."""
         own, others = self._machines.metadata, self._machines.alive()
         step = next_step(
             own, others, has_started_etcd=self._state_file.current.started_with_proposal
@@ -84,7 +84,7 @@ class Bootstrapper:
         if isinstance(step, Join):
             return step
         if self._state_file.current.order_step != "done":
-            return self._follow_order(own, others)
+            return self._obey_restore(own, others)
         if isinstance(step, Propose | Accept | Commit) and (
             reason := bootstrap_blocker(
                 own,
@@ -96,8 +96,8 @@ class Bootstrapper:
             return Wait(reason)
         return step
 
-    def _follow_order(self, own: MemberMetadata, others: Sequence[MemberMetadata]) -> BootstrapStep:
-        """Bootstrap the cluster of a restore order, or wait for the machine that does."""
+    def _obey_restore(self, own: MemberMetadata, others: Sequence[MemberMetadata]) -> BootstrapStep:
+        """Bootstrap the etcd cluster for a requested restore, or wait for the machine that does."""
         order = self._orders.to_bootstrap
         if order is None:
             return Wait(f"{self._orders.waits_for} bootstraps the cluster again")
@@ -108,14 +108,14 @@ class Bootstrapper:
         return Rebootstrap(order)
 
     def remember_others(self) -> None:
-        """Persist which other machines have data, in case they are unreachable after a restart."""
+        """Save which other machines have etcd data, in case they are unreachable later."""
         with_data = machines_with_data(
             self._machines.metadata, self._machines.others(), self._state_file.current.with_data
         )
         self._state_file.update(with_data=with_data)
 
     def remember_data(self) -> None:
-        """Persist that etcd has created data, so that its proposal is never used again."""
+        """Record on disk that etcd has data, so that this machine does not bootstrap it again."""
         state = self._state_file.current
         if (state.joining != NO_MEMBER or not state.has_started) and self._disk.has_data:
             committed = state.accepted is not None
@@ -127,8 +127,8 @@ class Bootstrapper:
             )
             self._machines.update(committed=committed)
 
-    def _reset(self) -> None:
-        """Reset to the state without data, and drop a proposal whose data has been lost."""
+    def _reset_bootstrap_state(self) -> None:
+        """Reset the bootstrap state to that of a machine without etcd data."""
         moved = self._disk.set_aside("incomplete")
         if moved is not None:
             _log.warning("an incomplete data directory was set aside", path=str(moved))
@@ -147,21 +147,21 @@ class Bootstrapper:
             committed=state.committed,
         )
 
-    async def _execute(self, step: BootstrapStep) -> InitialCluster | None:
-        """Execute one step. Return the initial cluster once etcd can start."""
+    async def _execute_step(self, step: BootstrapStep) -> InitialCluster | None:
+        """Execute one bootstrap step. Return the initial cluster once etcd can start."""
         match step:
             case Propose(round_number, members):
-                await self._propose(round_number, members)
+                await self._propose_cluster(round_number, members)
             case Accept(proposal):
                 if await self._verify_proposal(proposal):
-                    self._accept(proposal)
+                    self._accept_proposal(proposal)
             case Commit(_):
                 self._state_file.update(committed=True)
                 self._machines.update(committed=True)
             case Bootstrap(proposal):
-                return await self._bootstrap(proposal)
+                return await self._start_as_initial_member(proposal)
             case Rebootstrap(order):
-                return await self._rebootstrap(order)
+                return await self._bootstrap_for_restore(order)
             case Join(urls):
                 result = await self._membership.join(urls)
                 if isinstance(result, InitialCluster):
@@ -170,12 +170,12 @@ class Bootstrapper:
                     )
                     self._machines.update(accepted=None, committed=False)
                     return result
-                await self._wait(result)
+                await self._wait_for_peer_change(result)
             case Wait(reason):
-                await self._wait(reason)
+                await self._wait_for_peer_change(reason)
         return None
 
-    async def _bootstrap(self, proposal: BootstrapProposal) -> InitialCluster | None:
+    async def _start_as_initial_member(self, proposal: BootstrapProposal) -> InitialCluster | None:
         """Start as an initial member, unless the others have since replaced this machine."""
         if await self._membership.is_replaced():
             self._state_file.update(accepted=None, committed=False)
@@ -189,21 +189,21 @@ class Bootstrapper:
         self._machines.update(committed=True)
         return InitialCluster(members=members, state="new", token=proposal.token)
 
-    async def _rebootstrap(self, order: RestoreOrder) -> InitialCluster | None:
-        """Bootstrap a single-member cluster for a restore order."""
+    async def _bootstrap_for_restore(self, order: RestoreOrder) -> InitialCluster | None:
+        """Bootstrap a single-member etcd cluster for a restore that an administrator requested."""
         _log.warning("bootstraps the cluster again", backup=order.backup or "none")
         try:
             return await self._restorer.restore_alone(order)
         except DecubeError as error:
-            await self._wait(error.message)
+            await self._wait_for_peer_change(error.message)
             return None
 
-    async def _propose(self, round_number: int, members: tuple[InitialMember, ...]) -> None:
-        """Propose a cluster, based on the newest backup if there is one."""
+    async def _propose_cluster(self, round_number: int, members: tuple[InitialMember, ...]) -> None:
+        """Propose a new etcd cluster to the other machines, from the newest backup if any."""
         try:
             source = await self._restorer.choose_source()
         except DecubeError as error:
-            await self._wait(_message_with_hint(error))
+            await self._wait_for_peer_change(_message_with_hint(error))
             return
         proposal = BootstrapProposal(
             round=round_number,
@@ -212,10 +212,10 @@ class Bootstrapper:
             token=new_token(),
             source=source,
         )
-        self._accept(proposal)
+        self._accept_proposal(proposal)
 
     async def _verify_proposal(self, proposal: BootstrapProposal) -> bool:
-        """Fetch and verify the backup of a proposal. Return whether this machine can accept it.
+        """Download and verify the backup that a proposed cluster starts from; return if usable.
 
         A proposal without a backup is rejected if this machine knows one, since backup locations
         can differ.
@@ -224,23 +224,23 @@ class Bootstrapper:
             if proposal.source is not None:
                 await self._restorer.prepare(proposal.source)
             elif (own := await self._restorer.choose_source()) is not None:
-                await self._wait(
+                await self._wait_for_peer_change(
                     f"{proposal.proposer} has no backup, but this machine has {own.backup}: run "
                     "`decube cluster restore` here"
                 )
                 return False
         except DecubeError as error:
-            await self._wait(_message_with_hint(error))
+            await self._wait_for_peer_change(_message_with_hint(error))
             return False
         return True
 
-    def _accept(self, proposal: BootstrapProposal) -> None:
+    def _accept_proposal(self, proposal: BootstrapProposal) -> None:
         self._state_file.update(round=proposal.round, accepted=proposal, committed=False)
         self._machines.update(
             round=proposal.round, accepted=proposal, committed=False, reason="", phase="waiting"
         )
 
-    async def _wait(self, reason: str) -> None:
+    async def _wait_for_peer_change(self, reason: str) -> None:
         if reason != self._machines.metadata.reason:
             _log.info("waits", reason=reason)
         phase = "spare" if reason == SPARE else "waiting"

@@ -63,13 +63,13 @@ class Membership:
     async def join(self, urls: Sequence[str]) -> InitialCluster | str:
         """Add this machine as a learner. Return the initial cluster, or why it cannot join yet."""
         try:
-            return await first_response(urls, self._join)
+            return await first_response(urls, self._join_as_learner)
         except Conflict as error:
             return str(error.details.get("said", error.message))
         except DecubeError as error:
             return error.message
 
-    async def _join(self, url: str) -> InitialCluster | str:
+    async def _join_as_learner(self, url: str) -> InitialCluster | str:
         member_list = await self._etcd.list_members(url)
         own_members = [
             member for member in member_list.members if self._peer_url in member.peer_urls
@@ -77,8 +77,8 @@ class Membership:
         unstarted = [member for member in own_members if member.is_learner and not member.name]
         if unstarted and unstarted[0].id == self._state_file.current.joining:
             # Added by us, and etcd has never created data.
-            await self._select_binary(url)
-            return self._initial_cluster(member_list)
+            await self._select_etcd_binary(url)
+            return self._build_initial_cluster(member_list)
         keys = SharedKeys(self._etcd, url)
         shared = await keys.settings()
         if shared.paused:
@@ -87,15 +87,15 @@ class Membership:
         if not own_members and len(member_list.members) >= size:
             return SPARE
         for member in own_members:
-            if await self._runs_elsewhere(member):
+            if await self._member_runs_elsewhere(member):
                 return f"{member.name} runs with the peer address of this machine: change one"
         async with cluster_lock(keys, self._name, "adding its machine"):
             # Another spare machine may have joined in the last moments.
             if not own_members and len((await self._etcd.list_members(url)).members) >= size:
                 return SPARE
-            await self._select_binary(url)
+            await self._select_etcd_binary(url)
             for member in own_members:
-                await self._remove(url, member)
+                await self._remove_old_member(url, member)
             added = await self._etcd.add_learner(url, self._peer_url)
             self._state_file.update(
                 joining=added.member.id,
@@ -103,9 +103,9 @@ class Membership:
                 cluster_id=added.header.cluster_id,
             )
         _log.info("joins the cluster as a learner", member=f"{added.member.id:x}")
-        return self._initial_cluster(added)
+        return self._build_initial_cluster(added)
 
-    async def _runs_elsewhere(self, member: Member) -> bool:
+    async def _member_runs_elsewhere(self, member: Member) -> bool:
         """Return whether a member with this machine's peer URL is running on another machine."""
         for url in member.client_urls:
             with contextlib.suppress(DecubeError):
@@ -113,7 +113,7 @@ class Membership:
                     return True
         return False
 
-    async def _select_binary(self, url: str) -> None:
+    async def _select_etcd_binary(self, url: str) -> None:
         """Select an etcd binary that matches the cluster version."""
         status = await self._etcd.status(url)
         if status.downgrade_info.enabled:
@@ -125,7 +125,7 @@ class Membership:
                 Version.parse((await self._etcd.versions(url)).etcdcluster)
             )
 
-    async def _remove(self, url: str, member: Member) -> None:
+    async def _remove_old_member(self, url: str, member: Member) -> None:
         _log.warning(
             "removes the old member of this machine, whose data is gone", member=f"{member.id:x}"
         )
@@ -134,7 +134,7 @@ class Membership:
         except NotFound:
             return
 
-    def _initial_cluster(self, member_list: MemberListResponse) -> InitialCluster:
+    def _build_initial_cluster(self, member_list: MemberListResponse) -> InitialCluster:
         # Members that have not started yet have no name, and etcd compares only the URLs.
         named = {
             member.name or f"member-{member.id:x}": ",".join(member.peer_urls)

@@ -31,25 +31,25 @@ if TYPE_CHECKING:
 
 
 class RestoreOrders:
-    """Tracks this machine's progress through a restore order, and publishes it by gossip."""
+    """Tracks this machine's progress through a cluster-wide restore, and gossips it to peers."""
 
     def __init__(self, state_file: ManagerStateFile, machines: GossipView) -> None:
         self._state_file = state_file
         self._machines = machines
-        self._publish()
+        self._publish_restore_order()
 
     def issue(self, order: RestoreOrder) -> None:
-        """Start a restore order for which this machine bootstraps the new cluster."""
+        """Start a cluster-wide restore, in which this machine bootstraps the new etcd cluster."""
         self._state_file.update(order=order, order_is_own=True, order_step="leave")
-        self._publish()
+        self._publish_restore_order()
 
     def follow(self, order: RestoreOrder) -> None:
-        """Start following another machine's restore order: set the data aside, then join."""
+        """Take part in another machine's restore: move the local etcd data away, then join."""
         self._state_file.update(order=order, order_is_own=False, order_step="leave")
-        self._publish()
+        self._publish_restore_order()
 
     def pending(self) -> RestoreOrder | None:
-        """Return another machine's restore order that replaces the local data, if there is one."""
+        """Return a restore begun on another machine that replaces the local etcd data, if any."""
         cluster_id = self._state_file.current.cluster_id
         for peer in self._machines.alive():
             order = peer.order
@@ -58,7 +58,7 @@ class RestoreOrders:
         return None
 
     def must_set_data_aside(self) -> bool:
-        """Return whether a restore order requires the local data to be set aside."""
+        """Return whether a cluster restore requires moving the local etcd data out of the way."""
         if self._state_file.current.order_step == "leave":
             return True
         order = self.pending() if self._machines.are_trusted else None
@@ -68,7 +68,7 @@ class RestoreOrders:
         return True
 
     def mark_data_set_aside(self) -> None:
-        """Persist that the local data was set aside for the restore order."""
+        """Record on disk that the local etcd data was moved away for a cluster restore."""
         self._state_file.update(
             order_step="enter",
             member_id=NO_MEMBER,
@@ -82,7 +82,7 @@ class RestoreOrders:
 
     @property
     def to_bootstrap(self) -> RestoreOrder | None:
-        """The restore order whose new cluster this machine still has to bootstrap."""
+        """The requested restore for which this machine still has to bootstrap the etcd cluster."""
         state = self._state_file.current
         return state.order if state.order_is_own and state.order_step == "enter" else None
 
@@ -95,7 +95,7 @@ class RestoreOrders:
         )
 
     def old_data_message(self, machines: Sequence[str]) -> str:
-        """Return a message that names the machines with old data, and what to do there."""
+        """Return a message that names the machines with pre-restore etcd data, and what to do."""
         names = ", ".join(machines)
         if self._machines.are_trusted:
             return f"{names} must set the old data aside first"
@@ -105,7 +105,7 @@ class RestoreOrders:
         )
 
     def adopt_completed(self) -> None:
-        """Adopt the order that created the running cluster, to pass it on to returning machines."""
+        """Remember the restore that created the running cluster, to tell returning machines."""
         state = self._state_file.current
         for peer in self._machines.alive():
             if (
@@ -115,44 +115,44 @@ class RestoreOrders:
                 and peer.cluster_id == state.cluster_id not in peer.order.replaces
             ):
                 self._state_file.update(order=peer.order, order_is_own=False, order_step="done")
-                self._publish()
+                self._publish_restore_order()
                 return
 
     def complete(self) -> RestoreOrder | None:
-        """Mark the restore order as complete. Return it if it was given on this machine."""
+        """Mark the cluster restore as complete. Return its request if it began on this machine."""
         state = self._state_file.current
         if state.order_step == "enter":
             self._state_file.update(order_step="done")
-            self._publish()
+            self._publish_restore_order()
             return state.order if state.order_is_own else None
         return None
 
-    def _publish(self) -> None:
+    def _publish_restore_order(self) -> None:
         state = self._state_file.current
         restores = state.order_is_own and state.order_step != "done"
         self._machines.update(order=state.order, restores=restores)
 
 
 def replaced_clusters(peers: Iterable[MemberMetadata]) -> set[int]:
-    """Return the cluster ids that the restore orders in some machines' metadata replace."""
+    """Return the ids of the etcd clusters replaced by the restores that machines announce."""
     return {
         cluster_id for peer in peers if peer.order is not None for cluster_id in peer.order.replaces
     }
 
 
 def with_old_data(own: MemberMetadata, others: Iterable[MemberMetadata]) -> list[str]:
-    """Return the names of the machines that still have data of a replaced cluster."""
+    """Return the names of the machines that still have etcd data from before a restore."""
     peers = list(others)
     replaced = replaced_clusters((own, *peers))
     return sorted(peer.name for peer in peers if peer.has_data and peer.cluster_id in replaced)
 
 
 def newer_order(own: RestoreOrder, others: Iterable[MemberMetadata]) -> RestoreOrder | None:
-    """Return a newer restore order of another machine, which wins over a concurrent one."""
+    """Return another machine's newer restore request, which wins over a concurrent one."""
     orders = [peer.order for peer in others if peer.restores and peer.order is not None]
-    newest = max(orders, key=_precedence, default=own)
-    return newest if _precedence(newest) > _precedence(own) else None
+    newest = max(orders, key=_restore_order_sort_key, default=own)
+    return newest if _restore_order_sort_key(newest) > _restore_order_sort_key(own) else None
 
 
-def _precedence(order: RestoreOrder) -> tuple[datetime, str]:
+def _restore_order_sort_key(order: RestoreOrder) -> tuple[datetime, str]:
     return order.given_at, order.machine

@@ -148,10 +148,10 @@ def read_cluster_file(text: str, name: str) -> ClusterFile:
         raise Invalid(f"{name} has no keys with values")
     try:
         file = msgspec.convert(
-            _normalize(content, ClusterFile), ClusterFile, strict=False, dec_hook=_decode_value
+            _normalize_keys(content, ClusterFile), ClusterFile, strict=False, dec_hook=_decode_value
         )
     except msgspec.ValidationError as error:
-        raise Invalid(f"{name}: {_error_message(error)}", field="config") from error
+        raise Invalid(f"{name}: {_format_validation_error(error)}", field="config") from error
     if file.api_version not in (*E2D_VERSIONS, NEW_VERSION):
         raise Invalid(
             f'{name}: apiVersion "{file.api_version}" is unknown: write {NEW_VERSION}',
@@ -160,7 +160,7 @@ def read_cluster_file(text: str, name: str) -> ClusterFile:
     return file
 
 
-def _normalize(content: Mapping[Any, Any], section: type[msgspec.Struct]) -> dict[str, Any]:
+def _normalize_keys(content: Mapping[Any, Any], section: type[msgspec.Struct]) -> dict[str, Any]:
     """Normalize the case of keys, drop empty values, and add default ports to addresses.
 
     Raises `ValidationError` for two spellings of one key.
@@ -175,15 +175,15 @@ def _normalize(content: Mapping[Any, Any], section: type[msgspec.Struct]) -> dic
         if name in normalized:
             raise msgspec.ValidationError(f'the key "{name}" is there twice, once as "{key}"')
         if field is not None and name in _DEFAULT_PORTS:
-            normalized[name] = _with_port(value, _DEFAULT_PORTS[name])
-        elif field is not None and isinstance(value, dict) and _is_section(field.type):
-            normalized[name] = _normalize(value, field.type)
+            normalized[name] = _with_default_port(value, _DEFAULT_PORTS[name])
+        elif field is not None and isinstance(value, dict) and _is_config_section(field.type):
+            normalized[name] = _normalize_keys(value, field.type)
         else:
             normalized[name] = value
     return normalized
 
 
-def _with_port(value: object, port: int) -> str:
+def _with_default_port(value: object, port: int) -> str:
     """Return an address as `host:port`, from a string that may lack the port or from a mapping."""
     if isinstance(value, dict):
         host, port = str(value.get("host") or ""), value.get("port") or port
@@ -193,7 +193,7 @@ def _with_port(value: object, port: int) -> str:
     return address if has_port else f"{address}:{port}"
 
 
-def _is_section(kind: object) -> bool:
+def _is_config_section(kind: object) -> bool:
     return isinstance(kind, type) and issubclass(kind, msgspec.Struct)
 
 
@@ -206,7 +206,7 @@ def _decode_value(kind: type, value: object) -> object:
     raise NotImplementedError(kind)
 
 
-def _error_message(error: msgspec.ValidationError) -> str:
+def _format_validation_error(error: msgspec.ValidationError) -> str:
     reason, _, path = str(error).partition(" - at `$")
     key = path.removesuffix("`").removeprefix(".")
     return f"{key}: {reason}" if key else reason

@@ -36,7 +36,7 @@ _DEFAULT_PEER_PORT: Final = 2380
 
 
 class ManagerConfig(NamedTuple):
-    """The options and dependencies from which a `Manager` is opened."""
+    """The options and dependencies from which the manager of an etcd member is created."""
 
     options: ManagerOptions
     dependencies: ManagerDependencies
@@ -46,8 +46,8 @@ def translate(file: ClusterFile) -> ManagerConfig:
     """Build a manager's configuration. Raises `Invalid` for an unusable address, secret or file."""
     validate_listen_addresses(file)
     own_host = default_route_host()
-    client, peer = _advertised(file.client_addr, own_host), _advertised(file.peer_addr, own_host)
-    tls = _tls(file)
+    client, peer = _public_addr(file.client_addr, own_host), _public_addr(file.peer_addr, own_host)
+    tls = _member_tls_files(file)
     scheme = "https" if tls else "http"
     data = Path(file.data_dir).expanduser().absolute()
     listens = {file.client_addr}
@@ -55,7 +55,7 @@ def translate(file: ClusterFile) -> ManagerConfig:
         # Programs on this machine always find etcd there.
         listens.add(Address("127.0.0.1", file.client_addr.port))
     member = MemberOptions(
-        name=file.override_name or _default_name(peer),
+        name=file.override_name or _default_member_name(peer),
         directory=data,
         listen_client_urls=tuple(sorted(f"{scheme}://{address}" for address in listens)),
         client_url=f"{scheme}://{client}",
@@ -63,7 +63,7 @@ def translate(file: ClusterFile) -> ManagerConfig:
         peer_url=f"{scheme}://{peer}",
         client_tls=tls.server if tls else None,
         peer_tls=tls.peer if tls else None,
-        tuning=_tuning(file),
+        tuning=_etcd_tuning_options(file),
     )
     options = ManagerOptions(
         directory=data / DIRECTORY,
@@ -76,8 +76,8 @@ def translate(file: ClusterFile) -> ManagerConfig:
         restore=_restore_policy(file),
         dead_after_s=file.health_check_timeout.seconds,
         keep_running=file.keep_etcd_running,
-        has_peers=_has_peers(file, _advertised(file.gossip_addr, own_host)),
-        api_address=str(_advertised(file.api_addr, own_host)) if file.api_addr else "",
+        has_peers=_has_peers(file, _public_addr(file.gossip_addr, own_host)),
+        api_address=str(_public_addr(file.api_addr, own_host)) if file.api_addr else "",
         api_listen=str(file.api_addr or ""),
         defragmentation=DefragmentationOptions(
             free_share=file.defragmentation.free_share,
@@ -86,21 +86,21 @@ def translate(file: ClusterFile) -> ManagerConfig:
         ),
         ca=_ca_options(file, (client, peer)),
     )
-    gossip_keys = _gossip_keys(file)
+    gossip_keys = _gossip_key_source(file)
     gossip = GossipOptions(
         listen=str(file.gossip_addr),
-        advertise=str(_advertised(file.gossip_addr, own_host)),
+        advertise=str(_public_addr(file.gossip_addr, own_host)),
         label=file.cluster_name,
         keys=gossip_keys.read(),
     )
     dependencies = ManagerDependencies(
         gossip=gossip,
         discovery=open_discovery(file.discovery, file.gossip_addr.port),
-        etcd=EtcdGatewayClient(Gateway(tls.client if tls else None), _user(file)),
+        etcd=EtcdGatewayClient(Gateway(tls.client if tls else None), _etcd_credentials(file)),
         backups=open_backups(
             file.snapshot,
             options.directory,
-            _backup_key(file),
+            _backup_encryption_key(file),
             # A machine that uses AWS discovery already relies on its instance role.
             metadata_allowed=file.discovery.type.strip().lower().startswith("aws/"),
             # Clusters with names can share a location.
@@ -124,7 +124,7 @@ def keys_without_effect(file: ClusterFile) -> list[str]:
     return [key for key, is_given in given.items() if is_given]
 
 
-def _user(file: ClusterFile) -> EtcdUser | None:
+def _etcd_credentials(file: ClusterFile) -> EtcdUser | None:
     """Return the etcd credentials, None unless `etcd.username` is set."""
     if not file.etcd.username:
         return None
@@ -135,13 +135,13 @@ def _user(file: ClusterFile) -> EtcdUser | None:
         raise Invalid(f"cannot read {path}: {error}", field="etcd.password_file") from error
 
 
-def _backup_key(file: ClusterFile) -> bytes | None:
-    """Return e2d's key for backups, if this machine has the CA's key."""
+def _backup_encryption_key(file: ClusterFile) -> bytes | None:
+    """Return the backup encryption key derived from the CA's private key, if that is here."""
     path = Path(file.ca_key).expanduser()
     return e2d_key(read_file(path)) if file.ca_key and path.exists() else None
 
 
-def _tls(file: ClusterFile) -> MemberTls | None:
+def _member_tls_files(file: ClusterFile) -> MemberTls | None:
     """Return the TLS files in the directory of `caCert`, None without a CA."""
     if not file.ca_cert:
         if file.ca_key:
@@ -161,17 +161,17 @@ def _restore_policy(file: ClusterFile) -> RestorePolicy:
     return file.restore or ("auto" if file.api_version in E2D_VERSIONS else "ask")
 
 
-def _advertised(address: Address, own: str) -> Address:
+def _public_addr(address: Address, own: str) -> Address:
     return Address(own, address.port) if address.is_any else address
 
 
-def _default_name(peer: Address) -> str:
+def _default_member_name(peer: Address) -> str:
     """Return the host name, with the peer port if that is not the default one."""
     host = socket.gethostname()
     return host if peer.port == _DEFAULT_PEER_PORT else f"{host}-{peer.port}"
 
 
-def _tuning(file: ClusterFile) -> Tuning:
+def _etcd_tuning_options(file: ClusterFile) -> Tuning:
     return Tuning(
         heartbeat_interval_ms=file.etcd.heartbeat_interval or None,
         election_timeout_ms=file.etcd.election_timeout or None,
@@ -191,7 +191,7 @@ def _has_peers(file: ClusterFile, own: Address) -> bool:
     return bool({*peers} - {str(own)} or file.discovery.type)
 
 
-def _gossip_keys(file: ClusterFile) -> GossipKeySource:
+def _gossip_key_source(file: ClusterFile) -> GossipKeySource:
     key_file, ca_key_file = (
         Path(name).expanduser() if name else None for name in (file.gossip.key_file, file.ca_key)
     )

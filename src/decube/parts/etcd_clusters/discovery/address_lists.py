@@ -25,12 +25,12 @@ class AddressFile:
         """Return the addresses in the file."""
         try:
             # The file may be on a network file system.
-            content = await in_network_thread(self._read)
+            content = await in_network_thread(self._read_address_file)
         except OSError as error:
             raise Unavailable(f"cannot read {self._path}: {system_reason(error)}") from error
         return read_list(content, self._port, str(self._path))
 
-    def _read(self) -> bytes:
+    def _read_address_file(self) -> bytes:
         with self._path.open("rb") as file:
             return file.read(LIST_BYTES_MAX + 1)
 

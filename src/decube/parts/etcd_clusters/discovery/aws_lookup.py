@@ -51,7 +51,7 @@ def main() -> None:
     except _CONFIGURATION_ERRORS as error:
         response = LookupResponse(invalid=f"AWS: {error}")
     except exceptions.NoCredentialsError:
-        response = _without_credentials()
+        response = _missing_credentials_response()
     except (exceptions.BotoCoreError, exceptions.ClientError) as error:
         response = LookupResponse(unavailable=f"AWS: {error}")
     sys.stdout.buffer.write(msgspec.json.encode(response))
@@ -67,23 +67,23 @@ class InstanceLookup:
             request.region
             or os.environ.get("AWS_REGION")
             or self._session.get_config_variable("region")
-            or self._instance_metadata("placement/region", "region")
+            or self._read_instance_metadata("placement/region", "region")
         )
 
     def hosts(self) -> Iterable[str]:
         """Return the private address of each instance."""
         if self._request.tags:
-            return self._instances(
+            return self._list_instances(
                 [
                     {"Name": "instance-state-name", "Values": ["pending", "running"]},
                     *(_tag_filter(name, value) for name, value in self._request.tags.items()),
                 ]
             )
-        group = self._request.group or self._own_group()
+        group = self._request.group or self._own_auto_scaling_group()
         members = self._group_instance_ids(group)
-        return self._instances([{"Name": "instance-id", "Values": members}]) if members else ()
+        return self._list_instances([{"Name": "instance-id", "Values": members}]) if members else ()
 
-    def _instances(self, filters: list[dict[str, Any]]) -> Iterable[str]:
+    def _list_instances(self, filters: list[dict[str, Any]]) -> Iterable[str]:
         pages = self._client("ec2").get_paginator("describe_instances").paginate(Filters=filters)
         for page in pages:
             for reservation in page["Reservations"]:
@@ -114,8 +114,8 @@ class InstanceLookup:
             if instance["LifecycleState"].startswith(("InService", "Pending"))
         ]
 
-    def _own_group(self) -> str:
-        instance = self._instance_metadata("instance-id", "matches.name")
+    def _own_auto_scaling_group(self) -> str:
+        instance = self._read_instance_metadata("instance-id", "matches.name")
         response = self._client("autoscaling").describe_auto_scaling_instances(
             InstanceIds=[instance]
         )
@@ -133,8 +133,8 @@ class InstanceLookup:
             config=_TIMEOUTS,
         )
 
-    def _instance_metadata(self, path: str, setting: str) -> str:
-        """Read a value from instance metadata. Errors suggest `setting` as the alternative."""
+    def _read_instance_metadata(self, path: str, setting: str) -> str:
+        """Read a value from EC2 instance metadata. Errors name the setting to use instead."""
         if is_metadata_disabled():
             raise Invalid(f"{setting} is missing, and AWS_EC2_METADATA_DISABLED is set")
         if value := InstanceMetadata(self._session).read(path):
@@ -175,7 +175,7 @@ def _tag_filter(name: str, value: str) -> dict[str, Any]:
     return {"Name": f"tag:{name}", "Values": [_SPECIAL.sub("?", value)]}
 
 
-def _without_credentials() -> LookupResponse:
+def _missing_credentials_response() -> LookupResponse:
     reason = "there are no credentials for AWS: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
     if is_metadata_disabled():
         return LookupResponse(invalid=reason)

@@ -38,20 +38,20 @@ _CLOCK: Final = SystemClock()
 _log = structlog.get_logger("decube.cluster")
 
 
-class _Interface(msgspec.Struct):
+class _DropletNetworkInterface(msgspec.Struct):
     ip_address: str
     type: str = ""
 
 
-class _Networks(msgspec.Struct):
-    v4: list[_Interface] = []
-    v6: list[_Interface] = []
+class _DropletNetworks(msgspec.Struct):
+    v4: list[_DropletNetworkInterface] = []
+    v6: list[_DropletNetworkInterface] = []
 
 
 class _Droplet(msgspec.Struct):
     id: int
     status: str = "active"
-    networks: _Networks = msgspec.field(default_factory=_Networks)
+    networks: _DropletNetworks = msgspec.field(default_factory=_DropletNetworks)
 
     @property
     def host(self) -> str | None:
@@ -65,17 +65,17 @@ class _Droplet(msgspec.Struct):
         return next(iter((*private, *all_addresses)), None)
 
 
-class _Pages(msgspec.Struct):
+class _PageUrls(msgspec.Struct):
     next: str = ""
 
 
-class _Links(msgspec.Struct):
-    pages: _Pages = msgspec.field(default_factory=_Pages)
+class _PaginationLinks(msgspec.Struct):
+    pages: _PageUrls = msgspec.field(default_factory=_PageUrls)
 
 
-class _Page(msgspec.Struct):
+class _DropletPage(msgspec.Struct):
     droplets: list[_Droplet]
-    links: _Links = msgspec.field(default_factory=_Links)
+    links: _PaginationLinks = msgspec.field(default_factory=_PaginationLinks)
 
 
 def open_droplets(
@@ -113,31 +113,31 @@ class TaggedDroplets:
     async def find(self) -> tuple[str, ...]:
         """Return the address of each droplet. Makes no request while rate-limited."""
         if (pause_s := self._limited_until_s - self._clock.monotonic_s()) > 0:
-            raise _rate_limited(pause_s)
+            raise _rate_limit_error(pause_s)
         return tuple(
             str(Address(droplet.host, self._port))
-            for droplet in await in_network_thread(self._droplets)
+            for droplet in await in_network_thread(self._list_tagged_droplets)
             if droplet.host and droplet.status in ("new", "active")
         )
 
-    def _droplets(self) -> list[_Droplet]:
+    def _list_tagged_droplets(self) -> list[_Droplet]:
         """Return the droplets that have all tags. The API filters by only one tag at a time."""
         first, *others = (
-            {droplet.id: droplet for droplet in self._with_tag(tag)} for tag in self._tags
+            {droplet.id: droplet for droplet in self._droplets_with_tag(tag)} for tag in self._tags
         )
         return [
             droplet for droplet in first.values() if all(droplet.id in tagged for tagged in others)
         ]
 
-    def _with_tag(self, tag: str) -> Iterator[_Droplet]:
+    def _droplets_with_tag(self, tag: str) -> Iterator[_Droplet]:
         for page_number in range(1, _PAGES_MAX + 1):
-            page = self._page(tag, page_number)
+            page = self._fetch_droplet_page(tag, page_number)
             yield from page.droplets
             if not page.links.pages.next:
                 return
         raise Unavailable(f"DigitalOcean lists more than {_PAGES_MAX * _PAGE_SIZE} droplets")
 
-    def _page(self, tag: str, page_number: int) -> _Page:
+    def _fetch_droplet_page(self, tag: str, page_number: int) -> _DropletPage:
         query = urlencode({"tag_name": tag, "page": page_number, "per_page": _PAGE_SIZE})
         url, headers = (
             f"{self._url}/v2/droplets?{query}",
@@ -146,23 +146,23 @@ class TaggedDroplets:
         try:
             with open_url(url, headers=headers, timeout_s=_IDLE_S_MAX) as response:
                 if not is_success(response.status):
-                    raise self._error_from(response)
-                return msgspec.json.decode(response.read(_RESPONSE_BYTES_MAX), type=_Page)
+                    raise self._error_from_response(response)
+                return msgspec.json.decode(response.read(_RESPONSE_BYTES_MAX), type=_DropletPage)
         except (OSError, msgspec.DecodeError) as error:
             raise Unavailable(f"cannot list droplets at {self._url}: {error}") from error
 
-    def _error_from(self, response: HTTPResponse) -> Invalid | Unavailable:
+    def _error_from_response(self, response: HTTPResponse) -> Invalid | Unavailable:
         if response.status == _UNAUTHORIZED:
             return Invalid("DigitalOcean rejects the access token", field="discovery.token")
         if response.status == _TOO_MANY_REQUESTS:
             seconds = response.headers.get("retry-after", "")
             pause_s = float(seconds) if seconds.isdecimal() else _PAUSE_S
             self._limited_until_s = self._clock.monotonic_s() + pause_s
-            return _rate_limited(pause_s)
+            return _rate_limit_error(pause_s)
         return Unavailable(f"DigitalOcean responds with {response.status} {response.reason}")
 
 
-def _rate_limited(pause_s: float) -> Unavailable:
+def _rate_limit_error(pause_s: float) -> Unavailable:
     return Unavailable(
         f"DigitalOcean accepts no more requests for {pause_s:.0f} s", retry_after_s=pause_s
     )

@@ -51,10 +51,10 @@ def open_discovery(
     peers = read_peers(settings.initial_peers, gossip_port)
     if settings.type == STATIC:
         return _CombinedDiscovery(peers, None)
-    return _CombinedDiscovery(peers, _open_provider(settings, gossip_port, environment))
+    return _CombinedDiscovery(peers, _create_discovery_provider(settings, gossip_port, environment))
 
 
-def _open_provider(
+def _create_discovery_provider(
     settings: DiscoverySettings, port: int, environment: Mapping[str, str]
 ) -> Discovery:
     match settings.type:
@@ -87,7 +87,7 @@ class _CombinedDiscovery:
         addresses = set(self._peers)
         if self._provider is not None:
             try:
-                addresses.update(await _find_with_timeout(self._provider))
+                addresses.update(await _discover_with_timeout(self._provider))
             except Unavailable as error:
                 if not self._peers:
                     raise
@@ -96,7 +96,7 @@ class _CombinedDiscovery:
         return tuple(sorted(addresses))
 
 
-async def _find_with_timeout(provider: Discovery) -> tuple[str, ...]:
+async def _discover_with_timeout(provider: Discovery) -> tuple[str, ...]:
     try:
         async with asyncio.timeout(FIND_S_MAX):
             return await provider.find()

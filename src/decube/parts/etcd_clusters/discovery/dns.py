@@ -31,7 +31,7 @@ ResultT = TypeVar("ResultT")
 
 def open_records(settings: DiscoverySettings, port: int) -> AddressRecords | ServiceRecords:
     """Return the DNS discovery for the settings. Raises `Invalid` for a malformed resolver."""
-    query = _NameQuery(settings.dns_name.strip(), _read_resolver(settings.resolver))
+    query = _DnsNameQuery(settings.dns_name.strip(), _parse_resolver_address(settings.resolver))
     if settings.type == "dns/srv":
         return ServiceRecords(query, settings.port)
     return AddressRecords(query, port)
@@ -40,12 +40,12 @@ def open_records(settings: DiscoverySettings, port: int) -> AddressRecords | Ser
 class AddressRecords:
     """Discovers machines by the A and AAAA records of a name, like `getaddrinfo`."""
 
-    def __init__(self, query: _NameQuery, port: int) -> None:
+    def __init__(self, query: _DnsNameQuery, port: int) -> None:
         self._query = query
         self._port = port
 
     async def find(self) -> tuple[str, ...]:
-        """Return all addresses, IPv4 and IPv6."""
+        """Return all IPv4 and IPv6 addresses that the DNS name resolves to."""
         result = await self._query.resolve(
             lambda resolver, name: resolver.getaddrinfo(name, flags=_NO_SORT)
         )
@@ -59,12 +59,12 @@ class AddressRecords:
 class ServiceRecords:
     """Discovers machines by the targets and ports of a name's SRV records."""
 
-    def __init__(self, query: _NameQuery, port: int) -> None:
+    def __init__(self, query: _DnsNameQuery, port: int) -> None:
         self._query = query
         self._port = port
 
     async def find(self) -> tuple[str, ...]:
-        """Return all targets, whatever their priority."""
+        """Return the targets of all SRV records of the DNS name, whatever their priority."""
         result = await self._query.resolve(lambda resolver, name: resolver.query_dns(name, "SRV"))
         records = [record.data for record in result.answer] if result else []
         return tuple(
@@ -75,7 +75,7 @@ class ServiceRecords:
         )
 
 
-class _NameQuery:
+class _DnsNameQuery:
     """Queries one DNS name, at a given server or at the system's."""
 
     def __init__(self, name: str, server: Address | None) -> None:
@@ -98,7 +98,7 @@ class _NameQuery:
             raise kind(f"cannot look up {self._name}: {reason[:1].lower()}{reason[1:]}") from error
 
 
-def _read_resolver(text: str) -> Address | None:
+def _parse_resolver_address(text: str) -> Address | None:
     if not text:
         return None
     try:

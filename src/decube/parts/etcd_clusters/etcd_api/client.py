@@ -66,11 +66,11 @@ class EtcdGatewayClient:
         except Unauthenticated:
             if self._user is None:
                 raise
-        await self._authenticate(url, self._user)
+        await self._fetch_auth_token(url, self._user)
         target = GatewayTarget(url, path, timeout_s, self._token)
         return await self._gateway.call(target, request, response_type)
 
-    async def _authenticate(self, url: str, user: EtcdUser) -> None:
+    async def _fetch_auth_token(self, url: str, user: EtcdUser) -> None:
         request = {"name": user.name, "password": user.password}
         target = GatewayTarget(url, "/v3/auth/authenticate", CALL_S_MAX)
         response = await self._gateway.call(target, request, AuthenticateResponse)

@@ -85,12 +85,12 @@ class Gateway:
         """
         body = None if request is None else msgspec.json.encode(request)
         # msgspec crashes if two threads are the first to decode the same type.
-        status, content = await asyncio.to_thread(self._exchange, target, body)
+        status, content = await asyncio.to_thread(self._send_http_request, target, body)
         if status != OK:
             raise error_from_http(target.url, status, content)
         return decode(target.url, content, response_type)
 
-    def _exchange(self, target: GatewayTarget, body: bytes | None) -> tuple[int, bytes]:
+    def _send_http_request(self, target: GatewayTarget, body: bytes | None) -> tuple[int, bytes]:
         connection = self.connect(target)
         try:
             response = send(connection, target, body)
@@ -169,7 +169,7 @@ async def stream_database(gateway: Gateway, target: GatewayTarget) -> AsyncItera
     def receive() -> None:
         failure: DecubeError | None = None
         try:
-            for piece in _snapshot_chunks(connection, target):
+            for piece in _read_snapshot_chunks(connection, target):
                 capacity.acquire()
                 if abandoned.is_set():
                     return
@@ -194,7 +194,7 @@ async def stream_database(gateway: Gateway, target: GatewayTarget) -> AsyncItera
         await asyncio.shield(receiving)
 
 
-def _snapshot_chunks(
+def _read_snapshot_chunks(
     connection: http.client.HTTPConnection, target: GatewayTarget
 ) -> Iterator[bytes]:
     try:
@@ -228,14 +228,14 @@ class ClientTls:
             files = (self.ca_file, self.cert_file, self.key_file)
             signatures = tuple(file_signature(path) for path in files if path is not None)
             if self._context is None or signatures != self._signatures:
-                self._context, self._signatures = self._read(), signatures
+                self._context, self._signatures = self._load_tls_context(), signatures
         except (OSError, ssl.SSLError) as error:
             if self._context is None:
                 reason = system_reason(error)
                 raise Invalid(f"the certificates for etcd cannot be used: {reason}") from error
         return self._context
 
-    def _read(self) -> ssl.SSLContext:
+    def _load_tls_context(self) -> ssl.SSLContext:
         context = client_context(self.ca_file)
         if self.cert_file is not None:
             load_pair(context, self.cert_file, self.key_file)

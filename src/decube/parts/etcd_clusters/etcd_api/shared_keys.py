@@ -60,26 +60,26 @@ class SharedKeys:
         self._url = url
 
     async def settings(self) -> SharedSettings:
-        """Read the shared settings. Unknown fields, from newer releases, are ignored."""
+        """Read the cluster-wide settings from etcd, ignoring fields from newer releases."""
         settings, _ = await self._read_settings()
         return settings
 
     async def change_settings(
         self, change: Callable[[SharedSettings], SharedSettings]
     ) -> SharedSettings:
-        """Update the shared settings by compare-and-swap. Raises `Conflict` if it keeps losing."""
+        """Update the cluster-wide settings by compare-and-swap. Raises `Conflict` on contention."""
         for _ in range(_TRIES_MAX):
             current, revision = await self._read_settings()
             desired = change(current)
             unchanged = {
-                "key": _base64(SETTINGS),
+                "key": _to_base64(SETTINGS),
                 "target": "MOD",
                 "result": "EQUAL",
                 "mod_revision": str(revision),
             }
             value = msgspec.json.encode(desired)
-            put = {"request_put": {"key": _base64(SETTINGS), "value": _base64(value)}}
-            if await self._txn(unchanged, put):
+            put = {"request_put": {"key": _to_base64(SETTINGS), "value": _to_base64(value)}}
+            if await self._run_txn(unchanged, put):
                 return desired
         raise Conflict("the settings of the cluster keep changing: try again")
 
@@ -92,17 +92,17 @@ class SharedKeys:
 
     async def get(self, key: bytes, end: bytes = b"", *, limit: int = 0) -> RangeResponse:
         """Read a key, or a range of keys."""
-        request = {"key": _base64(key), "range_end": _base64(end), "limit": str(limit)}
+        request = {"key": _to_base64(key), "range_end": _to_base64(end), "limit": str(limit)}
         return await self._etcd.call(self._url, "/v3/kv/range", request, RangeResponse)
 
     async def put(self, key: bytes, value: bytes) -> None:
         """Write a key."""
-        request = {"key": _base64(key), "value": _base64(value)}
+        request = {"key": _to_base64(key), "value": _to_base64(value)}
         await self._etcd.call(self._url, "/v3/kv/put", request, EtcdResponse)
 
     async def delete(self, key: bytes, end: bytes = b"") -> None:
         """Delete a key, or a range of keys."""
-        request = {"key": _base64(key), "range_end": _base64(end)}
+        request = {"key": _to_base64(key), "range_end": _to_base64(end)}
         await self._etcd.call(self._url, "/v3/kv/deleterange", request, EtcdResponse)
 
     async def grant(self, ttl_s: int) -> int:
@@ -122,17 +122,17 @@ class SharedKeys:
         await self._etcd.call(self._url, "/v3/lease/revoke", {"ID": str(lease)}, EtcdResponse)
 
     async def create(self, key: bytes, value: bytes, lease: int) -> bool:
-        """Create a leased key unless it exists. Return whether it was created."""
+        """Create an etcd key attached to a lease, unless it exists. Return if it was created."""
         absent = {
-            "key": _base64(key),
+            "key": _to_base64(key),
             "target": "CREATE",
             "result": "EQUAL",
             "create_revision": "0",
         }
-        content = {"key": _base64(key), "value": _base64(value), "lease": str(lease)}
-        return await self._txn(absent, {"request_put": content})
+        content = {"key": _to_base64(key), "value": _to_base64(value), "lease": str(lease)}
+        return await self._run_txn(absent, {"request_put": content})
 
-    async def _txn(self, compare: Mapping[str, str], success: Mapping[str, object]) -> bool:
+    async def _run_txn(self, compare: Mapping[str, str], success: Mapping[str, object]) -> bool:
         request = {"compare": [compare], "success": [success]}
         response = await self._etcd.call(self._url, "/v3/kv/txn", request, TxnResponse)
         return response.succeeded
@@ -144,7 +144,7 @@ class LeaseKeepAliveResponse(msgspec.Struct, frozen=True, kw_only=True):
     result: LeaseGrantResponse = LeaseGrantResponse()
 
 
-def _base64(data: bytes) -> str:
+def _to_base64(data: bytes) -> str:
     return base64.b64encode(data).decode()
 
 
@@ -169,7 +169,7 @@ async def cluster_lock(
             )
             raise Conflict(f"the cluster is being changed by {held}")
         async with asyncio.timeout(None) as deadline:
-            renewing = asyncio.create_task(_renew(keys, lease, deadline, requested_s, clock))
+            renewing = asyncio.create_task(_renew_lease(keys, lease, deadline, requested_s, clock))
             try:
                 yield
             finally:
@@ -183,10 +183,10 @@ async def cluster_lock(
             await keys.revoke(lease)
 
 
-async def _renew(
+async def _renew_lease(
     keys: SharedKeys, lease: int, deadline: asyncio.Timeout, renewed_s: float, clock: Clock
 ) -> None:
-    """Keep the lock's lease alive, and extend the deadline of the block with each renewal."""
+    """Keep the cluster lock's lease alive, extending the holder's timeout with each renewal."""
     loop = asyncio.get_running_loop()
     while True:
         deadline.reschedule(loop.time() + _SAFE_S - (clock.monotonic_s() - renewed_s))

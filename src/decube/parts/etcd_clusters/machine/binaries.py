@@ -53,7 +53,7 @@ class EtcdBinaries:
         search_paths: Sequence[str],
         state_file: ManagerStateFile | None = None,
     ) -> Self:
-        """Scan for etcd binaries. Raises like `find_binary` if there is none."""
+        """Scan this machine for etcd binaries, and raise an error if there is none."""
         binaries = cls(default, search_paths, state_file)
         await binaries.rescan()
         return binaries
@@ -64,17 +64,17 @@ class EtcdBinaries:
         return tuple(dict.fromkeys(str(binary.version) for binary in self.installed))
 
     async def rescan(self) -> None:
-        """Scan again, because binaries are installed and replaced while the manager runs."""
-        paths = await asyncio.to_thread(_candidate_paths, self._search_paths)
-        others = [binary for path in paths if (binary := await self._read(path)) is not None]
+        """Scan for etcd binaries again, since they can change while the manager runs."""
+        paths = await asyncio.to_thread(_candidate_binary_paths, self._search_paths)
+        others = [binary for path in paths if (binary := await self._read_binary(path)) is not None]
         try:
-            self._default = await self._find_default()
+            self._default = await self._find_default_binary()
         except NotFound:
             if not others:
                 raise
-            self._default = max(others, key=_by_version)
+            self._default = max(others, key=_version_sort_key)
         by_path = {binary.path: binary for binary in (*others, self._default)}
-        self.installed = tuple(sorted(by_path.values(), key=_by_version, reverse=True))
+        self.installed = tuple(sorted(by_path.values(), key=_version_sort_key, reverse=True))
         chosen = self._state_file.current.program if self._state_file is not None else None
         self.current = self._default
         if chosen is not None and chosen.instead_of == str(self._default.path):
@@ -107,14 +107,14 @@ class EtcdBinaries:
             )
         self.select(compatible[0])
 
-    async def _find_default(self) -> EtcdBinary:
+    async def _find_default_binary(self) -> EtcdBinary:
         """Return the configured etcd binary, or else the first in PATH."""
         previous = getattr(self, "_default", None)
-        if previous is not None and (reread := await self._read(previous.path)) is not None:
+        if previous is not None and (reread := await self._read_binary(previous.path)) is not None:
             return reread
         return await find_binary(self._configured)
 
-    async def _read(self, path: Path) -> EtcdBinary | None:
+    async def _read_binary(self, path: Path) -> EtcdBinary | None:
         """Return the etcd binary at a path, None if it is not one. Cached until it changes."""
         identity = await asyncio.to_thread(file_signature, path)
         if identity is None:
@@ -130,7 +130,7 @@ class EtcdBinaries:
         return cached[1]
 
 
-def _candidate_paths(search_paths: Sequence[str]) -> list[Path]:
+def _candidate_binary_paths(search_paths: Sequence[str]) -> list[Path]:
     """Return the candidates for etcd binaries in some directories and glob patterns."""
     candidates: set[Path] = set()
     for pattern in search_paths:
@@ -143,5 +143,5 @@ def _candidate_paths(search_paths: Sequence[str]) -> list[Path]:
     return sorted(file for file in candidates if file.is_file())[:_BINARIES_MAX]
 
 
-def _by_version(binary: EtcdBinary) -> tuple[object, str]:
+def _version_sort_key(binary: EtcdBinary) -> tuple[object, str]:
     return binary.version, str(binary.path)

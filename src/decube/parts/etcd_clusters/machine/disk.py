@@ -69,7 +69,7 @@ class MemberDisk:
             if path is not None and path.exists():
                 moved = path.with_name(f"{path.name}.{timestamp}.{reason}")
                 path.rename(moved)
-                _sync(path.parent)
+                _fsync_path(path.parent)
         return moved
 
     def install_restored(self, restored: Path) -> None:
@@ -77,28 +77,28 @@ class MemberDisk:
         self.set_aside("before-restore")
         wal_copy = None
         if self._wal is not None:
-            wal_copy = _copy(
+            wal_copy = _copy_directory(
                 restored / MEMBER / "wal", self._wal.with_name(f"{self._wal.name}.partial")
             )
             shutil.rmtree(restored / MEMBER / "wal")
         (restored / MEMBER).rename(self.member)
-        _sync(self.directory)
+        _fsync_path(self.directory)
         if self._wal is not None and wal_copy is not None:
             # The WAL last: without its database it would start as an empty member.
             wal_copy.rename(self._wal)
-            _sync(self._wal.parent)
+            _fsync_path(self._wal.parent)
 
 
-def _copy(source: Path, destination: Path) -> Path:
+def _copy_directory(source: Path, destination: Path) -> Path:
     """Copy a directory durably, also to another file system."""
     shutil.rmtree(destination, ignore_errors=True)
     shutil.copytree(source, destination)
     for copied in (*destination.iterdir(), destination):
-        _sync(copied)
+        _fsync_path(copied)
     return destination
 
 
-def _sync(path: Path) -> None:
+def _fsync_path(path: Path) -> None:
     """Fsync a file or a directory."""
     descriptor = os.open(path, os.O_RDONLY)
     try:

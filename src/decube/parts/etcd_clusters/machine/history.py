@@ -36,7 +36,7 @@ class EventHistory:
         self._clock = clock
 
     def with_keys(self, keys: SharedKeys) -> EventHistory:
-        """Return the same history, accessed through another member."""
+        """Return the same event history, accessed through another etcd member."""
         return EventHistory(keys, self._machine, self._clock)
 
     async def record(self, action: str, details: str = "") -> None:

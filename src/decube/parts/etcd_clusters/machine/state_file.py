@@ -25,7 +25,7 @@ FILE: Final = "manager.json"
 
 
 class SelectedBinary(msgspec.Struct, frozen=True, kw_only=True):
-    """The etcd binary that an upgrade selected `instead_of` the default one."""
+    """The etcd binary that an upgrade selected, and the default binary that it replaces."""
 
     path: str
     instead_of: str

@@ -45,17 +45,17 @@ class AlarmHandler:
         self._retry_time = ""
 
     async def maintain(self, state: ClusterState) -> str | None:
-        """Handle the active alarms. Return why one remains, None if there are no alarms."""
+        """Resolve etcd's active alarms. Return why one remains, or None if there are none."""
         kinds = {alarm.alarm for alarm in state.alarms}
         if not kinds:
             return None
         if reason := paused_reason(state.shared):
             return f"the alarm {', '.join(sorted(kinds))} stays: {reason}"
         if "CORRUPT" in kinds:
-            return await self._handle_corrupt(state)
-        return await self._handle_nospace(state)
+            return await self._handle_corrupt_alarm(state)
+        return await self._handle_nospace_alarm(state)
 
-    async def _handle_nospace(self, state: ClusterState) -> str:
+    async def _handle_nospace_alarm(self, state: ClusterState) -> str:
         if not state.is_leader:
             return "the database is full: the machine of the leader makes room"
         clock = self._context.clock
@@ -90,19 +90,19 @@ class AlarmHandler:
             await context.etcd.disarm(url, alarm.member_id, alarm.alarm)
         await context.events.record("made room in the database", "the alarm NOSPACE has ended")
 
-    async def _handle_corrupt(self, state: ClusterState) -> str:
+    async def _handle_corrupt_alarm(self, state: ClusterState) -> str:
         corrupt = {alarm.member_id for alarm in state.alarms if alarm.alarm == "CORRUPT"}
         names = ", ".join(member.name for member in state.members if member.id in corrupt)
         if len(corrupt) != 1 or NO_MEMBER in corrupt or not names:
             return "members have different data, and none is a majority: restore a backup"
         if state.own not in corrupt:
-            return await self._disarm_corrupt(state, names)
+            return await self._disarm_corrupt_alarm(state, names)
         if reason := await reason_to_keep_data(self._context):
             return f"the data of {names} is corrupt, but stays: {reason}"
         await self._lifecycle.rejoin("corrupt")
         return ""
 
-    async def _disarm_corrupt(self, state: ClusterState, names: str) -> str:
+    async def _disarm_corrupt_alarm(self, state: ClusterState, names: str) -> str:
         """Disarm CORRUPT once the corrupt data is gone, because etcd adds no member before that."""
         is_gone = any(member.waits_without_data for member in state.members if member.name == names)
         if not is_gone or not state.is_leader:

@@ -40,12 +40,12 @@ class Defragmenter:
         self._options = context.options.defragmentation
 
     async def maintain(self, state: ClusterState) -> str | None:
-        """Defragment if needed. Return why that is blocked, None if it is not needed."""
+        """Defragment etcd if needed. Return why that must wait, or None if it is not needed."""
         if not self._is_due() or not needs_defragmentation(state.own_member.status, self._options):
             return None
         if reason := self._blocked_reason(state):
             return f"the defragmentation waits: {reason}"
-        await run_under_lock(self._context, "defragmentation", self._apply)
+        await run_under_lock(self._context, "defragmentation", self._defragment_member)
         return ""
 
     def _is_due(self) -> bool:
@@ -67,7 +67,7 @@ class Defragmenter:
         ]
         return f"first {', '.join(followers)}" if state.is_leader and followers else ""
 
-    async def _apply(self) -> None:
+    async def _defragment_member(self) -> None:
         context = self._context
         state = await fetch_cluster_state(context)
         before = state.own_member.status
@@ -80,9 +80,9 @@ class Defragmenter:
         after = await context.etcd.status(context.options.local_url)
         await context.events.record(
             "defragmented the database",
-            f"{_megabytes(before.db_size)} to {_megabytes(after.db_size)}",
+            f"{_format_megabytes(before.db_size)} to {_format_megabytes(after.db_size)}",
         )
 
 
-def _megabytes(size: int) -> str:
+def _format_megabytes(size: int) -> str:
     return f"{size / 1e6:.0f} MB"

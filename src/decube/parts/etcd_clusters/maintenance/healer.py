@@ -42,7 +42,7 @@ _log = structlog.get_logger("decube.cluster")
 
 
 class Healer:
-    """Plans and applies member removals. `waits_for` is why the next one is blocked."""
+    """Removes dead and surplus members from the etcd cluster, one at a time."""
 
     def __init__(self, context: ManagerContext, back_up: Callable[[], Awaitable[object]]) -> None:
         self._options = context.options
@@ -59,18 +59,18 @@ class Healer:
         """Check the members every few seconds, until cancelled."""
         while True:
             try:
-                await self._heal()
+                await self._heal_cluster()
             except DecubeError as error:
                 _log.debug("failed to check the members", error=error.message)
                 self.waits_for = error.message
             await self._clock.sleep(_INTERVAL_S)
 
-    async def _heal(self) -> None:
+    async def _heal_cluster(self) -> None:
         if not await self._is_leader():
             self._liveness.reset()
             self.waits_for = ""
             return
-        planned, shared = await self._plan()
+        planned, shared = await self._plan_member_removal()
         reason = planned.waits_for if isinstance(planned, KeepMembers) else planned.reason
         if isinstance(planned, RemoveMember) and shared.paused:
             reason = f"{reason}, but automatic changes are paused ({shared.paused})"
@@ -78,7 +78,7 @@ class Healer:
             _log.warning("the cluster needs a change", reason=reason)
         self.waits_for = reason
         if isinstance(planned, RemoveMember) and not shared.paused:
-            await self._apply(planned)
+            await self._back_up_and_remove_member(planned)
 
     async def _is_leader(self) -> bool:
         try:
@@ -87,7 +87,7 @@ class Healer:
             return False
         return status.leader == status.header.member_id
 
-    async def _plan(self) -> tuple[RemoveMember | KeepMembers, SharedSettings]:
+    async def _plan_member_removal(self) -> tuple[RemoveMember | KeepMembers, SharedSettings]:
         url = self._options.local_url
         member_list = await self._etcd.list_members(url)
         shared = await self._keys.settings()
@@ -98,22 +98,22 @@ class Healer:
             size=self._machines.desired_size(shared.size),
             spares=spares,
             dead_after_s=self._options.dead_after_s,
-            cool_down_s=self._cool_down_s(shared),
+            cool_down_s=self._cooldown_seconds(shared),
         )
         return plan_removal(inputs), shared
 
-    def _cool_down_s(self, shared: SharedSettings) -> float:
+    def _cooldown_seconds(self, shared: SharedSettings) -> float:
         if not shared.healed_at:
             return 0.0
         since = self._clock.now() - datetime.fromisoformat(shared.healed_at)
         # A clock that was set back must not stop the healing for long.
         return min(COOL_DOWN_S, COOL_DOWN_S - since.total_seconds())
 
-    async def _apply(self, planned: RemoveMember) -> None:
-        """Back up the cluster, then remove a member if the plan still says so."""
+    async def _back_up_and_remove_member(self, planned: RemoveMember) -> None:
+        """Back up the etcd cluster, then remove a member if that is still necessary."""
         await self._back_up()
         async with cluster_lock(self._keys, self._options.member.name, "removing a member"):
-            replanned, shared = await self._plan()
+            replanned, shared = await self._plan_member_removal()
             if not isinstance(replanned, RemoveMember) or replanned.member.id != planned.member.id:
                 return
             if shared.paused:
@@ -145,8 +145,8 @@ class LivenessTracker:
         self, member_list: MemberListResponse, leader: MemberId
     ) -> tuple[ObservedMember, ...]:
         """Probe all members, and return how long each has been dead."""
-        responding = await asyncio.gather(*map(self._responds, member_list.members))
-        heard = self._alive_in_gossip()
+        responding = await asyncio.gather(*map(self._member_responds, member_list.members))
+        heard = self._live_peer_urls()
         now_s = self._clock.monotonic_s()
         self._dead_since = {
             member.id: self._dead_since.get(member.id, now_s)
@@ -166,22 +166,22 @@ class LivenessTracker:
         )
 
     def reset(self) -> None:
-        """Forget all suspicions, because this machine has not been probing."""
+        """Forget how long members were unresponsive, as this machine has not been probing."""
         self._dead_since.clear()
 
-    def _alive_in_gossip(self) -> set[str]:
+    def _live_peer_urls(self) -> set[str]:
         """Return the peer URLs of the machines that are alive in gossip."""
         own = self._machines.metadata.peer_url
         return {own, *(peer.peer_url for peer in self._machines.alive())}
 
-    async def _responds(self, member: Member) -> bool:
+    async def _member_responds(self, member: Member) -> bool:
         """Return whether a member responds on its client port or its peer port."""
-        if await _any_succeeds(self._etcd.status(url) for url in member.client_urls):
+        if await _any_call_succeeds(self._etcd.status(url) for url in member.client_urls):
             return True
-        return await _any_succeeds(self._etcd.versions(url) for url in member.peer_urls)
+        return await _any_call_succeeds(self._etcd.versions(url) for url in member.peer_urls)
 
 
-async def _any_succeeds(calls: Iterable[Awaitable[object]]) -> bool:
+async def _any_call_succeeds(calls: Iterable[Awaitable[object]]) -> bool:
     for call in calls:
         try:
             await call

@@ -24,7 +24,7 @@ _log = structlog.get_logger("decube.cluster")
 
 
 class Maintainer:
-    """Runs the local member's maintenance tasks. `waits_for` is why the next is blocked."""
+    """Runs the local etcd member's maintenance: alarms, rolling restarts and defragmentation."""
 
     def __init__(
         self,
@@ -49,14 +49,14 @@ class Maintainer:
             await self._lifecycle.running.wait()
             await self._context.clock.sleep(_INTERVAL_S)
             try:
-                reason = await self._maintain()
+                reason = await self._run_next_task()
             except DecubeError as error:
                 _log.debug("the maintenance waits", error=error.message)
                 reason = error.message if self.waits_for else ""
-            self._report(reason)
+            self._record_wait_reason(reason)
 
-    async def _maintain(self) -> str:
-        """Offer each task a turn, stopping at the first with work. Return why that is blocked."""
+    async def _run_next_task(self) -> str:
+        """Run the first maintenance task that has work to do. Return why it must wait, if so."""
         state = await fetch_cluster_state(self._context)
         await self._context.binaries.rescan()
         self._context.machines.update(
@@ -69,7 +69,7 @@ class Maintainer:
                 return reason
         return self._certificates.problem
 
-    def _report(self, reason: str) -> None:
+    def _record_wait_reason(self, reason: str) -> None:
         if reason and reason != self.waits_for:
             _log.info("the maintenance waits", reason=reason)
         self.waits_for = reason

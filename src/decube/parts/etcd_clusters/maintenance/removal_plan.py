@@ -55,7 +55,7 @@ class RemoveMember(msgspec.Struct, frozen=True):
 
 
 class KeepMembers(msgspec.Struct, frozen=True):
-    """The decision to remove no member. `waits_for` is "" if no removal is needed."""
+    """The decision to remove no etcd member, with the reason if a needed removal must wait."""
 
     waits_for: str = ""
 
@@ -63,7 +63,7 @@ class KeepMembers(msgspec.Struct, frozen=True):
 def plan_removal(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
     """Return the member to remove next, unless that would lose quorum or is too soon."""
     is_too_large = len(inputs.members) > inputs.size
-    decision = _plan_for_surplus(inputs) if is_too_large else _plan_for_dead(inputs)
+    decision = _plan_scale_down(inputs) if is_too_large else _plan_dead_member_removal(inputs)
     if isinstance(decision, KeepMembers):
         return decision
     voters = [member for member in inputs.members if not member.is_learner]
@@ -79,7 +79,7 @@ def plan_removal(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
     return decision
 
 
-def _plan_for_dead(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
+def _plan_dead_member_removal(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
     """Decide whether to remove the member that has been dead the longest."""
     suspects = sorted(
         (member for member in inputs.members if member.dead_s > 0), key=_longest_dead_first
@@ -99,7 +99,7 @@ def _plan_for_dead(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
     return KeepMembers(f"{summary}: it returns, or an empty machine takes its place")
 
 
-def _plan_for_surplus(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
+def _plan_scale_down(inputs: RemovalInputs) -> RemoveMember | KeepMembers:
     """Choose the member to remove from an oversized cluster: unresponsive ones, then learners."""
     candidates = sorted(
         (member for member in inputs.members if not member.is_leader),

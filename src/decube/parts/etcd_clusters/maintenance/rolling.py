@@ -59,7 +59,7 @@ async def transfer_leadership(context: ManagerContext, state: ClusterState) -> N
     ]
     if not state.is_leader or not candidates:
         return
-    newest = max(candidates, key=_progress)
+    newest = max(candidates, key=_applied_index_sort_key)
     _log.info("hands the leadership over", to=newest.name)
     try:
         await context.etcd.move_leader(context.options.local_url, newest.id)
@@ -68,7 +68,7 @@ async def transfer_leadership(context: ManagerContext, state: ClusterState) -> N
         _log.warning("cannot hand the leadership over", error=error.message)
 
 
-def _progress(member: MemberState) -> tuple[int, str]:
+def _applied_index_sort_key(member: MemberState) -> tuple[int, str]:
     return member.status.raft_applied_index if member.status else 0, member.name
 
 
@@ -80,7 +80,7 @@ async def wait_until_in_sync(context: ManagerContext, within_s: float) -> None:
     clock = context.clock
     deadline_s = clock.monotonic_s() + within_s
     while True:
-        reason = await _lag_reason(context)
+        reason = await _describe_replication_lag(context)
         if not reason:
             return
         if clock.monotonic_s() >= deadline_s:
@@ -88,7 +88,7 @@ async def wait_until_in_sync(context: ManagerContext, within_s: float) -> None:
         await clock.sleep(_POLL_S)
 
 
-async def _lag_reason(context: ManagerContext) -> str:
+async def _describe_replication_lag(context: ManagerContext) -> str:
     """Return why the local member has not caught up, "" if it has."""
     try:
         own = await context.etcd.status(context.options.local_url)

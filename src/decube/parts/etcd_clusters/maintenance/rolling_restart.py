@@ -44,7 +44,7 @@ _FAILURE_BACKOFF: Final = BackoffPolicy(initial_s=300.0, max_s=6 * 3600.0)
 _log = structlog.get_logger("decube.cluster")
 
 
-class _Failure(NamedTuple):
+class _FailedRestart(NamedTuple):
     """A failed restart, and the time before which it is not retried."""
 
     target: str
@@ -53,7 +53,7 @@ class _Failure(NamedTuple):
     until: str
 
 
-_NO_FAILURE: Final = _Failure("", "", 0.0, "")
+_NO_FAILURE: Final = _FailedRestart("", "", 0.0, "")
 
 
 class RollingRestarter:
@@ -73,16 +73,16 @@ class RollingRestarter:
 
     async def maintain(self, state: ClusterState) -> str | None:
         """Take the next step of a rolling restart. Return why it is blocked, None if idle."""
-        step = self._plan(state)
+        step = self._plan_restart_step(state)
         if isinstance(step, KeepVersion):
             return step.waits_for or None
-        description = self._describe(step)
+        description = self._describe_step(step)
         if reason := self._blocked_reason(state, step):
             return f"{description} waits: {reason}"
-        await run_under_lock(self._context, description, self._apply)
+        await run_under_lock(self._context, description, self._execute_step)
         return ""
 
-    def _plan(self, state: ClusterState) -> VersionStep:
+    def _plan_restart_step(self, state: ClusterState) -> VersionStep:
         step = plan_version(state)
         if isinstance(step, KeepVersion) and self._lifecycle.is_outdated:
             running = state.own_member.status
@@ -93,7 +93,7 @@ class RollingRestarter:
             )
         return step
 
-    def _describe(self, step: VersionStep) -> str:
+    def _describe_step(self, step: VersionStep) -> str:
         if isinstance(step, PrepareDowngrade):
             return f"the downgrade to {step.line}" if step.line else "the end of the downgrade"
         if self._lifecycle.is_outdated:
@@ -105,7 +105,7 @@ class RollingRestarter:
     def _blocked_reason(
         self, state: ClusterState, step: RestartWithVersion | PrepareDowngrade
     ) -> str:
-        """Return why a step is blocked, "" if it can run now."""
+        """Return why a step of a rolling restart must wait, or "" if it can run now."""
         if reason := disruption_blocker(state):
             return reason
         failed = self._failed
@@ -130,10 +130,10 @@ class RollingRestarter:
                 waiting.add(member.name)
         return f"first {', '.join(sorted(waiting))}" if waiting else ""
 
-    async def _apply(self) -> None:
-        """Under the cluster lock, plan again and execute the step."""
+    async def _execute_step(self) -> None:
+        """Take the cluster lock, recompute the rolling restart's next step, and execute it."""
         state = await fetch_cluster_state(self._context)
-        step = self._plan(state)
+        step = self._plan_restart_step(state)
         if isinstance(step, KeepVersion) or self._blocked_reason(state, step):
             return
         if isinstance(step, PrepareDowngrade):
@@ -155,7 +155,7 @@ class RollingRestarter:
         await transfer_leadership(self._context, state)
         binaries.select(chosen)
         try:
-            await self._restart()
+            await self._restart_etcd()
         except DecubeError as error:
             self._context.machines.update(failed_version=str(step.version))
             await self._roll_back(state, previous, error.message)
@@ -166,7 +166,7 @@ class RollingRestarter:
         old = running.version if running else ""
         await self._context.events.record(f"restarted etcd {chosen.version}", f"it was {old}")
 
-    async def _restart(self) -> None:
+    async def _restart_etcd(self) -> None:
         """Restart etcd, and wait until it has caught up. Raises `Unavailable` if it does not."""
         await self._lifecycle.restart()
         exits = self._lifecycle.failures
@@ -187,7 +187,7 @@ class RollingRestarter:
     async def _roll_back(self, state: ClusterState, previous: EtcdBinary, failure: str) -> None:
         """Roll back to the previous binary, and record the failure for backoff."""
         delay_s = self._backoff.next_delay_s()
-        self._failed = _Failure(
+        self._failed = _FailedRestart(
             target=state.shared.version,
             reason=failure,
             until_s=self._context.clock.monotonic_s() + delay_s,
@@ -196,14 +196,14 @@ class RollingRestarter:
         _log.error(
             "etcd does not work after its restart", error=failure, returns_to=previous.version
         )
-        if await self._cluster_has_advanced(previous):
+        if await self._is_too_late_to_roll_back(previous):
             return
         self._context.binaries.select(previous)
         await self._lifecycle.restart()
         await wait_until_in_sync(self._context, START_S_MAX)
         await self._context.events.record(f"returned to etcd {previous.version}", failure)
 
-    async def _cluster_has_advanced(self, previous: EtcdBinary) -> bool:
+    async def _is_too_late_to_roll_back(self, previous: EtcdBinary) -> bool:
         """Return whether the cluster version is already too new for the previous binary."""
         urls = self._context.machines.running_urls(self._context.state_file.current.cluster_id)
         try:

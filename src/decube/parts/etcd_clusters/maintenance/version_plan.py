@@ -27,7 +27,7 @@ _FIRST_DOWNGRADE: Final = Version(3, 6)
 
 
 class RestartWithVersion(msgspec.Struct, frozen=True):
-    """The decision to restart etcd with a version. `crosses_lines` if the minor version changes."""
+    """The decision to restart etcd with a version, and whether the minor version changes."""
 
     version: Version
     crosses_lines: bool
@@ -40,7 +40,7 @@ class PrepareDowngrade(msgspec.Struct, frozen=True):
 
 
 class KeepVersion(msgspec.Struct, frozen=True):
-    """The decision to keep the running version. `waits_for` is "" if no change is needed."""
+    """The decision to keep the running etcd version, with the reason if a change must wait."""
 
     waits_for: str = ""
 
@@ -62,10 +62,10 @@ def plan_version(state: ClusterState) -> VersionStep:
     if downgrade.enabled and target.minor > Version.parse(downgrade.target_version).minor:
         return PrepareDowngrade("")
     if target.minor < cluster.minor:
-        return _downgrade(cluster, downgrade)
+        return _plan_downgrade(cluster, downgrade)
     if target.minor > cluster.minor:
-        return _upgrade(state, Version(cluster.major, cluster.minor + 1), running)
-    return _within_line(state, target, running)
+        return _plan_upgrade(state, Version(cluster.major, cluster.minor + 1), running)
+    return _plan_patch_change(state, target, running)
 
 
 def _cluster_version(state: ClusterState) -> Version:
@@ -73,7 +73,7 @@ def _cluster_version(state: ClusterState) -> Version:
     return Version.parse(state.versions.etcdcluster).minor_line
 
 
-def _downgrade(cluster: Version, downgrade: DowngradeInfo) -> VersionStep:
+def _plan_downgrade(cluster: Version, downgrade: DowngradeInfo) -> VersionStep:
     """Enable a downgrade by one minor version. etcd then lowers the cluster version."""
     below = Version(cluster.major, cluster.minor - 1)
     if cluster < _FIRST_DOWNGRADE:
@@ -85,30 +85,30 @@ def _downgrade(cluster: Version, downgrade: DowngradeInfo) -> VersionStep:
     return PrepareDowngrade(below.line)
 
 
-def _upgrade(state: ClusterState, line: Version, running: Version) -> VersionStep:
+def _plan_upgrade(state: ClusterState, line: Version, running: Version) -> VersionStep:
     """Upgrade to the next minor version, if every member's machine has a binary for it."""
     if running.minor_line == line:
         return KeepVersion()
     for member in state.members:
-        if not _installed_in_line(member, line, state.shared.version):
+        if not _installed_patches(member, line, state.shared.version):
             return KeepVersion(
-                f"{member.name} has no etcd {_version_label(line, state.shared.version)}"
+                f"{member.name} has no etcd {_version_to_display(line, state.shared.version)}"
             )
     for member in state.members:
         current = Version.parse(member.status.version) if member.status else running
         required = _MINIMUM_BEFORE_UPGRADE.get(current.line)
         if required is not None and current < required and current.minor < line.minor:
-            return _patch_first(state, member, required)
+            return _plan_patch_first(state, member, required)
     return RestartWithVersion(
-        _installed_in_line(state.own_member, line, state.shared.version)[0], crosses_lines=True
+        _installed_patches(state.own_member, line, state.shared.version)[0], crosses_lines=True
     )
 
 
-def _patch_first(state: ClusterState, member: MemberState, required: Version) -> VersionStep:
+def _plan_patch_first(state: ClusterState, member: MemberState, required: Version) -> VersionStep:
     """Update a member to the patch release that is required before the minor upgrade."""
     newer = [
         version
-        for version in _installed_in_line(member, required.minor_line, "")
+        for version in _installed_patches(member, required.minor_line, "")
         if version >= required
     ]
     if not newer:
@@ -118,11 +118,11 @@ def _patch_first(state: ClusterState, member: MemberState, required: Version) ->
     return RestartWithVersion(newer[0], crosses_lines=False)
 
 
-def _within_line(state: ClusterState, target: Version, running: Version) -> VersionStep:
+def _plan_patch_change(state: ClusterState, target: Version, running: Version) -> VersionStep:
     """Move to the desired release within the cluster's current minor version."""
-    candidates = _installed_in_line(state.own_member, target.minor_line, state.shared.version)
+    candidates = _installed_patches(state.own_member, target.minor_line, state.shared.version)
     if running.line == target.line:
-        if not _is_exact(state.shared.version):
+        if not _has_patch_number(state.shared.version):
             is_older = bool(candidates) and running < candidates[0]
             return (
                 RestartWithVersion(candidates[0], crosses_lines=False)
@@ -139,10 +139,10 @@ def _within_line(state: ClusterState, target: Version, running: Version) -> Vers
     return RestartWithVersion(candidates[0], crosses_lines=running.line != target.line)
 
 
-def _installed_in_line(member: MemberState, line: Version, desired: str) -> list[Version]:
-    """Return a member's installed versions of a line, newest first, or the exact desired one."""
+def _installed_patches(member: MemberState, line: Version, desired: str) -> list[Version]:
+    """Return a member's installed etcd releases of a minor version, or only the desired one."""
     installed = sorted(map(Version.parse, member.installed), reverse=True)
-    exact = Version.parse(desired) if _is_exact(desired) else None
+    exact = Version.parse(desired) if _has_patch_number(desired) else None
     return [
         version
         for version in installed
@@ -151,10 +151,10 @@ def _installed_in_line(member: MemberState, line: Version, desired: str) -> list
     ]
 
 
-def _is_exact(desired: str) -> bool:
+def _has_patch_number(desired: str) -> bool:
     return desired.count(".") > 1
 
 
-def _version_label(line: Version, desired: str) -> str:
+def _version_to_display(line: Version, desired: str) -> str:
     is_last = desired and Version.parse(desired).minor_line == line
     return desired if is_last else line.line

@@ -64,7 +64,7 @@ class Gossip:
         self._changed = asyncio.Event()
         self._loop = asyncio.get_running_loop()
         self._descriptor: int | None = native.fileno()
-        self._loop.add_reader(self._descriptor, self._on_readable)
+        self._loop.add_reader(self._descriptor, self._on_gossip_changed)
 
     @classmethod
     async def open(cls, options: GossipOptions, metadata: bytes) -> Self:
@@ -72,22 +72,22 @@ class Gossip:
 
         Raises `Unavailable` (`reason` `address_in_use`), `Denied`, `Invalid` and `TooLarge`.
         """
-        return cls(await asyncio.to_thread(_call, _native.Gossip.open, options, metadata))
+        return cls(await asyncio.to_thread(_call_native, _native.Gossip.open, options, metadata))
 
     def publish(self, metadata: bytes) -> None:
         """Replace this member's metadata. Raises `TooLarge` above 64 KiB."""
-        _call(self._native.publish, metadata)
+        _call_native(self._native.publish, metadata)
 
     def join(self, addresses: Sequence[str]) -> None:
         """Set the seed addresses, which are contacted until their members are known.
 
         Call it regularly with the addresses from discovery.
         """
-        _call(self._native.join, list(addresses))
+        _call_native(self._native.join, list(addresses))
 
     def peers(self) -> tuple[GossipPeer, ...]:
         """Return the other gossip members. Dead and departed ones stay listed for a day."""
-        return tuple(GossipPeer(*peer) for peer in _call(self._native.peers))
+        return tuple(GossipPeer(*peer) for peer in _call_native(self._native.peers))
 
     async def wait_for_change(self, within_s: float) -> None:
         """Wait until a member's state or metadata has changed since the last call."""
@@ -99,12 +99,12 @@ class Gossip:
         self._changed.clear()
 
     def set_keys(self, keys: Sequence[bytes]) -> None:
-        """Replace the keys: the first encrypts, all decrypt. Raises `Invalid`."""
-        _call(self._native.set_keys, list(keys))
+        """Replace the gossip keys: the first encrypts, all decrypt. Raises `Invalid`."""
+        _call_native(self._native.set_keys, list(keys))
 
     def statistics(self) -> GossipStatistics:
-        """Return the counters since the start."""
-        sent, received, rejected = _call(self._native.statistics)
+        """Return the counts of gossip messages since gossip started."""
+        sent, received, rejected = _call_native(self._native.statistics)
         return GossipStatistics(
             frames_sent=sent, frames_received=received, frames_rejected=rejected
         )
@@ -116,12 +116,12 @@ class Gossip:
             self._descriptor = None
         await asyncio.to_thread(self._native.close)
 
-    def _on_readable(self) -> None:
+    def _on_gossip_changed(self) -> None:
         self._native.hush()
         self._changed.set()
 
 
-def _call(call: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
+def _call_native(call: Callable[P, T], *arguments: P.args, **keywords: P.kwargs) -> T:
     try:
         return call(*arguments, **keywords)
     except _native.StoreError as error:

@@ -38,12 +38,12 @@ def derive_gossip_key(secret: str) -> bytes:
             field="gossip.keys",
             hint="`openssl rand -hex 32` makes one",
         )
-    return _derive(secret.strip().encode())
+    return _derive_key(secret.strip().encode())
 
 
 def _keys_from_file(path: Path) -> Sequence[bytes]:
     """Derive gossip keys from a file with one secret per line. Raises `Invalid`."""
-    lines = _read(path).splitlines()
+    lines = _read_file(path).splitlines()
     keys = [derive_gossip_key(line) for line in lines if line.strip() and not line.startswith("#")]
     if not keys:
         raise Invalid(f"there is no secret in {path}", field="gossip.keyFile")
@@ -56,12 +56,12 @@ def _keys_from_ca_key(path: Path) -> Sequence[bytes]:
     During a CA rotation, the file holds two private keys.
     """
     try:
-        private_keys = [binascii.a2b_base64(body) for body in _PEM_BODY.findall(_read(path))]
+        private_keys = [binascii.a2b_base64(body) for body in _PEM_BODY.findall(_read_file(path))]
     except binascii.Error:
         private_keys = []
     if not private_keys or not all(private_keys):
         raise Invalid(f"{path} is not a private key in PEM", field="caKey")
-    return [_derive(content) for content in private_keys]
+    return [_derive_key(content) for content in private_keys]
 
 
 class GossipKeySource:
@@ -84,11 +84,11 @@ class GossipKeySource:
         return tuple(keys)
 
 
-def _derive(secret: bytes) -> bytes:
+def _derive_key(secret: bytes) -> bytes:
     return hashlib.blake2b(secret, digest_size=32, person=_PURPOSE).digest()
 
 
-def _read(path: Path) -> str:
+def _read_file(path: Path) -> str:
     try:
         return read_text(path)
     except OSError as error:

@@ -101,7 +101,7 @@ class GossipView:
         return max(0, len(discovered - present) - len(present - discovered))
 
     def desired_size(self, override: int) -> int:
-        """Return the desired number of members. A non-zero `override`, set by a resize, wins.
+        """Return the desired number of etcd members. A size set by `decube cluster resize` wins.
 
         Otherwise the largest size in any machine's configuration counts, so that during a rolling
         change no member is removed that others have just added. Unreachable machines count too.

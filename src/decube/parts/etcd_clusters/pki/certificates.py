@@ -69,7 +69,7 @@ def create_ca(directory: Path, now: datetime) -> CertificateFiles:
     for path in files:
         if path.exists():
             raise Conflict(f"{path} exists already: all certificates would have to be replaced")
-    _write(files, create_root_ca("etcd", Validity(now, CA_VALIDITY)))
+    _write_key_pair(files, create_root_ca("etcd", Validity(now, CA_VALIDITY)))
     return files
 
 
@@ -90,12 +90,12 @@ def derive_authority(directory: Path, secrets: Sequence[str]) -> CertificateFile
     if not files.certificate.exists() or files.certificate.read_bytes() != desired.certificate:
         if not files.key.exists() or files.key.read_bytes() != desired.private_key:
             # Delete first, so that after a power failure the next start repeats this.
-            _delete_keys(directory)
-        _write(files, desired)
+            _delete_private_keys(directory)
+        _write_key_pair(files, desired)
     return files
 
 
-def _delete_keys(directory: Path) -> None:
+def _delete_private_keys(directory: Path) -> None:
     for role in ROLES:
         path = files_of(directory, role).key
         try:
@@ -124,15 +124,15 @@ def renew_certificates(
         names = [] if role == "client" else list(dict.fromkeys(hosts))
         if not force:
             names += [name for name in _subject_alt_names(files.certificate) if name not in names]
-        if force or not _is_up_to_date(files, issuer.certificate, names, now):
-            key = _existing_key(files.key)
-            issued = _issue(issuer, role, names, now, key)
-            _write(files, issued, keep_key=key is not None)
+        if force or not _is_certificate_current(files, issuer.certificate, names, now):
+            key = _load_existing_key(files.key)
+            issued = _issue_certificate(issuer, role, names, now, key)
+            _write_key_pair(files, issued, keep_key=key is not None)
             renewed.append(files.certificate)
     return renewed
 
 
-def _existing_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
+def _load_existing_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
     """Load a certificate's existing private key, None if it is missing or unusable."""
     from cryptography.hazmat.primitives.asymmetric import ec, rsa  # noqa: PLC0415
 
@@ -145,7 +145,7 @@ def _existing_key(path: Path) -> CertificateIssuerPrivateKeyTypes | None:
     return key if isinstance(key, ec.EllipticCurvePrivateKey | rsa.RSAPrivateKey) else None
 
 
-def _issue(
+def _issue_certificate(
     issuer: CertificateAuthority,
     role: Role,
     hosts: Sequence[str],
@@ -176,7 +176,7 @@ def _subject_alt_names(path: Path) -> Sequence[str]:
         return ()
 
 
-def _is_up_to_date(
+def _is_certificate_current(
     files: CertificateFiles, ca: x509.Certificate, hosts: Sequence[str], now: datetime
 ) -> bool:
     """Return whether a certificate matches its key, CA and hosts, and is not due for renewal."""
@@ -202,7 +202,7 @@ def _is_up_to_date(
 
 
 def _is_issued_by(certificate: x509.Certificate, ca: x509.Certificate) -> bool:
-    """Verify the signature. Comparing issuer names would not do: rotated CAs have the same name."""
+    """Return whether a CA signed a certificate, by signature, as rotated CAs share a name."""
     from cryptography.exceptions import InvalidSignature  # noqa: PLC0415
 
     try:
@@ -243,7 +243,7 @@ def read_file(path: Path) -> bytes:
         raise Invalid(f"cannot read {path}: {system_reason(error)}") from error
 
 
-def _write(files: CertificateFiles, issued: PemKeyPair, *, keep_key: bool = False) -> None:
+def _write_key_pair(files: CertificateFiles, issued: PemKeyPair, *, keep_key: bool = False) -> None:
     """Write a new key and then its certificate, each atomically."""
     try:
         files.key.parent.mkdir(mode=0o700, parents=True, exist_ok=True)

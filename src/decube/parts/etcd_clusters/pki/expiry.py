@@ -24,7 +24,7 @@ _LONG_FORM: Final = 0x80
 _CENTURY_PIVOT: Final = "50"
 
 
-class _Element(NamedTuple):
+class _DerElement(NamedTuple):
     """A DER element: its tag, and the offsets at which its content starts and ends."""
 
     tag: int
@@ -37,30 +37,30 @@ def expiry_of(path: Path) -> datetime | None:
     try:
         pem = path.read_text(encoding="ascii")
         first = pem[pem.index("-----BEGIN CERTIFICATE-----") : pem.index(_PEM_END) + len(_PEM_END)]
-        return _not_after(ssl.PEM_cert_to_DER_cert(first))
+        return _parse_expiry_date(ssl.PEM_cert_to_DER_cert(first))
     except (OSError, ValueError, IndexError):
         return None
 
 
-def _not_after(der: bytes) -> datetime:
-    certificate = _element(der, 0)
-    to_be_signed = _element(der, certificate.start)
-    field = _element(der, to_be_signed.start)
+def _parse_expiry_date(der: bytes) -> datetime:
+    certificate = _parse_der_element(der, 0)
+    to_be_signed = _parse_der_element(der, certificate.start)
+    field = _parse_der_element(der, to_be_signed.start)
     if field.tag == _VERSION_TAG:
-        field = _element(der, field.end)
+        field = _parse_der_element(der, field.end)
     for _ in ("signature", "issuer", "validity"):
-        field = _element(der, field.end)
-    not_after = _element(der, _element(der, field.start).end)
+        field = _parse_der_element(der, field.end)
+    not_after = _parse_der_element(der, _parse_der_element(der, field.start).end)
     timestamp = der[not_after.start : not_after.end].decode("ascii")
     if not_after.tag == _UTC_TIME_TAG:
         timestamp = ("19" if timestamp[:2] >= _CENTURY_PIVOT else "20") + timestamp
     return datetime.strptime(timestamp, "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)
 
 
-def _element(der: bytes, offset: int) -> _Element:
+def _parse_der_element(der: bytes, offset: int) -> _DerElement:
     length, start = der[offset + 1], offset + 2
     if length & _LONG_FORM:
         size = length & ~_LONG_FORM
         length = int.from_bytes(der[start : start + size], "big")
         start += size
-    return _Element(der[offset], start, start + length)
+    return _DerElement(der[offset], start, start + length)

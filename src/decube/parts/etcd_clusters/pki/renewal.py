@@ -48,11 +48,11 @@ class CertificateRenewer:
         """Issue missing certificates before etcd starts. Raises `Invalid` if that is impossible."""
         if self._ca is None:
             return
-        if not self._missing_files(self._ca) and not self._expiry_warning(self._ca):
+        if not self._missing_certificate_files(self._ca) and not self._expiry_warning(self._ca):
             # Do not delay a restart: `run` checks the certificates more thoroughly.
             return
-        await self._renew(self._ca)
-        if missing := self._missing_files(self._ca):
+        await self._renew_certificates(self._ca)
+        if missing := self._missing_certificate_files(self._ca):
             raise Invalid(
                 self.problem or f"{missing[0]} is missing, and this machine has no key of the CA",
                 field="caCert",
@@ -64,29 +64,29 @@ class CertificateRenewer:
         while self._ca is not None:
             await self._clock.sleep(_POLL_S)
             is_due = not timedelta(0) <= self._clock.now() - self._renewed_at <= _RENEWAL_INTERVAL
-            if is_due or self._signatures(self._ca) != self._last_signatures:
-                await self._renew(self._ca)
+            if is_due or self._file_signatures(self._ca) != self._last_signatures:
+                await self._renew_certificates(self._ca)
 
-    def _missing_files(self, ca: CaOptions) -> list[Path]:
-        return [path for path in self._files(ca) if not path.exists()]
+    def _missing_certificate_files(self, ca: CaOptions) -> list[Path]:
+        return [path for path in self._certificate_paths(ca) if not path.exists()]
 
-    async def _renew(self, ca: CaOptions) -> None:
+    async def _renew_certificates(self, ca: CaOptions) -> None:
         problem, self._renewed_at = "", self._clock.now()
         # Record it first, so that files that change during the renewal are checked again.
-        self._last_signatures = self._signatures(ca)
+        self._last_signatures = self._file_signatures(ca)
         if ca.key is not None:
             request = IssueRequest(
                 certificate=str(ca.certificate),
                 key=str(ca.key),
                 hosts=ca.hosts,
             )
-            problem = await self._issue(request)
+            problem = await self._run_issuer_process(request)
         problem = problem or self._expiry_warning(ca)
         if problem and problem != self.problem:
             _log.error("the certificates need attention", problem=problem)
         self.problem = problem
 
-    async def _issue(self, request: IssueRequest) -> str:
+    async def _run_issuer_process(self, request: IssueRequest) -> str:
         """Run the issuer process. Return its error message, "" on success."""
         argument = msgspec.json.encode(request).decode()
         # -P: the current directory contains no modules.
@@ -106,7 +106,7 @@ class CertificateRenewer:
         """Return a warning about the first certificate that expires soon, or ""."""
         expiries = [
             (expires, path)
-            for path in (ca.certificate, *self._files(ca))
+            for path in (ca.certificate, *self._certificate_paths(ca))
             if (expires := expiry_of(path)) is not None
         ]
         if not expiries or min(expiries)[0] - self._clock.now() > _WARNING_PERIOD:
@@ -114,12 +114,12 @@ class CertificateRenewer:
         expires, path = min(expiries)
         return f"{path} expires on {expires:%F}: replace it, and etcd uses the new one at once"
 
-    def _files(self, ca: CaOptions) -> list[Path]:
+    def _certificate_paths(self, ca: CaOptions) -> list[Path]:
         directory = ca.certificate.parent
         return [path for role in ROLES for path in files_of(directory, role)]
 
-    def _signatures(self, ca: CaOptions) -> tuple[FileSignature, ...]:
-        paths = [ca.certificate, *self._files(ca)]
+    def _file_signatures(self, ca: CaOptions) -> tuple[FileSignature, ...]:
+        paths = [ca.certificate, *self._certificate_paths(ca)]
         if ca.key is not None:
             paths.append(ca.key)
         return tuple(map(file_signature, paths))

@@ -39,7 +39,7 @@ class Version(msgspec.Struct, frozen=True, order=True):
 
     @property
     def minor_line(self) -> Version:
-        """This version with the patch number 0."""
+        """This version with the patch number set to 0, such as 3.6.0 for 3.6.4."""
         return Version(self.major, self.minor)
 
     @classmethod
@@ -66,7 +66,7 @@ async def find_binary(configured: Path | None) -> EtcdBinary:
 
     Raises `NotFound`, `Invalid` if it is not etcd, and `Unimplemented` for a version before 3.4.
     """
-    path = configured or _search()
+    path = configured or _search_for_etcd_binary()
     if path is None:
         raise NotFound(
             "there is no program `etcd` on this machine",
@@ -79,7 +79,7 @@ async def find_binary(configured: Path | None) -> EtcdBinary:
     return EtcdBinary(path, version)
 
 
-def _search() -> Path | None:
+def _search_for_etcd_binary() -> Path | None:
     on_path = shutil.which("etcd")
     if on_path is not None:
         return Path(on_path)
@@ -97,11 +97,11 @@ def read_version(program: Path) -> Version:
         stat = path.stat()
     except OSError as error:
         raise Invalid(f"cannot run {program}: {system_reason(error)}", field="binary") from error
-    return _run_for_version(path, (stat.st_ino, stat.st_size, stat.st_mtime_ns))
+    return _run_version_command(path, (stat.st_ino, stat.st_size, stat.st_mtime_ns))
 
 
 @functools.lru_cache(maxsize=64)
-def _run_for_version(program: Path, _file_identity: tuple[int, ...]) -> Version:
+def _run_version_command(program: Path, _file_identity: tuple[int, ...]) -> Version:
     argument = "version" if _TOOL.match(program.name) else "--version"
     try:
         result = subprocess.run(  # noqa: S603 - the programs of etcd that the user has installed

@@ -49,25 +49,25 @@ async def run(
     )
     try:
         (exit_code, output), reason = await asyncio.gather(
-            in_network_thread(partial(_finish, process, output_bytes_max + 1)),
-            in_network_thread(partial(_last_line, process)),
+            in_network_thread(partial(_read_output_and_wait, process, output_bytes_max + 1)),
+            in_network_thread(partial(_last_stderr_line, process)),
         )
     except asyncio.CancelledError:
-        _kill(process)
+        _kill_process_group(process)
         raise
     return ProcessResult(exit_code, output, reason)
 
 
-def _finish(process: subprocess.Popen[bytes], size: int) -> tuple[int, bytes]:
+def _read_output_and_wait(process: subprocess.Popen[bytes], size: int) -> tuple[int, bytes]:
     """Read up to `size` bytes of stdout and wait for the exit. Kills a process that writes more."""
     with cast(IO[bytes], process.stdout) as stream:
         output = stream.read(size)
         if len(output) == size:
-            _kill(process)
+            _kill_process_group(process)
     return process.wait(), output
 
 
-def _last_line(process: subprocess.Popen[bytes]) -> str:
+def _last_stderr_line(process: subprocess.Popen[bytes]) -> str:
     with cast(IO[bytes], process.stderr) as stream:
         pieces = deque(iter(partial(stream.read, _REASON_LENGTH_MAX), b""), maxlen=2)
     lines = b"".join(pieces).decode(errors="replace").splitlines()
@@ -75,7 +75,7 @@ def _last_line(process: subprocess.Popen[bytes]) -> str:
     return last[-_REASON_LENGTH_MAX:]
 
 
-def _kill(process: subprocess.Popen[bytes]) -> None:
+def _kill_process_group(process: subprocess.Popen[bytes]) -> None:
     """Kill a process and its whole process group."""
     with contextlib.suppress(ProcessLookupError):
         os.killpg(process.pid, signal.SIGKILL)

@@ -57,7 +57,7 @@ class EtcdProcess:
         self._child = child
         self._exited = asyncio.Event()
         self._pidfd = os.pidfd_open(record.pid)
-        asyncio.get_running_loop().add_reader(self._pidfd, self._on_exit)
+        asyncio.get_running_loop().add_reader(self._pidfd, self._on_process_exit)
 
     @classmethod
     def start(
@@ -82,7 +82,7 @@ class EtcdProcess:
             os.close(descriptor)
         record = _PidFile(
             child.pid,
-            _start_time(child.pid, allow_zombie=True),
+            _process_start_time(child.pid, allow_zombie=True),
             str(binary.path),
             str(binary.version),
             tuple(arguments),
@@ -98,7 +98,7 @@ class EtcdProcess:
         """Return the etcd that an earlier manager left running, None if there is none."""
         try:
             record = msgspec.json.decode((directory / PID_FILE).read_bytes(), type=_PidFile)
-            if record.started and _start_time(record.pid) == record.started:
+            if record.started and _process_start_time(record.pid) == record.started:
                 # A manager that was killed while it copied the data has left it stopped.
                 os.kill(record.pid, signal.SIGCONT)
                 return cls(record, None)
@@ -110,7 +110,7 @@ class EtcdProcess:
         """Wait until the process has exited. Several tasks can wait."""
         await self._exited.wait()
 
-    def _on_exit(self) -> None:
+    def _on_process_exit(self) -> None:
         asyncio.get_running_loop().remove_reader(self._pidfd)
         if self._child is not None:
             self.code = self._child.wait()
@@ -120,15 +120,15 @@ class EtcdProcess:
 
     async def stop(self, *, within_s: float = STOP_S_MAX) -> None:
         """Send SIGTERM, and SIGKILL after `within_s`. etcd's data survives both."""
-        self._signal(signal.SIGTERM)
+        self._send_signal(signal.SIGTERM)
         try:
             async with asyncio.timeout(within_s):
                 await self.wait()
         except TimeoutError:
-            self._signal(signal.SIGKILL)
+            self._send_signal(signal.SIGKILL)
             await self.wait()
 
-    def _signal(self, signal_number: signal.Signals) -> None:
+    def _send_signal(self, signal_number: signal.Signals) -> None:
         if self._pidfd >= 0:
             try:
                 signal.pidfd_send_signal(self._pidfd, signal_number)
@@ -145,7 +145,7 @@ class EtcdProcess:
         return f"it exited with {self.code}"
 
 
-def _start_time(pid: int, *, allow_zombie: bool = False) -> str:
+def _process_start_time(pid: int, *, allow_zombie: bool = False) -> str:
     """Return the boot id and a process's start time in ticks, which identify it uniquely.
 
     Raises `OSError` if there is no such process. A zombie counts only with `allow_zombie`.

@@ -47,7 +47,7 @@ def command_line(
 
 
 def settings_of(arguments: Iterable[str]) -> set[str]:
-    """Return the arguments without the `--initial-*` flags, which a member with data ignores."""
+    """Return etcd's arguments without the `--initial-*` flags, which only bootstrap uses."""
     return {argument for argument in arguments if not argument.startswith("--initial-")}
 
 

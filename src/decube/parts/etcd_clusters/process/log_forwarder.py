@@ -72,7 +72,7 @@ class LogForwarder:
         self.recent_errors: deque[str] = deque(maxlen=LINES_KEPT)
 
     def forward(self, *, stopping: bool = False) -> None:
-        """Log the new lines. With `stopping`, they are all demoted to the debug level."""
+        """Copy etcd's new log lines to the manager's log; at debug level if `stopping`."""
         self._stopping = stopping
         try:
             with self._path.open("rb+") as file:
@@ -84,14 +84,14 @@ class LogForwarder:
                     if not piece:
                         break
                     self._position += len(piece)
-                    self._split(piece)
+                    self._forward_complete_lines(piece)
                 if self._position >= FILE_BYTES_MAX:
                     file.truncate(0)
                     self._position = 0
         except OSError:
             return
 
-    def _split(self, piece: bytes) -> None:
+    def _forward_complete_lines(self, piece: bytes) -> None:
         *lines, self._partial_line = (self._partial_line + piece).split(b"\n")
         if len(self._partial_line) > LINE_BYTES_MAX:
             lines.append(self._partial_line)
@@ -116,11 +116,11 @@ class LogForwarder:
         if (
             self._stopping
             or message.startswith(_EXPECTED)
-            or (level == "warning" and self._is_repeated(message))
+            or (level == "warning" and self._was_logged_recently(message))
         ):
             level = "debug"
         if level not in ("debug", "info"):
-            self.recent_errors.append(message + _cause(fields))
+            self.recent_errors.append(message + _format_error_suffix(fields))
         details = {
             name: value
             for name, value in fields.items()
@@ -128,7 +128,7 @@ class LogForwarder:
         }
         getattr(_log, level)(message, **details)
 
-    def _is_repeated(self, message: str) -> bool:
+    def _was_logged_recently(self, message: str) -> bool:
         now_s = self._clock.monotonic_s()
         recent = {
             logged: logged_s
@@ -142,6 +142,6 @@ class LogForwarder:
         return False
 
 
-def _cause(fields: dict[str, Any]) -> str:
+def _format_error_suffix(fields: dict[str, Any]) -> str:
     error = fields.get("error")
     return f": {error}" if error else ""

@@ -78,8 +78,8 @@ class RunRpcHandlers:
     async def create_run(self, request: pb.CreateRunRequest, caller: Caller) -> pb.RunResponse:
         """Queue a run."""
         user = self._user_of(caller)
-        creation = await _decode(request, RunCreation)
-        return self._response(await self._runs.queue(user, creation.request()))
+        creation = await _decode_request(request, RunCreation)
+        return self._to_response(await self._runs.queue(user, creation.request()))
 
     async def get_run(self, request: pb.GetRunRequest, caller: Caller) -> pb.RunResponse:
         """Read a run, optionally waiting up to `wait_seconds` for it to finish."""
@@ -90,7 +90,7 @@ class RunRpcHandlers:
             dispatcher = self._services.dispatcher
             await dispatcher.wait_until_finished(request.id, request.wait_seconds)
             await caller.recheck()
-        return self._response(await self._runs.get(request.id))
+        return self._to_response(await self._runs.get(request.id))
 
     async def list_runs(self, request: pb.ListRunsRequest, caller: Caller) -> pb.ListRunsResponse:
         """Read a page of runs."""
@@ -106,17 +106,17 @@ class RunRpcHandlers:
         )
         page = await self._services.history.list(query)
         return pb.ListRunsResponse(
-            runs=[self._message(run) for run in page.runs],
+            runs=[self._to_protobuf(run) for run in page.runs],
             next_continuation_token=page.before,
         )
 
     async def cancel_run(self, request: pb.CancelRunRequest, caller: Caller) -> pb.RunResponse:
         """Cancel a run."""
-        return self._response(await self._runs.cancel(request.id, self._user_of(caller)))
+        return self._to_response(await self._runs.cancel(request.id, self._user_of(caller)))
 
     async def retry_run(self, request: pb.RetryRunRequest, caller: Caller) -> pb.RunResponse:
         """Queue a finished run again."""
-        return self._response(await self._runs.retry(request.id, self._user_of(caller)))
+        return self._to_response(await self._runs.retry(request.id, self._user_of(caller)))
 
     async def read_log(
         self, request: pb.ReadLogRequest, caller: Caller
@@ -146,16 +146,16 @@ class RunRpcHandlers:
         executors = self._services.dispatcher.executors()
         return pb.ListExecutorsResponse(
             executors=[
-                _to_message(executor_view_of(executor, running), pb.Executor)
+                _to_proto(executor_view_of(executor, running), pb.Executor)
                 for executor, running in executors
             ]
         )
 
-    def _response(self, run: Run) -> pb.RunResponse:
-        return pb.RunResponse(run=self._message(run))
+    def _to_response(self, run: Run) -> pb.RunResponse:
+        return pb.RunResponse(run=self._to_protobuf(run))
 
-    def _message(self, run: Run) -> pb.Run:
-        return _to_message(run_view_of(self._services.dispatcher.with_pending_reason(run)), pb.Run)
+    def _to_protobuf(self, run: Run) -> pb.Run:
+        return _to_proto(run_view_of(self._services.dispatcher.with_pending_reason(run)), pb.Run)
 
 
 def _validate_count(field: str, value: int) -> None:
@@ -175,15 +175,15 @@ class ScheduleRpcHandlers:
     ) -> pb.ScheduleResponse:
         """Create a schedule."""
         user = self._user_of(caller)
-        change = await _decode(request.schedule, ScheduleChange)
-        return self._response(await self._schedules.create(request.schedule.name, change, user))
+        change = await _decode_request(request.schedule, ScheduleChange)
+        return self._to_response(await self._schedules.create(request.schedule.name, change, user))
 
     async def get_schedule(
         self, request: pb.GetScheduleRequest, caller: Caller
     ) -> pb.ScheduleResponse:
         """Read a schedule."""
         self._user_of(caller)
-        return self._response(await self._schedules.get(request.name))
+        return self._to_response(await self._schedules.get(request.name))
 
     async def list_schedules(
         self, request: pb.ListSchedulesRequest, caller: Caller
@@ -197,7 +197,7 @@ class ScheduleRpcHandlers:
             next_continuation_token=page.continue_token, unreadable=page.unreadable
         )
         for schedule in page.items:
-            response.schedules.append(self._message(schedule, 1))
+            response.schedules.append(self._to_protobuf(schedule, 1))
             await asyncio.sleep(0)  # the next times of many schedules take a while
         return response
 
@@ -206,8 +206,8 @@ class ScheduleRpcHandlers:
     ) -> pb.ScheduleResponse:
         """Update the fields of a schedule that `update_mask` names."""
         user = self._user_of(caller)
-        change = await _decode(request.schedule, ScheduleChange, request.update_mask.paths)
-        return self._response(await self._schedules.update(request.schedule.name, change, user))
+        change = await _decode_request(request.schedule, ScheduleChange, request.update_mask.paths)
+        return self._to_response(await self._schedules.update(request.schedule.name, change, user))
 
     async def delete_schedule(
         self, request: pb.DeleteScheduleRequest, caller: Caller
@@ -221,14 +221,14 @@ class ScheduleRpcHandlers:
     ) -> pb.ScheduleResponse:
         """Pause a schedule."""
         self._user_of(caller)
-        return self._response(await self._schedules.set_paused(request.name, paused=True))
+        return self._to_response(await self._schedules.set_paused(request.name, paused=True))
 
     async def resume_schedule(
         self, request: pb.ResumeScheduleRequest, caller: Caller
     ) -> pb.ScheduleResponse:
         """Resume a paused schedule."""
         self._user_of(caller)
-        return self._response(await self._schedules.set_paused(request.name, paused=False))
+        return self._to_response(await self._schedules.set_paused(request.name, paused=False))
 
     async def trigger_schedule(
         self, request: pb.TriggerScheduleRequest, caller: Caller
@@ -237,25 +237,25 @@ class ScheduleRpcHandlers:
         user = self._user_of(caller)
         return pb.TriggerScheduleResponse(id=await self._schedules.trigger(request.name, user))
 
-    def _response(self, schedule: Schedule) -> pb.ScheduleResponse:
-        return pb.ScheduleResponse(schedule=self._message(schedule, NEXT_TIMES))
+    def _to_response(self, schedule: Schedule) -> pb.ScheduleResponse:
+        return pb.ScheduleResponse(schedule=self._to_protobuf(schedule, NEXT_TIMES))
 
-    def _message(self, schedule: Schedule, times: int) -> pb.Schedule:
+    def _to_protobuf(self, schedule: Schedule, times: int) -> pb.Schedule:
         view = schedule_view_of(schedule, self._schedules.next_times(schedule, times))
-        return _to_message(view, pb.Schedule)
+        return _to_proto(view, pb.Schedule)
 
 
-def _to_message(body: msgspec.Struct, kind: type[M]) -> M:
+def _to_proto(body: msgspec.Struct, kind: type[M]) -> M:
     """Convert a REST body to the protobuf message with the same fields."""
     return json_format.ParseDict(msgspec.to_builtins(body), kind())
 
 
-async def _decode(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+async def _decode_request(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
     """Convert a protobuf message to a REST body, in a worker thread if it is large."""
-    return await offload(message.ByteSize() // _BYTES_PER_UNIT, _to_struct, message, shape, paths)
+    return await offload(message.ByteSize() // _BYTES_PER_UNIT, _from_proto, message, shape, paths)
 
 
-def _to_struct(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
+def _from_proto(message: Message, shape: type[S], paths: Sequence[str] = ()) -> S:
     """Convert a protobuf message to a REST body. Raises `Invalid`.
 
     Only the fields in `paths` are copied or, without any, all fields that are not empty.

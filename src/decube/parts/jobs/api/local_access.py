@@ -56,7 +56,7 @@ class LocalAccess:
         if self._guard.is_on:
             return user_of(scope)
         if is_owner(scope):
-            self._check_exposure()
+            self._deny_if_server_exposed()
         else:
             self.check_token(headers_of(scope).get(b"authorization", b"").decode("latin-1"))
         set_user(scope, OWNER)
@@ -70,13 +70,13 @@ class LocalAccess:
         return caller.user
 
     def check_token(self, authorization: str) -> None:
-        """Verify the owner's token, with or without `Bearer`, if access control is off.
+        """Verify the server owner's token (`Bearer` is optional) if access control is off.
 
         Raises `Unauthenticated` and `Denied`.
         """
         if self._guard.is_on:
             return
-        self._check_exposure()
+        self._deny_if_server_exposed()
         if not self._owner.is_in(authorization):
             raise Unauthenticated(
                 "without access control, jobs are only for the owner of the server: send the token "
@@ -85,7 +85,7 @@ class LocalAccess:
                 hint=_HINT_FOR_OWNER if authorization else _HINT_FOR_OTHERS,
             )
 
-    def _check_exposure(self) -> None:
+    def _deny_if_server_exposed(self) -> None:
         if self._exposure:
             raise Denied(
                 f"this server accepts no jobs without access control, because {self._exposure}: "

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobServices:
-    """The job services of one server. `environment` builds a run's environment variables."""
+    """The services for jobs, runs, logs and schedules that the API handlers of a server use."""
 
     access: LocalAccess
     jobs: DefinitionService

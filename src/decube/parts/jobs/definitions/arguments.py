@@ -75,7 +75,7 @@ def resolve_arguments(job: Job, given: Mapping[str, str]) -> RunArguments:
 
 
 def arguments_weight(job: Job, given: Mapping[str, str]) -> int:
-    """Estimate the CPU cost of `resolve_arguments`, for `kit.offload`."""
+    """Estimate the CPU cost of validating a run's arguments, to decide on a worker thread."""
     return sum(
         match_weight(parameter.pattern, len(given.get(parameter.name, parameter.default or "")))
         for parameter in job.spec.env_vars.args
@@ -84,13 +84,13 @@ def arguments_weight(job: Job, given: Mapping[str, str]) -> int:
 
 
 def value_error(parameter: Parameter, value: str) -> str:
-    """Return why a value is invalid for a parameter, as the end of a sentence, or ""."""
+    """Return why a value is invalid for a job parameter, or "" if it is valid."""
     displayed = "the value" if parameter.secret else quoted(value)
     if _INVALID_ENV_CHARACTERS.search(value):
         return "has a character that no environment variable can have"
     if (size := len(value.encode())) > VALUE_BYTES_MAX:
         return f"has {size} bytes, at most {VALUE_BYTES_MAX} are allowed"
-    if not _has_type(parameter, value):
+    if not _matches_parameter_type(parameter, value):
         return f"must be {_TYPE_NAMES[parameter.type]}, not {displayed}"
     if parameter.choices and value not in parameter.choices:
         return f"must be one of {', '.join(parameter.choices)}, not {displayed}"
@@ -99,7 +99,7 @@ def value_error(parameter: Parameter, value: str) -> str:
     return ""
 
 
-def _has_type(parameter: Parameter, value: str) -> bool:
+def _matches_parameter_type(parameter: Parameter, value: str) -> bool:
     match parameter.type:
         case "integer":
             return _INTEGER.fullmatch(value) is not None
@@ -134,7 +134,7 @@ def validate_pattern(pattern: str, field: str) -> None:
     if len(pattern) > PATTERN_LENGTH_MAX:
         raise Invalid(f"{field} is longer than {PATTERN_LENGTH_MAX} characters", field=field)
     try:
-        _compile(pattern)
+        _compile_pattern(pattern)
     except ValueError as error:
         raise Invalid(
             f"{field} is not a regular expression of RE2: {error}", field=field
@@ -142,20 +142,20 @@ def validate_pattern(pattern: str, field: str) -> None:
 
 
 def matches_pattern(pattern: str, value: str) -> bool:
-    """Return whether a valid pattern matches the whole value."""
-    return _compile(pattern).fullmatch(value) is not None
+    """Return whether a regular expression matches the whole of a parameter's value."""
+    return _compile_pattern(pattern).fullmatch(value) is not None
 
 
 def match_weight(pattern: str, characters: int) -> int:
-    """Estimate the CPU cost of a match, for `kit.offload`. Compiling always counts as large."""
+    """Estimate the CPU cost of a regular expression match, to decide on a worker thread."""
     compiled = _compiled_patterns.get(pattern)
     if compiled is None:
         return LARGE
     return int(compiled.programsize) * characters // _INSTRUCTIONS_PER_UNIT
 
 
-def _compile(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
-    """Compile a pattern. Raises `ValueError` with the reason."""
+def _compile_pattern(pattern: str) -> Any:  # noqa: ANN401 - RE2 has no types
+    """Compile a job parameter's regular expression. Raises `ValueError` with the reason."""
     if (compiled := _compiled_patterns.get(pattern)) is not None:
         return compiled
     import re2  # noqa: PLC0415 - only jobs with patterns need it

@@ -47,5 +47,5 @@ class JobCatalog:
         return (await self._secrets.of_job(job)).get(name, "")
 
     async def secrets(self, job: str, sealed: str) -> Mapping[str, str]:
-        """Return a job's secrets plus the `sealed` secret arguments. Raises `KeyMissing`."""
+        """Return a job's secrets and a run's secret arguments, decrypted. Raises `KeyMissing`."""
         return {**await self._secrets.of_job(job), **self._secrets.open(sealed)}

@@ -50,7 +50,7 @@ class JobSecrets(Resource, frozen=True, rename="camel", omit_defaults=True):
     spec: JobSecretsSpec = JobSecretsSpec()
 
 
-def _accept_any(_secrets: JobSecrets) -> None:
+def _skip_validation(_secrets: JobSecrets) -> None:
     """Skip validation: the names of secrets are validated with the job's definition."""
 
 
@@ -58,7 +58,7 @@ JOB_SECRETS: Final = Kind(
     "job-secrets",
     "secrets of job",
     JobSecrets,
-    _accept_any,
+    _skip_validation,
     is_namespaced=False,
     check_name=validate_job_name,
 )
@@ -92,7 +92,7 @@ class SecretService:
         return self._keys.encrypt(msgspec.json.encode(values), _RUN_PURPOSE, "")
 
     def open(self, ciphertext: str) -> dict[str, str]:
-        """Decrypt the output of `seal`. Raises `KeyMissing` and `Corrupt`."""
+        """Decrypt the secret arguments of a run. Raises `KeyMissing` and `Corrupt`."""
         return (
             _decode_values(self._keys.decrypt(ciphertext, _RUN_PURPOSE, "")) if ciphertext else {}
         )
@@ -101,7 +101,7 @@ class SecretService:
         """Return the decrypted secrets of a job. Raises `KeyMissing` and `Corrupt`."""
         values = await self._read_ciphertexts(name)
         return {
-            secret: self._keys.decrypt(ciphertext, _JOB_PURPOSE, _owner(name, secret)).decode()
+            secret: self._keys.decrypt(ciphertext, _JOB_PURPOSE, _secret_id(name, secret)).decode()
             for secret, ciphertext in values.items()
         }
 
@@ -125,7 +125,7 @@ class SecretService:
                 field="value",
             )
         await self._keys.ensure_stored()
-        ciphertext = self._keys.encrypt(value.encode(), _JOB_PURPOSE, _owner(name, secret))
+        ciphertext = self._keys.encrypt(value.encode(), _JOB_PURPOSE, _secret_id(name, secret))
         created = JobSecrets(ObjectMeta(name=Name(name)), JobSecretsSpec({secret: ciphertext}))
         try:
             await self._objects.create(created)
@@ -145,7 +145,7 @@ class SecretService:
         return True
 
     def reencrypt(self, ciphertext: str) -> str:
-        """Re-encrypt the output of `seal` with the current key. Raises like `open`."""
+        """Re-encrypt secret arguments with the current key. Raises `KeyMissing`, `Corrupt`."""
         if not ciphertext or self._keys.is_current(ciphertext):
             return ciphertext
         return self._keys.encrypt(
@@ -153,7 +153,7 @@ class SecretService:
         )
 
     def reencrypt_values(self, job: str, values: Mapping[str, str]) -> dict[str, str]:
-        """Re-encrypt the stored secrets of a job with the current key. Raises like `open`."""
+        """Re-encrypt a job's secrets with the current key. Raises `KeyMissing`, `Corrupt`."""
         return {
             secret: self._reencrypt_value(job, secret, ciphertext)
             for secret, ciphertext in values.items()
@@ -162,7 +162,7 @@ class SecretService:
     def _reencrypt_value(self, job: str, secret: str, ciphertext: str) -> str:
         if self._keys.is_current(ciphertext):
             return ciphertext
-        owner = _owner(job, secret)
+        owner = _secret_id(job, secret)
         return self._keys.encrypt(
             self._keys.decrypt(ciphertext, _JOB_PURPOSE, owner), _JOB_PURPOSE, owner
         )
@@ -181,7 +181,7 @@ class SecretService:
             return {}
 
 
-def _owner(job: str, secret: str) -> str:
+def _secret_id(job: str, secret: str) -> str:
     return f"{secret} of job {job}"
 
 
@@ -190,25 +190,25 @@ class KeyMissing(Unavailable):
 
 
 class SecretCipher:
-    """Encrypts and decrypts with the keyring's keys for jobs. Methods can raise `KeyMissing`."""
+    """Encrypts and decrypts the secrets of jobs. Methods can raise `KeyMissing`."""
 
     def __init__(self, keyring: Keyring) -> None:
         self._keyring = keyring
 
     async def ensure_stored(self) -> None:
         """Create the encryption key in the store if there is none. Call it before `encrypt`."""
-        with _as_key_missing():
+        with _translate_key_file_errors():
             await self._keyring.ensure_jobs_key()
 
     async def refresh(self) -> None:
-        """Reload the keys from the store, without creating one."""
-        with _as_key_missing():
+        """Reload the encryption keys from the store, without creating a missing one."""
+        with _translate_key_file_errors():
             await self._keyring.refresh()
         if self._keyring.stored.jobs:
             await self.ensure_stored()
 
     def encrypt(self, value: bytes, purpose: str, owner: str) -> str:
-        """Encrypt with the current key. The ciphertext is bound to `purpose` and `owner`."""
+        """Encrypt a secret so that it decrypts only with the same `purpose` and `owner`."""
         return self._keyring.jobs.encrypt(value, purpose, owner.encode())
 
     def decrypt(self, ciphertext: str, purpose: str, owner: str) -> bytes:
@@ -230,7 +230,7 @@ class SecretCipher:
 
 
 @contextmanager
-def _as_key_missing() -> Iterator[None]:
+def _translate_key_file_errors() -> Iterator[None]:
     """Turn errors about the server's key files into `KeyMissing`: the client is not at fault."""
     try:
         yield

@@ -51,7 +51,7 @@ class DefinitionService:
     async def create(self, name: str, spec: JobSpec, labels: dict[str, str]) -> Job:
         """Publish a job. Raises `Invalid` and `AlreadyExists`."""
         job = Job(ObjectMeta(name=Name(name), labels=labels), spec)
-        await _validate(job)
+        await _validate_job_async(job)
         # A job never gets the secrets of a deleted one with the same name.
         leftovers = Delete(KeyRange(self._secrets.key(_NO_NAMESPACE, name)))
         return await self._objects.create(job, companions=Companions(writes=(leftovers,)))
@@ -81,7 +81,7 @@ class DefinitionService:
             return msgspec.structs.replace(job, metadata=metadata, spec=spec)
 
         expected = parse_resource_version(resource_version) if resource_version else None
-        await _validate(Job(ObjectMeta(name=Name(name), labels=labels), spec))
+        await _validate_job_async(Job(ObjectMeta(name=Name(name), labels=labels), spec))
         return await self._objects.update(
             _NO_NAMESPACE, name, replace_definition, expected=expected
         )
@@ -92,7 +92,7 @@ class DefinitionService:
         Its runs continue, except those that still need a secret. Raises `Conflict` and `Invalid`.
         """
         expected = parse_resource_version(resource_version) if resource_version else None
-        secrets_version = await self._version_of_secrets(name)
+        secrets_version = await self._secrets_resource_version(name)
         is_deleted = await self._objects.delete(_NO_NAMESPACE, name, expected=expected)
         if is_deleted and secrets_version is not None:
             # A conflict means that they belong to a new job of the same name by now.
@@ -100,7 +100,7 @@ class DefinitionService:
                 await self._secrets.delete(_NO_NAMESPACE, name, expected=secrets_version)
         return is_deleted
 
-    async def _version_of_secrets(self, name: str) -> ResourceVersion | None:
+    async def _secrets_resource_version(self, name: str) -> ResourceVersion | None:
         try:
             secrets = await self._secrets.get(_NO_NAMESPACE, name)
         except (NotFound, Corrupt, Invalid):
@@ -108,6 +108,6 @@ class DefinitionService:
         return secrets.metadata.resource_version
 
 
-async def _validate(job: Job) -> None:
+async def _validate_job_async(job: Job) -> None:
     """Validate a job, in a worker thread if that is expensive. Raises `Invalid`."""
     await offload(len(job.metadata.labels) + parameters_weight(job.spec), validate_job, job)

@@ -68,8 +68,8 @@ def validate_definition(job: Job) -> None:
     validate_labels(job.metadata.labels)
     spec = job.spec
     _validate_descriptive_fields(spec)
-    _validate_task(spec)
-    _validate_numbers(spec)
+    _validate_image_and_command(spec)
+    _validate_numeric_fields(spec)
     _validate_label_limits(job)
     _validate_env_vars(spec)
     validate_receivers(spec.notify, [secret.name for secret in spec.env_vars.secrets])
@@ -82,7 +82,7 @@ def validate_parameters(spec: JobSpec) -> None:
 
 
 def parameters_weight(spec: JobSpec) -> int:
-    """Estimate the CPU cost of `validate_parameters`, for `kit.offload`."""
+    """Estimate the CPU cost of validating a job's parameters, to decide on a worker thread."""
     weight = 0
     for parameter in spec.env_vars.args:
         weight += len(parameter.choices)
@@ -106,7 +106,7 @@ def _validate_descriptive_fields(spec: JobSpec) -> None:
             )
 
 
-def _validate_task(spec: JobSpec) -> None:
+def _validate_image_and_command(spec: JobSpec) -> None:
     if not spec.image_name and not spec.command:
         raise Invalid(
             "a job needs an image_name, a command (a list of words), or both", field="image_name"
@@ -128,7 +128,7 @@ def _validate_task(spec: JobSpec) -> None:
     validate_labels(spec.requires, "requires")
 
 
-def _validate_numbers(spec: JobSpec) -> None:
+def _validate_numeric_fields(spec: JobSpec) -> None:
     retries = spec.retries
     durations = {
         "timeout_seconds": spec.timeout_seconds,

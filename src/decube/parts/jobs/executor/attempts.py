@@ -72,13 +72,13 @@ class LocalAttempt:
 
     @property
     def needs_upload(self) -> bool:
-        """Whether the server lacks log bytes or the log's end, or might lack them."""
+        """Whether the server may still lack part of this attempt's log, or its end marker."""
         is_up_to_date = self.result is None and self.is_sent_certain and not self.unsent_bytes
         return not self.is_log_done and not is_up_to_date
 
     @property
     def is_lost(self) -> bool:
-        """Whether the attempt ended without a result, so that the job's `on_lost` applies."""
+        """Whether the attempt ended without a result, so the job's `on_lost` policy applies."""
         result = self.result
         if result is None:
             return False

@@ -56,7 +56,7 @@ class TokenSource:
         if boot_s() >= self._refresh_at_s:
             if self._cached:
                 self._refresh_at_s = boot_s() + _TOKEN_REFRESH_S  # other requests need not wait
-            self._set(await asyncio.to_thread(self._signed.get))
+            self._cache_token(await asyncio.to_thread(self._signed.get))
         return self._cached
 
     async def replace_rejected(self, rejected: str) -> str:
@@ -68,10 +68,10 @@ class TokenSource:
                     raise Unauthenticated("the server rejects the executor's token")
                 return token
 
-            self._set(await asyncio.to_thread(self._signed.use, check))
+            self._cache_token(await asyncio.to_thread(self._signed.use, check))
         return self._cached
 
-    def _set(self, token: str) -> None:
+    def _cache_token(self, token: str) -> None:
         self._cached, self._refresh_at_s = token, boot_s() + _TOKEN_REFRESH_S
 
 
@@ -87,14 +87,14 @@ class ExecutorClient:
         self._path = f"/api/v1/executors/{quote(name, safe='')}"
 
     async def register(self, registration: Registration) -> tuple[Session, float]:
-        """Open a session."""
+        """Register this executor with the server, which opens a session for it."""
         path = f"{self._path}/sessions"
         return await self._post(path, registration, _SESSION_DECODER, _TIMEOUT_S)
 
     async def end(self, session: str) -> None:
-        """End a session. The server treats unreported runs as not started."""
+        """End the executor's session. The server treats unreported runs as not started."""
         path = f"{self._path}/sessions/{quote(session, safe='')}"
-        await self._call("DELETE", path, b"", _TIMEOUT_S)
+        await self._send_request("DELETE", path, b"", _TIMEOUT_S)
 
     async def work(
         self, session: str, free: int, wait_s: float, reports: Sequence[Report] = ()
@@ -106,7 +106,7 @@ class ExecutorClient:
         return await self._post(f"{self._path}/work", request, _WORK_DECODER, wait_s + _TIMEOUT_S)
 
     async def report(self, session: str, reports: Sequence[Report]) -> tuple[Verdicts, float]:
-        """Send status reports."""
+        """Send the server status reports on this executor's runs."""
         request = Reports(session=session, reports=tuple(reports))
         return await self._post(f"{self._path}/reports", request, _VERDICTS_DECODER, _TIMEOUT_S)
 
@@ -122,13 +122,13 @@ class ExecutorClient:
         self, path: str, value: object, decoder: msgspec.json.Decoder[T], timeout_s: float
     ) -> tuple[T, float]:
         began_s = boot_s()
-        body = await self._call("POST", path, _encode(value), timeout_s)
+        body = await self._send_request("POST", path, _encode(value), timeout_s)
         try:
             return decoder.decode(body), began_s
         except msgspec.DecodeError as error:
             raise unexpected_response(f"with something else: {error}") from error
 
-    async def _call(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
+    async def _send_request(self, method: str, path: str, body: bytes, timeout_s: float) -> bytes:
         request, token = Request(method, path, body), await self._token.current()
         response = await self._http.send(request, token=token, timeout_s=timeout_s)
         if response.status == _UNAUTHENTICATED:

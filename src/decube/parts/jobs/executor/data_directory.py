@@ -46,7 +46,7 @@ def lock_data_directory(path: Path, user: JobUser | None) -> Iterator[str]:
         instance = file.read_text(encoding="ascii")
     except OSError as error:
         raise unwritable_directory_error(path, error) from error
-    if user is not None and not _can_enter(path, user):
+    if user is not None and not _user_can_enter_directory(path, user):
         raise StartFailure(
             f"the user of the jobs cannot enter {path}",
             ExitCode.DATA_DIRECTORY_NOT_WRITABLE,
@@ -67,7 +67,7 @@ def _reject_foreign_files(path: Path) -> None:
         )
 
 
-def _can_enter(path: Path, user: JobUser) -> bool:
+def _user_can_enter_directory(path: Path, user: JobUser) -> bool:
     """Return whether a user can enter a directory, by trying it in a forked process."""
     pid = os.fork()
     if pid == 0:

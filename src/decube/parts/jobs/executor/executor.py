@@ -61,11 +61,11 @@ class Executor:
         """
         await self._runtime.open(self._tracker)
         try:
-            await self._connect()
+            await self._open_first_session()
             async with asyncio.TaskGroup() as tasks:
                 reporting = tasks.create_task(self._tracker.run(), name="report")
                 await self._poll_until_drained()
-                await self._finish()
+                await self._flush_and_end_session()
                 reporting.cancel()
                 self._poller.close()
         finally:
@@ -76,17 +76,17 @@ class Executor:
         if not self._is_draining:
             _log.info("stopping", running=len(self._tracker.running), grace_s=grace_s)
         self._is_draining = self._tracker.is_closing = True
-        asyncio.get_running_loop().call_later(grace_s, self._stop_all)
+        asyncio.get_running_loop().call_later(grace_s, self._stop_all_jobs)
         self._freed.set()
         self._poller.interrupt(if_full=False)
 
-    def _stop_all(self) -> None:
+    def _stop_all_jobs(self) -> None:
         self._is_grace_over = True
         self._tracker.stop_all(_EXIT_GRACE_S)
         self._freed.set()
         self._poller.interrupt(if_full=False)
 
-    async def _connect(self) -> None:
+    async def _open_first_session(self) -> None:
         """Open the first session, retrying while the server is unavailable."""
         backoff = Backoff()
         while not self._is_draining:
@@ -100,7 +100,7 @@ class Executor:
                 return
 
     @property
-    def _is_finished(self) -> bool:
+    def _is_drained(self) -> bool:
         """Whether the executor is draining and has no job left to wait for."""
         if not self._is_draining:
             return False
@@ -111,9 +111,9 @@ class Executor:
     async def _poll_until_drained(self) -> None:
         """Long-poll for attempts to start and to stop, until the executor is drained."""
         backoff = Backoff()
-        while not self._is_finished:
+        while not self._is_drained:
             free = 0 if self._is_draining else max(0, self._capacity - len(self._tracker.running))
-            if not free and not self._is_draining and not await self._stays_full():
+            if not free and not self._is_draining and not await self._stays_at_capacity():
                 continue
             try:
                 await self._poller.poll(free)
@@ -124,8 +124,8 @@ class Executor:
             else:
                 backoff.reset()
 
-    async def _stays_full(self) -> bool:
-        """Wait briefly for a job to finish, and return whether none did."""
+    async def _stays_at_capacity(self) -> bool:
+        """Wait briefly for a running job to free capacity, and return True if none did."""
         self._freed.clear()
         try:
             async with asyncio.timeout(_FULL_POLL_DELAY_S):
@@ -138,8 +138,8 @@ class Executor:
         self._freed.set()
         self._poller.interrupt(if_full=True)
 
-    async def _finish(self) -> None:
-        """Flush the last reports and end the session. The next start reports whatever is left."""
+    async def _flush_and_end_session(self) -> None:
+        """Send the last status reports and end the session. The next start sends any rest."""
         try:
             async with asyncio.timeout(_FLUSH_S_MAX):
                 await self._poller.finish()
@@ -150,7 +150,7 @@ class Executor:
 
 
 class WorkPoller:
-    """Sends the executor's long polls, and passes each response to `take`."""
+    """Long-polls the server for runs to start or stop, and passes responses to a callback."""
 
     def __init__(
         self,
@@ -170,7 +170,7 @@ class WorkPoller:
     async def poll(self, free: int) -> None:
         """Send a long poll, and wait for its response or for `interrupt`. Raises `DecubeError`."""
         session = await self._sessions.id()
-        request = asyncio.create_task(self._request(session, free, self._sessions.wait_s))
+        request = asyncio.create_task(self._send_long_poll(session, free, self._sessions.wait_s))
         self._free = free
         self._interrupted = asyncio.get_running_loop().create_future()
         await asyncio.wait({request, self._interrupted}, return_when=asyncio.FIRST_COMPLETED)
@@ -180,15 +180,15 @@ class WorkPoller:
         while len(self._superseded) >= _SUPERSEDED_POLLS_MAX:
             await asyncio.wait(self._superseded, return_when=asyncio.FIRST_COMPLETED)
         self._superseded.add(request)
-        request.add_done_callback(self._on_superseded_done)
+        request.add_done_callback(self._on_old_poll_done)
 
     def interrupt(self, *, if_full: bool) -> None:
-        """Make `poll` return early; with `if_full`, only if it requested no runs."""
+        """Stop waiting for the current long poll; with `if_full`, only if it asked for no runs."""
         waiting = self._interrupted
         if waiting is not None and not waiting.done() and not (if_full and self._free):
             waiting.set_result(None)
 
-    async def _request(self, session: str, free: int, wait_s: float) -> None:
+    async def _send_long_poll(self, session: str, free: int, wait_s: float) -> None:
         reports = self._reporter.take() if self._sessions.takes_reports else []
         verdicts: tuple[Verdict, ...] = ()
         try:
@@ -204,15 +204,15 @@ class WorkPoller:
             self._sessions.renew(began_s)
             self._take(work)
 
-    def _on_superseded_done(self, request: asyncio.Task[None]) -> None:
+    def _on_old_poll_done(self, request: asyncio.Task[None]) -> None:
         self._superseded.discard(request)
         if not request.cancelled() and (error := request.exception()) is not None:
             _log.debug("a request for work failed", error=str(error))
 
     async def finish(self) -> None:
-        """End the superseded polls and wait for their responses. Raises `DecubeError`."""
+        """End earlier long polls still in flight, and await them. Raises `DecubeError`."""
         if self._superseded:
-            await self._request(await self._sessions.id(), 0, 0.0)
+            await self._send_long_poll(await self._sessions.id(), 0, 0.0)
             await asyncio.gather(*self._superseded, return_exceptions=True)
 
     def close(self) -> None:

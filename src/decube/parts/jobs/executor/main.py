@@ -49,11 +49,11 @@ def run(options: ExecutorOptions) -> int:
         lock_data_directory(options.directory(), user) as instance,
         asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner,
     ):
-        runner.run(_run(options, instance, user))
+        runner.run(_run_executors(options, instance, user))
     return 0
 
 
-async def _run(options: ExecutorOptions, instance: str, user: JobUser | None) -> None:
+async def _run_executors(options: ExecutorOptions, instance: str, user: JobUser | None) -> None:
     http = HttpClient(connect(options).destination)
     token = TokenSource(SignedToken(lambda: connect(options)))
     executors = []

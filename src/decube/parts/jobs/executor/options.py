@@ -33,13 +33,13 @@ def sanitize_name(text: str) -> str:
     return _INVALID_NAME_CHARACTERS.sub("-", text.lower()).strip("-.") or "executor"
 
 
-def _default_name() -> str:
+def _default_executor_name() -> str:
     return sanitize_name(socket.gethostname())
 
 
 @dataclass(frozen=True, kw_only=True)
 class ClusterOptions:
-    """The target of the Kubernetes runtime. An empty `kubeconfig` means in-cluster credentials."""
+    """The cluster in which jobs run. An empty `kubeconfig` means in-cluster credentials."""
 
     kubeconfig: str = ""
     context: str = ""
@@ -61,7 +61,7 @@ class ExecutorOptions:
     token: str = ""
     token_file: Path | None = None
     timeout_s: float = 10.0
-    name: str = field(default_factory=_default_name)
+    name: str = field(default_factory=_default_executor_name)
     labels: Mapping[str, str] = field(default_factory=dict)
     capacity: int = CAPACITY_DEFAULT
     runtime: RuntimeName = "process"
@@ -95,11 +95,11 @@ class ExecutorOptions:
                     )
 
     def directory(self) -> Path:
-        """Return the data directory. Each runtime has its own, because their supervisors differ."""
+        """Return the executor's data directory, which is separate for each job runtime."""
         has_own = self.runtime in ("container", "kubernetes")
-        return self._base() / self.runtime if has_own else self._base()
+        return self._base_directory() / self.runtime if has_own else self._base_directory()
 
-    def _base(self) -> Path:
+    def _base_directory(self) -> Path:
         if self.data_dir is not None:
             return self.data_dir.expanduser().absolute()
         if os.geteuid() == 0:

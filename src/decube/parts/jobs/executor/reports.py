@@ -24,7 +24,7 @@ _log = structlog.get_logger("decube.executor")
 
 
 class AttemptReporter:
-    """Sends status reports. `on_verdict` gets each report, and whether the server accepted it."""
+    """Sends the server status reports on runs, and tells a callback which were accepted."""
 
     def __init__(
         self,
@@ -44,17 +44,17 @@ class AttemptReporter:
         self._empty.set()
 
     def add(self, report: Report) -> None:
-        """Queue a report, replacing any unsent report on the same attempt."""
+        """Queue a status report, replacing any unsent one on the same attempt of a run."""
         self._unsent[report.run, report.attempt] = report
         self._added.set()
         self._empty.clear()
 
     def drop(self, run: str, attempt: int) -> None:
-        """Discard the unsent report on a stale attempt."""
+        """Discard the unsent status report on an attempt that the server has superseded."""
         self._unsent.pop((run, attempt), None)
 
     def take(self) -> list[Report]:
-        """Check out final reports to send with a long poll; call `give_back` afterwards.
+        """Borrow final status reports to send with a long poll; call `give_back` afterwards.
 
         Returns none while `run` has a request in flight, because the reports on an attempt must
         reach the server in order.
@@ -67,7 +67,7 @@ class AttemptReporter:
         return reports
 
     def give_back(self, reports: Sequence[Report], verdicts: Sequence[Verdict]) -> None:
-        """Apply the verdicts on checked-out reports. Reports without a verdict are resent."""
+        """Handle the server's answers to borrowed status reports; unanswered ones are resent."""
         self._taken.difference_update(map(_key, reports))
         self._apply_verdicts(reports, verdicts)
         self._added.set()

@@ -28,13 +28,13 @@ def secret_encodings(secrets: Iterable[str]) -> list[bytes]:
         encodings[value] = None
         encodings |= dict.fromkeys(
             encoding
-            for encoding in _derived_encodings(secret, value)
+            for encoding in _encodings_of_secret(secret, value)
             if len(encoding) >= _DERIVED_LENGTH_MIN
         )
     return list(encodings)
 
 
-def _derived_encodings(secret: str, value: bytes) -> Iterator[bytes]:
+def _encodings_of_secret(secret: str, value: bytes) -> Iterator[bytes]:
     yield value.strip()
     if b"\n" in value:
         yield from (line.strip() for line in value.splitlines())

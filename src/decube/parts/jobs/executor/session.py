@@ -42,27 +42,27 @@ class ExecutorInfo(NamedTuple):
 
 
 class AttemptSource(Protocol):
-    """Lists the executor's attempts for a registration; implemented by `AttemptTracker`."""
+    """Lists the runs that an executor holds, which it tells the server when it registers."""
 
     def held(self) -> Sequence[AttemptId]:
-        """Return the attempts that a new session must resume."""
+        """Return the attempts of runs that this executor still holds, to resume on reconnect."""
         ...
 
     def results(self) -> Sequence[Report]:
-        """Return the latest results that a server has accepted."""
+        """Return the latest results of runs that a server has accepted from this executor."""
         ...
 
     def jobs(self) -> dict[str, str]:
-        """Return the job of each held run whose result no server has accepted."""
+        """Return the job name of each run here whose result no server has accepted yet."""
         ...
 
     def drop(self, attempt: AttemptId) -> None:
-        """Stop an attempt that the server has declared stale."""
+        """Stop an attempt of a run that the server no longer assigns to this executor."""
         ...
 
 
 class SessionKeeper:
-    """Opens and renews the executor's session. `attempts` must be set before the first use."""
+    """Opens the executor's session with the server, and renews it with each heartbeat."""
 
     attempts: AttemptSource
 
@@ -90,17 +90,17 @@ class SessionKeeper:
         """Return the id of the session, which is opened if necessary. Raises `DecubeError`."""
         async with self._opening:
             if self._session is None or self._is_abandoned:
-                self._session = await self._open()
+                self._session = await self._open_session()
             return self._session.session
 
     def is_current(self, session: str) -> bool:
-        """Return whether a session is still the current one, so that its responses count.
+        """Return whether a session id is that of the executor's current session.
 
         A new session resumes only the attempts that were known when it was requested.
         """
         return self._session is not None and self._session.session == session
 
-    async def _open(self) -> Session:
+    async def _open_session(self) -> Session:
         # An attempt that is lost during this request needs another session.
         info, self._session, self._is_abandoned = self._info, None, False
         registration = Registration(
@@ -124,7 +124,7 @@ class SessionKeeper:
         return session
 
     def renew(self, began_s: float) -> None:
-        """Extend the jobs' lease after a heartbeat, counting from when its request began."""
+        """Postpone the deadline at which jobs are stopped, after a successful heartbeat."""
         if self._session is None:
             return
         lease_s = self._session.lease_seconds
@@ -140,7 +140,7 @@ class SessionKeeper:
             self._session = None
 
     def abandon(self) -> None:
-        """Force a new registration, which tells the server that an attempt was lost here."""
+        """Make the executor register again, so that the server notices a run lost here."""
         self._is_abandoned = True
 
     async def end(self) -> None:

@@ -42,7 +42,7 @@ _log = structlog.get_logger("decube.executor")
 
 
 class AttemptTracker:
-    """Connects assignments, runtime events, status reports and log uploads.
+    """Tracks each run on an executor: starts it, reports its status and uploads its log.
 
     `running` holds the attempts that use capacity; `freed` is called when one ends. While
     `is_closing` is set, new assignments are handed back.
@@ -82,15 +82,15 @@ class AttemptTracker:
         await self.reporter.flushed()
 
     def held(self) -> list[AttemptId]:
-        """Return the attempts that a new session must resume."""
+        """Return the attempts of runs that this executor still holds, to resume on reconnect."""
         return [attempt.id for attempt in self._attempts.values() if not attempt.is_dropped]
 
     def results(self) -> list[Report]:
-        """Return the latest results that a server has accepted, the oldest first."""
+        """Return the latest results of runs that a server has accepted, the oldest first."""
         return list(self._results)
 
     def jobs(self) -> dict[str, str]:
-        """Return the job of each held run whose result no server has accepted."""
+        """Return the job name of each run here whose result no server has accepted yet."""
         return {
             attempt.id.run: attempt.job
             for attempt in self._attempts.values()
@@ -108,7 +108,7 @@ class AttemptTracker:
                 self._runtime.stop(attempt, "stopped", grace_s)
 
     def take(self, work: Work) -> None:
-        """Start and stop attempts as the response to a long poll demands."""
+        """Start and stop jobs as the server's response to a long poll demands."""
         for assignment in work.assignments:
             key = attempt_key(assignment.run, assignment.attempt)
             if key in self._recent:
@@ -125,16 +125,16 @@ class AttemptTracker:
             elif existing.result is None and existing.started_at:
                 self.reporter.add(existing.running_report())  # the first report was lost
         for stop in work.stop:
-            self._stop(stop)
+            self._handle_stop_request(stop)
 
-    def _stop(self, stop: Stop) -> None:
+    def _handle_stop_request(self, stop: Stop) -> None:
         key = attempt_key(stop.run, stop.attempt)
         if stop.reason == "replaced":
             self.drop(AttemptId(stop.run, stop.attempt))
         elif key in self._attempts:
             self._runtime.stop(key, "cancelled", STOP_GRACE_S)
         else:  # the assignment did not arrive, and must have no effect if it still does
-            self._remember_finished(key)
+            self._remember_finished_attempt(key)
             self.reporter.add(Report(run=stop.run, attempt=stop.attempt, state="CANCELLED"))
 
     def started(self, progress: AttemptResult, log: str) -> None:
@@ -177,9 +177,9 @@ class AttemptTracker:
             return
         if attempt.log and attempt.unsent_bytes:
             asyncio.get_running_loop().call_later(_LOG_UPLOAD_WAIT_S_MAX, self._report_end, attempt)
-        self._upload_rest(attempt)
+        self._upload_remaining_log(attempt)
 
-    def _upload_rest(self, attempt: LocalAttempt) -> None:
+    def _upload_remaining_log(self, attempt: LocalAttempt) -> None:
         """Upload the remaining log of an ended attempt."""
         attempt.is_log_done |= not attempt.log
         if attempt.is_log_done:
@@ -195,10 +195,10 @@ class AttemptTracker:
     def _on_log_uploaded(self, attempt: LocalAttempt) -> None:
         self._report_end(attempt)
         if attempt.is_settled or attempt.is_dropped:
-            self._forget(attempt)
+            self._forget_attempt(attempt)
 
     def _on_verdict(self, report: Report, is_accepted: bool) -> None:  # noqa: FBT001 - of a callback
-        """Handle the server's verdict on a status report."""
+        """Handle the server's acceptance or rejection of a status report on a run."""
         attempt = self._attempts.get(attempt_key(report.run, report.attempt))
         if attempt is None:
             return
@@ -209,27 +209,27 @@ class AttemptTracker:
             # Truncated, because all kept results must fit into one registration.
             self._results.append(replace(report, reason=report.reason[:_REASON_LENGTH_MAX]))
             if attempt.is_log_done:
-                self._forget(attempt)
+                self._forget_attempt(attempt)
 
     def drop(self, attempt_id: AttemptId) -> None:
-        """Stop a stale attempt, and do not report its result."""
+        """Stop an attempt that the server has superseded, without reporting its result."""
         key = attempt_key(attempt_id.run, attempt_id.attempt)
         self.reporter.drop(attempt_id.run, attempt_id.attempt)
         if (attempt := self._attempts.get(key)) is not None:
             attempt.is_dropped = True
             if attempt.result is not None:
-                self._upload_rest(attempt)
+                self._upload_remaining_log(attempt)
             else:
                 self._runtime.stop(key, "replaced", 0.0)
 
-    def _forget(self, attempt: LocalAttempt) -> None:
+    def _forget_attempt(self, attempt: LocalAttempt) -> None:
         key = attempt_key(attempt.id.run, attempt.id.attempt)
         if self._attempts.pop(key, None) is not None:
-            self._remember_finished(key)
+            self._remember_finished_attempt(key)
             self._runtime.forget(key)
             self._forgotten.set()
 
-    def _remember_finished(self, key: str) -> None:
+    def _remember_finished_attempt(self, key: str) -> None:
         """Remember a finished attempt for a while, to ignore a resent assignment of it."""
         now_s = boot_s()
         self._recent[key] = now_s

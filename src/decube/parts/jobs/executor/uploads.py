@@ -51,7 +51,7 @@ _log = structlog.get_logger("decube.executor")
 
 
 class LogUploader:
-    """Uploads the spooled logs of an executor's attempts.
+    """Uploads the local log files of an executor's jobs to the server.
 
     `ending` is called just before an attempt's last chunk is sent, and `done` once the server has
     stored it.
@@ -89,25 +89,25 @@ class LogUploader:
                 self._changed.clear()
                 next_s = self._retry_at_s
                 if boot_s() >= next_s:
-                    due, next_s = self._due_logs()
+                    due, next_s = self._logs_due_for_upload()
                     for is_end, attempts in enumerate(due):
                         if attempts and self._requests[is_end] < _REQUESTS_MAX[is_end]:
                             appends = self._read_chunks(attempts)
                             self._sending |= appends.keys()
                             self._requests[is_end] += 1
-                            tasks.create_task(self._send(appends, is_end), name="upload-logs")
+                            tasks.create_task(self._send_logs(appends, is_end), name="upload-logs")
                     if due[1]:
                         self._next_end_s = boot_s() + self._requests[1] * _END_PAUSE_S
-                await self._wait_until(next_s)
+                await self._wait_for_log_change(next_s)
 
-    async def _wait_until(self, deadline_s: float) -> None:
+    async def _wait_for_log_change(self, deadline_s: float) -> None:
         """Wait until a log changes, or until a deadline in seconds since boot."""
         await wait_at_most(
             self._changed.wait(), None if math.isinf(deadline_s) else deadline_s - boot_s()
         )
 
-    def _due_logs(self) -> tuple[tuple[list[LocalAttempt], list[LocalAttempt]], float]:
-        """Return the growing and the ended logs that are due, and when the next log is due."""
+    def _logs_due_for_upload(self) -> tuple[tuple[list[LocalAttempt], list[LocalAttempt]], float]:
+        """Return the logs of running and of ended jobs to upload now, and when more are due."""
         growing, ended, next_s, now_s = [], [], math.inf, boot_s()
         for attempt in self._waiting:
             if attempt.result is not None and attempt.unsent_bytes <= _CHUNK_BYTES:
@@ -122,7 +122,7 @@ class LogUploader:
         return (growing, ended), next_s
 
     def _read_chunks(self, attempts: list[LocalAttempt]) -> dict[LocalAttempt, LogAppend]:
-        """Read as many chunks as fit in one request. Unreadable logs are given up."""
+        """Read as many log chunks as fit in one upload request. Unreadable logs are abandoned."""
         appends: dict[LocalAttempt, LogAppend] = {}
         room = self._request_bytes
         for attempt in attempts[:_LOGS_MAX]:
@@ -134,9 +134,9 @@ class LogUploader:
             if is_end:
                 self._ending(attempt)
             try:
-                content = _read_range(attempt.log, attempt.sent_bytes, size)
+                content = _read_file_range(attempt.log, attempt.sent_bytes, size)
             except OSError as error:
-                self._give_up(attempt, system_reason(error))
+                self._abandon_log(attempt, system_reason(error))
                 continue
             appends[attempt] = LogAppend(
                 run=attempt.id.run,
@@ -148,19 +148,19 @@ class LogUploader:
             room -= size
         return appends
 
-    async def _send(self, appends: dict[LocalAttempt, LogAppend], kind: int) -> None:
+    async def _send_logs(self, appends: dict[LocalAttempt, LogAppend], kind: int) -> None:
         began_s = boot_s()
         try:
             outcomes = await self._client.append_logs(list(appends.values()))
         except TooLarge:
             self._request_bytes = max(_REQUEST_BYTES_MIN, self._request_bytes // 2)
         except DecubeError as error:
-            self._retry_later(error.message)
+            self._back_off_uploads(error.message)
         else:
             self._retry_at_s = 0.0
             self._backoff.reset()
             for (attempt, append), outcome in zip(appends.items(), outcomes, strict=True):
-                self._handle_outcome(attempt, append, outcome)
+                self._handle_upload_outcome(attempt, append, outcome)
         finally:
             self._requests[kind] -= 1
             self._sending -= appends.keys()
@@ -170,34 +170,34 @@ class LogUploader:
             attempt.upload_at_s = boot_s() + pause_s
             self.changed(attempt)
 
-    def _handle_outcome(
+    def _handle_upload_outcome(
         self, attempt: LocalAttempt, append: LogAppend, outcome: LogOutcome
     ) -> None:
-        """Handle the server's outcome for one uploaded chunk."""
+        """Handle the server's response to one uploaded log chunk."""
         if outcome.code in _RETRYABLE_CODES:
-            self._retry_later(outcome.message)
+            self._back_off_uploads(outcome.message)
         elif outcome.code not in ("", Conflict.code):
-            self._give_up(attempt, outcome.message)
+            self._abandon_log(attempt, outcome.message)
         elif outcome.code and append.content and outcome.offset == append.offset:
-            self._give_up(attempt, outcome.message)  # the log has already ended on the server
+            self._abandon_log(attempt, outcome.message)  # the log has already ended on the server
         else:
             attempt.sent_bytes, attempt.is_sent_certain = outcome.offset, True
             if append.end and not outcome.code:
                 attempt.is_log_done = True
                 self._done(attempt)
 
-    def _retry_later(self, reason: str) -> None:
+    def _back_off_uploads(self, reason: str) -> None:
         if boot_s() >= self._retry_at_s:
             _log.warning("cannot upload logs yet", error=reason)
             self._retry_at_s = boot_s() + self._backoff.next_delay_s()
 
-    def _give_up(self, attempt: LocalAttempt, reason: str) -> None:
+    def _abandon_log(self, attempt: LocalAttempt, reason: str) -> None:
         _log.warning("a log is incomplete", run=attempt.id.run, error=reason)
         attempt.is_log_done = True
         self._done(attempt)
 
 
-def _read_range(path: str, offset: int, size: int) -> bytes:
+def _read_file_range(path: str, offset: int, size: int) -> bytes:
     """Read a byte range of a file. Raises `OSError`."""
     if not size:
         return b""

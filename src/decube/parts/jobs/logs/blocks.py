@@ -51,7 +51,7 @@ class LogChunk(NamedTuple):
 
 
 class ChunkLocation(NamedTuple):
-    """The index entry of a chunk: its `offset` in the log, and its `position` in the block."""
+    """Where a log chunk lies: its `offset` in the log, and its `position` in the block file."""
 
     offset: int
     position: int
@@ -65,7 +65,7 @@ class ChunkLocation(NamedTuple):
 
 
 def encode_block(chunks: Sequence[LogChunk]) -> list[bytes]:
-    """Encode sorted, non-overlapping chunks as a block, returned as a list of buffers."""
+    """Encode sorted, non-overlapping log chunks as one block file, as a list of buffers."""
     position = HEADER_BYTES + ENTRY_BYTES * len(chunks)
     entries = []
     for (run, attempt), offset, content, flags in chunks:
@@ -100,14 +100,14 @@ class BlockIndex:
         """Yield the locations of a log's chunks in this block, by offset."""
         prefix, entries = _LOG.pack(*log), self._entries
         indexes = range(len(entries) // ENTRY_BYTES)
-        first = bisect_left(indexes, prefix, key=self._log_at)
+        first = bisect_left(indexes, prefix, key=self._log_id_at_index)
         for index in indexes[first:]:
-            if self._log_at(index) != prefix:
+            if self._log_id_at_index(index) != prefix:
                 return
             _, _, flags, offset, position, length = _ENTRY.unpack_from(entries, index * ENTRY_BYTES)
             yield ChunkLocation(offset, position, length, flags)
 
-    def _log_at(self, index: int) -> bytes:
+    def _log_id_at_index(self, index: int) -> bytes:
         start = index * ENTRY_BYTES
         return self._entries[start : start + _LOG.size]
 
@@ -119,7 +119,7 @@ class BlockIndex:
 
 
 def coalesce(chunks: Iterable[LogChunk]) -> list[LogChunk]:
-    """Sort chunks, join adjacent ones, and drop duplicate bytes."""
+    """Sort log chunks, join adjacent ones, and drop duplicate bytes."""
     result: list[LogChunk] = []
     parts: list[bytes] = []
     log, start, end, flags = LogId(0, 0), 0, 0, 0

@@ -76,13 +76,13 @@ class BlockCompactor:
             self._small.setdefault(folder, []).append(block)
 
     async def merge(self) -> None:
-        """Merge the blocks that are due. Raises the errors of the location, without losing data."""
+        """Merge small log files into larger ones. A storage error is raised but loses no data."""
         now_s = self._clock.monotonic_s()
         for folder, blocks in list(self._small.items()):
             is_quiet = now_s - self._written_s[folder] > QUIET_S
             try:
                 for group in _plan_merges(blocks, is_quiet=is_quiet):
-                    result = await self._merge(group)
+                    result = await self._merge_blocks(group)
                     blocks[:] = [result, *(block for block in blocks if block not in group)]
             except (Corrupt, NotFound) as error:
                 _log.warning("blocks of logs stay as they are", error=error.message)
@@ -90,7 +90,7 @@ class BlockCompactor:
             if is_quiet:
                 del self._small[folder], self._written_s[folder]
 
-    async def _merge(self, group: Sequence[LogBlock]) -> LogBlock:
+    async def _merge_blocks(self, group: Sequence[LogBlock]) -> LogBlock:
         chunks = [chunk for block in group for chunk in await self._storage.read_block(block)]
         joined = await asyncio.to_thread(coalesce, chunks)
         del chunks
@@ -98,7 +98,7 @@ class BlockCompactor:
 
 
 def _plan_merges(blocks: Sequence[LogBlock], *, is_quiet: bool) -> list[list[LogBlock]]:
-    """Return the groups of blocks to merge. An idle folder gets one group per 8 MiB."""
+    """Return the groups of small log files to merge; 8 MiB each in a folder without writes."""
     tiers: dict[int, list[LogBlock]] = {}
     for block in blocks:
         if block.size_bytes < SMALL_BYTES:

@@ -46,7 +46,7 @@ class SelectedLog(NamedTuple):
 
 
 class RunLogReader:
-    """Reads the logs of this server, and of all servers that share its log location."""
+    """Reads the logs of runs from this server's buffer, or from the log directory or bucket."""
 
     def __init__(
         self, writer: RunLogWriter, storage: LogStorage, runs: RunLookup, clock: Clock, server: str
@@ -71,11 +71,11 @@ class RunLogReader:
             # If the executor switched to this server, `run.server` changes with its next report.
             is_growing_here = not run.is_over and self._writer.find(log) is not None
             if not is_growing_here:
-                await self._require_local(log, run.server)
+                await self._require_log_readable_here(log, run.server)
         is_attempt_over = run.is_over or run.attempt > log.attempt
         return SelectedLog(log, is_attempt_over, run.is_over)
 
-    async def _require_local(self, log: LogId, server: str) -> None:
+    async def _require_log_readable_here(self, log: LogId, server: str) -> None:
         if self._storage.is_shared or (await self.state(log)).is_complete:
             return
         raise NotFound(
@@ -93,7 +93,7 @@ class RunLogReader:
         return LogState(end, bool(flags & ENDED))
 
     async def read(self, log_id: LogId, offset: int, limit: int = CHUNK_BYTES) -> bytes:
-        """Read up to `limit` bytes of a log. Only its end yields an empty result."""
+        """Read up to `limit` bytes of a run's log. The result is empty only at the log's end."""
         log = self._writer.find(log_id)
         if log is not None and log.saved <= offset < log.end:
             return log.read(offset, limit)
@@ -131,10 +131,10 @@ class RunLogReader:
                     await self.select(str(log_id.run), log_id.attempt)
                 ).is_attempt_over
                 idle_since_s = self._clock.monotonic_s()
-            await self._wait(change)
+            await self._wait_for_new_output(change)
 
-    async def _wait(self, change: asyncio.Event) -> None:
-        """Wait for a local append, or until it is time to poll storage and the run."""
+    async def _wait_for_new_output(self, change: asyncio.Event) -> None:
+        """Wait until a log grows on this server, or until it is time to poll storage again."""
         await wait_for_any(
             change.wait(),
             self._clock.sleep(LISTING_S_MAX if self._storage.is_shared else RUN_POLL_INTERVAL_S),

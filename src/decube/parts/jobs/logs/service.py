@@ -39,7 +39,7 @@ class RunLogOptions:
 
 
 class LogService:
-    """The log components of one server. `writer.run` and `maintenance.run` are background tasks."""
+    """The writer, reader and background maintenance of run logs on one server."""
 
     def __init__(
         self, location: Location, runs: RunLookup, options: RunLogOptions, clock: Clock = _CLOCK

@@ -56,14 +56,14 @@ _log = structlog.get_logger("decube.jobs.logs")
 
 
 class LogExtent(NamedTuple):
-    """The length of a log's stored, gapless prefix, and the flags of its chunks."""
+    """How many bytes of a log are stored without gaps, and flags such as whether it has ended."""
 
     end: int
     flags: int
 
 
 class LogStorage:
-    """Reads and writes log blocks in a location, which other servers use too if it `is_shared`."""
+    """Reads and writes the logs of runs as block files in a directory or bucket."""
 
     def __init__(self, location: Location, clock: Clock, ids: Ids, *, is_shared: bool) -> None:
         self.location = location
@@ -73,7 +73,7 @@ class LogStorage:
         self._catalog = BlockCatalog(location, clock, LISTING_S_MAX if is_shared else float("inf"))
 
     async def save(self, chunks: Sequence[LogChunk]) -> list[LogBlock]:
-        """Write sorted, non-overlapping chunks, as one block per folder.
+        """Store sorted, non-overlapping log chunks, as one block file per folder.
 
         Raises the errors of the location. Some chunks may be stored even then; saving them again is
         safe.
@@ -82,18 +82,18 @@ class LogStorage:
             (folder, list(group))
             for folder, group in groupby(chunks, lambda chunk: folder_of(chunk.log.run))
         ]
-        return await asyncio.gather(*(self._write(*group) for group in by_folder))
+        return await asyncio.gather(*(self._write_block(*group) for group in by_folder))
 
-    async def _write(self, folder: str, chunks: Sequence[LogChunk]) -> LogBlock:
+    async def _write_block(self, folder: str, chunks: Sequence[LogChunk]) -> LogBlock:
         parts = await asyncio.to_thread(encode_block, chunks)
         first, last = chunks[0].log.run, chunks[-1].log.run
         key = f"{folder}/{first:019}-{last:019}-{self._ids.request_id()}"
-        await self.location.write(key, _buffered(parts))
+        await self.location.write(key, _join_small_buffers(parts))
         self._catalog.forget(folder)
         return LogBlock(key, sum(map(len, parts)), first, last)
 
     async def extent(self, log: LogId) -> LogExtent:
-        """Return how much of a log is stored. Raises the errors of the location."""
+        """Return how many bytes of a log are stored. Raises the errors of the storage."""
         end = flags = 0
         for _, location in await self._catalog.find(log):
             if location.offset > end:
@@ -103,7 +103,7 @@ class LogStorage:
         return LogExtent(end, flags)
 
     async def latest_extent(self, log: LogId) -> LogExtent:
-        """Like `extent`, but bypass the cached listing, to see what another server just wrote."""
+        """Return how much of a log is stored, bypassing the cache to see other servers' writes."""
         if self.is_shared:
             self._catalog.forget(folder_of(log.run))
         return await self.extent(log)
@@ -131,7 +131,7 @@ class LogStorage:
     async def replace(self, blocks: Sequence[LogBlock], chunks: Sequence[LogChunk]) -> LogBlock:
         """Write the chunks of several blocks as one new block, and delete the old blocks."""
         folder = folder_of(blocks[0].first)
-        block = await self._write(folder, chunks)
+        block = await self._write_block(folder, chunks)
         await self.location.delete([old.key for old in blocks])
         self._catalog.forget(folder)
         return block
@@ -143,7 +143,7 @@ class LogStorage:
         return list(index.chunks(content))
 
     async def remove_old(self, history_s: float) -> int:
-        """Delete the folders that are unmodified for `history_s`, and return their count."""
+        """Delete the log folders that are unmodified for `history_s`, and return their count."""
         now = self._clock.now()
         first_kept = int((now.timestamp() - history_s) * 1000) << _MILLISECOND_BITS
         removed = 0
@@ -160,7 +160,7 @@ class LogStorage:
         return removed
 
 
-async def _buffered(parts: Sequence[bytes]) -> AsyncIterator[bytes]:
+async def _join_small_buffers(parts: Sequence[bytes]) -> AsyncIterator[bytes]:
     """Join small buffers into larger ones, because each write to the location has a cost."""
     small: list[bytes] = []
     size = 0
@@ -211,21 +211,21 @@ class BlockCatalog:
         self._location = location
         self._clock = clock
         self._listing_s_max = listing_s_max
-        self._listings: OrderedDict[str, _Listing] = OrderedDict()
+        self._listings: OrderedDict[str, _FolderListing] = OrderedDict()
         self._indexes: OrderedDict[str, BlockIndex] = OrderedDict()
         self._index_bytes = 0
         self._damaged: set[str] = set()
 
     async def find(self, log: LogId) -> list[StoredChunk]:
-        """Return the stored chunks of a log by offset. They can overlap."""
+        """Return the stored chunks of a log, sorted by offset. They can overlap."""
         for _ in range(_LOOKUP_ATTEMPTS_MAX):
             try:
-                return await self._find(log)
+                return await self._find_chunks(log)
             except NotFound:
                 self.forget(folder_of(log.run))  # a block was merged into another one
-        return await self._find(log)
+        return await self._find_chunks(log)
 
-    async def _find(self, log: LogId) -> list[StoredChunk]:
+    async def _find_chunks(self, log: LogId) -> list[StoredChunk]:
         chunks = []
         for block in await self.blocks(folder_of(log.run)):
             if block.first <= log.run <= block.last and block.key not in self._damaged:
@@ -244,8 +244,8 @@ class BlockCatalog:
         now_s = self._clock.monotonic_s()
         listing = self._listings.get(folder)
         if listing is None or now_s - listing.since_s > self._listing_s_max:
-            reading = asyncio.ensure_future(self._list(folder))
-            listing = self._listings[folder] = _Listing(now_s, reading)
+            reading = asyncio.ensure_future(self._list_blocks(folder))
+            listing = self._listings[folder] = _FolderListing(now_s, reading)
             if len(self._listings) > _FOLDERS_MAX:
                 self._listings.popitem(last=False)
         try:
@@ -255,7 +255,7 @@ class BlockCatalog:
                 del self._listings[folder]
             raise
 
-    async def _list(self, folder: str) -> list[LogBlock]:
+    async def _list_blocks(self, folder: str) -> list[LogBlock]:
         return [
             LogBlock(file.key, file.size_bytes, int(name[1]), int(name[2]), file.modified_at)
             for file in await self._location.list_objects(folder)
@@ -284,7 +284,7 @@ class BlockCatalog:
         return index
 
 
-class _Listing(NamedTuple):
+class _FolderListing(NamedTuple):
     """A folder listing that began at `since_s`. Concurrent requests share it."""
 
     since_s: float

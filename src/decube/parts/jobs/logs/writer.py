@@ -47,7 +47,7 @@ _log = structlog.get_logger("decube.jobs.logs")
 
 
 class RunLogWriter:
-    """Accepts log appends on this server. `run` is the background task that flushes them.
+    """Buffers the log chunks that executors upload to this server, and flushes them to storage.
 
     `on_saved` is called with the blocks of each flush.
     """
@@ -102,13 +102,13 @@ class RunLogWriter:
         to resend from, and `Unavailable` if storage is failing. If `executor` is given, raises
         `Denied` unless the attempt is assigned to it.
         """
-        await self._wait_for_room()
+        await self._wait_for_buffer_space()
         log = self._logs.get(log_id)
         if executor and (log is None or log.executor != executor):
-            await self._authorize(log_id, executor)
+            await self._authorize_append(log_id, executor)
             log = self._logs.get(log_id)
         if log is None or (offset > log.end and log.is_saved):
-            log = await self._open(log_id, offset)
+            log = await self._load_log(log_id, offset)
         log.executor = executor
         if not log.limit and offset + len(content) > LIMIT_LOOKUP_BYTES:
             job_limit = (await self._runs.state(str(log_id.run))).log_bytes_max
@@ -126,16 +126,16 @@ class RunLogWriter:
         if change := self._changes.pop(log_id, None):
             change.set()
         if is_end:
-            await self._wait_until(lambda: log.is_saved)
+            await self._wait_for_flush_until(lambda: log.is_saved)
         return received
 
-    async def _authorize(self, log_id: LogId, executor: str) -> None:
+    async def _authorize_append(self, log_id: LogId, executor: str) -> None:
         """Raise `Denied` unless the attempt is assigned to this executor."""
         run, attempt = log_id
         if (await self._runs.state(str(run))).executors.get(attempt) != executor:
             raise Denied(f"attempt {attempt} of run {run} does not belong to executor {executor}")
 
-    async def _open(self, log_id: LogId, offset: int) -> ActiveLog:
+    async def _load_log(self, log_id: LogId, offset: int) -> ActiveLog:
         """Load a log into memory. Another server or an earlier process may have stored a prefix."""
         extent = LogExtent(0, 0)
         if offset:
@@ -149,13 +149,13 @@ class RunLogWriter:
             log = self._logs[log_id] = ActiveLog(log_id, extent)
         return log
 
-    async def _wait_for_room(self) -> None:
+    async def _wait_for_buffer_space(self) -> None:
         if self._unsaved_bytes > BUFFERED_BYTES_MAX:
-            await self._wait_until(lambda: self._unsaved_bytes <= BUFFERED_BYTES_MAX)
+            await self._wait_for_flush_until(lambda: self._unsaved_bytes <= BUFFERED_BYTES_MAX)
         if self._is_closed:
             raise Unavailable("the server is stopping: append to the log again later")
 
-    async def _wait_until(self, condition: Callable[[], bool]) -> None:
+    async def _wait_for_flush_until(self, condition: Callable[[], bool]) -> None:
         """Wait until a flush makes a condition true. Raises `Unavailable` after a timeout."""
         try:
             async with asyncio.timeout(FLUSH_S_MAX):
@@ -179,7 +179,7 @@ class RunLogWriter:
             except DecubeError as error:
                 _log.warning("cannot save logs of runs", error=error.message)
                 await backoff.pause()
-            self._forget_idle()
+            self._evict_idle_logs()
 
     async def _wait_for_flush_time(self) -> None:
         """Wait for the flush interval, or until the buffer is large."""
@@ -207,7 +207,7 @@ class RunLogWriter:
         self._next_flush.set()
         self._next_flush = asyncio.Event()
 
-    def _forget_idle(self) -> None:
+    def _evict_idle_logs(self) -> None:
         """Evict flushed logs without recent appends. A later append loads them again."""
         now_s = self._clock.monotonic_s()
         if now_s < self._forget_at_s:
@@ -266,7 +266,7 @@ class ActiveLog:
 
     @property
     def is_saved(self) -> bool:
-        """Whether all bytes and flags are in storage."""
+        """Whether the whole log, including flags such as its end marker, is in storage."""
         return self._are_flags_saved and not self._unsaved
 
     def append(self, offset: int, content: bytes, limit: int, *, is_end: bool) -> int:
@@ -278,10 +278,10 @@ class ActiveLog:
         end = self.end
         if not self.flags & TRUNCATED:
             if offset > end:
-                raise self._conflict(f"has only {end} bytes")
+                raise self._conflict_error(f"has only {end} bytes")
             new_bytes = content[end - offset :]
             if new_bytes and self.flags & ENDED:
-                raise self._conflict("has ended")
+                raise self._conflict_error("has ended")
             if end + len(new_bytes) > limit:
                 new_bytes = (
                     new_bytes[: max(0, limit - end)]
@@ -298,7 +298,7 @@ class ActiveLog:
             self.flags |= flag
             self._are_flags_saved = False
 
-    def _conflict(self, reason: str) -> Conflict:
+    def _conflict_error(self, reason: str) -> Conflict:
         run, attempt = self.id
         return Conflict(f"the log of attempt {attempt} of run {run} {reason}", offset=self.end)
 

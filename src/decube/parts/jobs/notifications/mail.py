@@ -43,7 +43,7 @@ class MailServer:
         """
         try:
             async with self._one_at_a_time:  # the server has few threads
-                await asyncio.to_thread(self._send, mail)
+                await asyncio.to_thread(self._send_over_smtp, mail)
         except smtplib.SMTPRecipientsRefused as error:
             message = f"the mail server rejects the receiver {mail['To']}"
             if all(code < _PERMANENT for code, _ in error.recipients.values()):
@@ -54,7 +54,7 @@ class MailServer:
         except OSError as error:
             raise Unavailable(f"cannot reach the mail server: {system_reason(error)}") from error
 
-    def _send(self, mail: EmailMessage) -> None:
+    def _send_over_smtp(self, mail: EmailMessage) -> None:
         parts = urlsplit(self.url)
         host, port = parts.hostname or "", parts.port or _PORTS[parts.scheme]
         tls = ssl.create_default_context()

@@ -101,28 +101,28 @@ def signing_key(secret: str) -> bytes:
 
 def slack_body(run: Run) -> bytes:
     """Return the JSON body for an incoming webhook of Slack, Mattermost and compatibles."""
-    text = f"{_title(run)}\n{_details(run)}".translate(_SLACK_ESCAPES)
+    text = f"{_format_title(run)}\n{_format_run_details(run)}".translate(_SLACK_ESCAPES)
     return msgspec.json.encode({"text": text, "mrkdwn": False})
 
 
 def mail_message(run: Run, sender: str, receiver: str) -> EmailMessage:
     """Return the mail that announces a finished run."""
     mail = EmailMessage()
-    mail["Subject"] = _in_one_line(_title(run))
+    mail["Subject"] = _in_one_line(_format_title(run))
     mail["From"] = sender
     mail["To"] = receiver
     mail["Auto-Submitted"] = "auto-generated"
-    mail.set_content(f"{_details(run)}\n")
+    mail.set_content(f"{_format_run_details(run)}\n")
     return mail
 
 
-def _title(run: Run) -> str:
+def _format_title(run: Run) -> str:
     state = run.status.state.lower().replace("_", " ")
     code = run.status.exit_code
     return f"{run.spec.job}: {state}" + (f" with exit code {code}" if code else "")
 
 
-def _details(run: Run) -> str:
+def _format_run_details(run: Run) -> str:
     spec, status = run.spec, run.status
     lines = {
         "Run": run.metadata.name,

@@ -64,10 +64,10 @@ class LazyDelivery:
     async def send(self, run: Run, receiver: Notification, message_id: str, now: datetime) -> None:
         """Send one notification; see `NotificationDelivery.send`."""
         if self._delivery is None:
-            self._delivery = await asyncio.to_thread(self._open)
+            self._delivery = await asyncio.to_thread(self._create_delivery)
         await self._delivery.send(run, receiver, message_id, now)
 
-    def _open(self) -> NotificationDelivery:
+    def _create_delivery(self) -> NotificationDelivery:
         from decube.parts.jobs.notifications.delivery import delivery_of  # noqa: PLC0415
 
         return delivery_of(self._settings, self._secret_of)
@@ -89,7 +89,7 @@ class _DestinationBackoff:
 
 
 class NotificationSender:
-    """Sends and deletes the entries of the notification outbox. `read_run` reads a finished run."""
+    """The controller that sends the queued notifications of finished runs, and deletes them."""
 
     def __init__(
         self,
@@ -105,10 +105,10 @@ class NotificationSender:
         self._delivery = delivery
         self._clock = clock
         self._backoffs: dict[str, _DestinationBackoff] = {}
-        self._outbox = Cache(store, OUTBOX_KEYS, view=_decode_key)
+        self._outbox = Cache(store, OUTBOX_KEYS, view=_decode_outbox_key)
         self._controller = LeaderController(
             name="notifications",
-            open_cache=self._open_cache,
+            open_cache=self._create_outbox_cache,
             reconcile=self._reconcile,
             is_leader=is_leader,
             workers=_WORKERS,
@@ -119,8 +119,8 @@ class NotificationSender:
         """Send notifications while this server is the leader, until cancelled."""
         await self._controller.run()
 
-    def _open_cache(self) -> Cache[tuple[str, int]]:
-        self._outbox = Cache(self._store, OUTBOX_KEYS, view=_decode_key, clock=self._clock)
+    def _create_outbox_cache(self) -> Cache[tuple[str, int]]:
+        self._outbox = Cache(self._store, OUTBOX_KEYS, view=_decode_outbox_key, clock=self._clock)
         return self._outbox
 
     async def _reconcile(self, entry: Entry[tuple[str, int]]) -> float | None:
@@ -130,7 +130,7 @@ class NotificationSender:
             run = await self._read_run(run_id)
             receiver = receivers_of(run)[index]
         except (NotFound, IndexError):
-            await self._remove(entry.row)  # the run has expired from the history
+            await self._delete_notification(entry.row)  # the run has expired from the history
             return None
         log_fields = {"job": run.spec.job, "run": run_id, "type": receiver.type}
         destination = _destination_of(run, receiver)
@@ -147,7 +147,7 @@ class NotificationSender:
                 reason = error.message
                 if destination not in self._backoffs:
                     _log.info("notifications wait for a receiver", reason=reason, **log_fields)
-                wait_s = self._backoff_of(destination).extend()
+                wait_s = self._backoff_for_destination(destination).extend()
             else:
                 self._backoffs.pop(destination, None)
                 reason = ""
@@ -155,7 +155,7 @@ class NotificationSender:
             return wait_s
         if reason:
             _log.warning("a notification is given up", reason=reason, **log_fields)
-        await self._remove(entry.row)
+        await self._delete_notification(entry.row)
         return None
 
     def _remaining_backoff_s(self, destination: str) -> float:
@@ -169,7 +169,7 @@ class NotificationSender:
         backoff.until_s = now_s + _PROBE_S  # the others wait for this probe
         return 0.0
 
-    def _backoff_of(self, destination: str) -> _DestinationBackoff:
+    def _backoff_for_destination(self, destination: str) -> _DestinationBackoff:
         if len(self._backoffs) >= _BACKOFFS_MAX:
             now_s = self._clock.monotonic_s()
             self._backoffs = {
@@ -183,7 +183,7 @@ class NotificationSender:
             self._clock.now() - finished_at > GIVE_UP_AFTER or len(self._outbox) > OUTBOX_SIZE_MAX
         )
 
-    async def _remove(self, row: KeyValue) -> None:
+    async def _delete_notification(self, row: KeyValue) -> None:
         await self._store.txn(Txn(success=(Delete(KeyRange(row.key)),)))
 
 
@@ -194,7 +194,7 @@ def _destination_of(run: Run, receiver: Notification) -> str:
     return "mail" if receiver.type == "mail" else urlsplit(receiver.to).netloc
 
 
-def _decode_key(row: KeyValue) -> tuple[str, int]:
+def _decode_outbox_key(row: KeyValue) -> tuple[str, int]:
     try:
         return parse_outbox_key(row.key)
     except ValueError as error:

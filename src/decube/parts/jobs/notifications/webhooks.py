@@ -81,7 +81,7 @@ class WebhookClient:
         """
         try:
             async with asyncio.timeout(self._timeout_s):
-                reader, writer = await self._open(url)
+                reader, writer = await self._open_connection(url)
                 try:
                     writer.write(_encode_request(url, headers, body))
                     response = await _read_response(reader)
@@ -97,7 +97,7 @@ class WebhookClient:
         except OSError as error:
             raise Unavailable(f"cannot reach {url.host}: {system_reason(error)}") from error
 
-    async def _open(self, url: WebhookUrl) -> Streams:
+    async def _open_connection(self, url: WebhookUrl) -> Streams:
         """Connect to the host's first address that is allowed and reachable."""
         blocked, failure = [], OSError("it has no address")
         for address in await self._resolve(url.host, url.port):
@@ -147,7 +147,7 @@ async def _read_response(reader: asyncio.StreamReader) -> tuple[int, str]:
 def _raise_for_status(url: WebhookUrl, response: tuple[int, str]) -> None:
     status, location = response
     if status in _REDIRECTS:
-        message = f"{url.host} redirects to {_origin_of(location)}: use the URL there"
+        message = f"{url.host} redirects to {_redirect_origin(location)}: use the URL there"
         raise ReceiverUnavailable(message, status=status)
     if status not in _SUCCESS:
         message = f"{url.host} responded with status {status}"
@@ -155,7 +155,7 @@ def _raise_for_status(url: WebhookUrl, response: tuple[int, str]) -> None:
         raise (ReceiverUnavailable if is_specific_to_url else Unavailable)(message, status=status)
 
 
-def _origin_of(location: str) -> str:
+def _redirect_origin(location: str) -> str:
     """Return the host to which a response redirects. The rest of the URL can be a secret."""
     try:
         parts = urlsplit(location)

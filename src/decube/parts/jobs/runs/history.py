@@ -39,7 +39,7 @@ _REMOVAL_PAGE_SIZE: Final = 50
 
 
 class RangeReader(Protocol):
-    """Reads the first rows of a key range, always at the same revision."""
+    """Reads the first key-value pairs of a key range, always at the same store revision."""
 
     async def __call__(
         self, keys: KeyRange, limit: int, /, *, keys_only: bool = False
@@ -108,8 +108,8 @@ class RunHistory:
         scanned = 0
         # Without a filter, the first `limit` runs make the page.
         size = 0 if query.has_filter else limit
-        unfinished = self._newest_first(RUNS, before, size, revision)
-        finished = self._newest_first(FINISHED_RUNS, before, size, revision)
+        unfinished = self._list_runs_newest_first(RUNS, before, size, revision)
+        finished = self._list_runs_newest_first(FINISHED_RUNS, before, size, revision)
         async for run in _merge_newest_first(unfinished, finished):
             scanned += 1
             if query.matches(run):
@@ -118,7 +118,7 @@ class RunHistory:
                 return RunPage(runs, run.metadata.name)
         return RunPage(runs)
 
-    async def _newest_first(
+    async def _list_runs_newest_first(
         self, kind: Kind[Run], before: str, size: int, revision: Revision
     ) -> AsyncIterator[Run]:
         """Yield the unfinished or the finished runs, newest first.
@@ -166,7 +166,7 @@ class RunHistory:
 
 
 async def _pages(read: RangeReader, keys: KeyRange, size: int) -> AsyncIterator[Sequence[KeyValue]]:
-    """Yield a key range backwards, in pages of at least `size` rows."""
+    """Yield a key range backwards, in pages of at least `size` key-value pairs."""
     while keys.key < keys.end:
         rows, keys = await last_page(read, keys, size)
         if not rows:
@@ -175,7 +175,7 @@ async def _pages(read: RangeReader, keys: KeyRange, size: int) -> AsyncIterator[
 
 
 async def _pages_by_keys(read: RangeReader, keys: KeyRange) -> AsyncIterator[Sequence[KeyValue]]:
-    """Like `_pages`, but find the boundaries of many pages with one keys-only read."""
+    """Yield a key range backwards in pages, finding their boundaries by a keys-only read."""
     async for names in _pages(partial(read, keys_only=True), keys, _KEY_PAGE_SIZE):
         for end in range(len(names), 0, -_ROW_PAGE_SIZE):
             first, last = names[max(0, end - _ROW_PAGE_SIZE)].key, names[end - 1].key

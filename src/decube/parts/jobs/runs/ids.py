@@ -34,8 +34,8 @@ class RunIdGenerator:
         self._last = 0
 
     def new(self) -> Name:
-        """Return an id above all earlier ones, unless the clock went back over a minute."""
-        lowest = _lowest_id(self._clock.now())
+        """Return a run id above all earlier ones, unless the clock went back over a minute."""
+        lowest = _lowest_numeric_id_at(self._clock.now())
         self._last += 1
         if self._last < lowest or self._last > lowest + _AHEAD_MAX:
             # A random start makes collisions with other servers unlikely.
@@ -57,8 +57,8 @@ def created_at(run_id: str) -> datetime:
 
 def lowest_id_at(time: datetime) -> str:
     """Return the lowest run id that can be generated at a given time."""
-    return str(_lowest_id(time))
+    return str(_lowest_numeric_id_at(time))
 
 
-def _lowest_id(time: datetime) -> int:
+def _lowest_numeric_id_at(time: datetime) -> int:
     return (time - _EPOCH) // timedelta(milliseconds=1) << _SEQUENCE_BITS

@@ -22,7 +22,7 @@ _VALUE: Final = b"{}"
 
 
 def receivers_of(run: Run) -> tuple[Notification, ...]:
-    """Return all notification receivers of a run, in the order that outbox keys index."""
+    """Return all receivers to notify when a run finishes, in a stable order."""
     spec = run.spec
     if not spec.callback_url:
         return spec.notify
@@ -30,7 +30,7 @@ def receivers_of(run: Run) -> tuple[Notification, ...]:
 
 
 def outbox_writes(run: Run) -> tuple[Put, ...]:
-    """Return the outbox keys to write in the transaction that finishes a run."""
+    """Return the writes that queue a run's notifications, for the transaction that ends it."""
     return tuple(
         Put(f"{OUTBOX_PREFIX}{run.metadata.name}.{index}".encode(), _VALUE)
         for index, receiver in enumerate(receivers_of(run))
@@ -39,7 +39,7 @@ def outbox_writes(run: Run) -> tuple[Put, ...]:
 
 
 def parse_outbox_key(key: bytes) -> tuple[str, int]:
-    """Return the run id and the receiver index in an outbox key. Raises `ValueError`."""
+    """Return the run id and receiver index in a notification's key. Raises `ValueError`."""
     run_id, _, index = key.decode().removeprefix(OUTBOX_PREFIX).partition(".")
     return run_id, int(index)
 

@@ -74,7 +74,7 @@ class RunService:
         """
         run = await self._build_run(user, request)
         if run_id is not None:
-            run = _with_id(run, run_id)
+            run = _with_run_id(run, run_id)
         (result,) = await self._store_runs([run], companions)
         return result
 
@@ -127,7 +127,7 @@ class RunService:
             )
         request = RunRequest(
             job=spec.job,
-            arguments=self._arguments_of(run),
+            arguments=self._decrypted_arguments(run),
             priority=spec.priority,
             callback_url=spec.callback_url,
             retry_of=run_id,
@@ -169,7 +169,7 @@ class RunService:
         secret = arguments.secret
         spec = RunSpec(
             job=request.job,
-            task=_task_of(job),
+            task=_task_from_job(job),
             arguments=dict(arguments.plain),
             secret_arguments=await self._catalog.seal(secret),
             secret_names=(*(declared.name for declared in job.spec.env_vars.secrets), *secret),
@@ -195,7 +195,7 @@ class RunService:
     ) -> list[Run]:
         """Store new runs. For a repeated idempotency key, return the existing run instead."""
         stored = []
-        creations = ((run, self._create_txn(run)) for run in drafts)
+        creations = ((run, self._build_create_transaction(run)) for run in drafts)
         for batch in in_batches(creations, lambda creation: creation[1]):
             nested = tuple(txn for _, txn in batch)
             response = await self._store.txn(
@@ -219,9 +219,9 @@ class RunService:
             response = await self._store.txn(Txn(success=reads))
             for run, result in zip(batch, response.results, strict=True):
                 if isinstance(result, RangeResult) and result.kvs:
-                    await self._existing_run(run, result.kvs[0])
+                    await self._run_for_idempotency_key(run, result.kvs[0])
 
-    def _create_txn(self, run: Run) -> Txn:
+    def _build_create_transaction(self, run: Run) -> Txn:
         key = RUNS.key(run.metadata.namespace, run.metadata.name)
         writes: list[Operation] = [Put(key, self._storage.codec.encode(run))]
         compares = [is_absent(key)]
@@ -239,20 +239,20 @@ class RunService:
         rows = reads[0].kvs if reads and isinstance(reads[0], RangeResult) else ()
         if not rows:
             # Another server made the same id in this millisecond.
-            (stored,) = await self._store_runs([_with_id(run, self.new_id())])
+            (stored,) = await self._store_runs([_with_run_id(run, self.new_id())])
             return stored
-        return await self._existing_run(run, rows[0])
+        return await self._run_for_idempotency_key(run, rows[0])
 
-    async def _existing_run(self, run: Run, key: KeyValue) -> Run:
+    async def _run_for_idempotency_key(self, run: Run, key: KeyValue) -> Run:
         """Return the run of an idempotency key. Raises `Conflict` if its arguments differ."""
         existing = await self.get(key.value.decode())
-        if self._arguments_of(existing) != self._arguments_of(run):
+        if self._decrypted_arguments(existing) != self._decrypted_arguments(run):
             raise Conflict(
                 f"run {existing.metadata.name} has the same idempotency key and other arguments"
             )
         return existing
 
-    def _arguments_of(self, run: Run) -> dict[str, str]:
+    def _decrypted_arguments(self, run: Run) -> dict[str, str]:
         """Return all arguments of a run, with the secret ones decrypted. Raises `KeyMissing`."""
         return {**run.spec.arguments, **self._catalog.open(run.spec.secret_arguments)}
 
@@ -261,12 +261,12 @@ def _read_idempotency_key(run: Run) -> RangeRequest:
     return RangeRequest(range=KeyRange(idempotency_key(run.spec)))
 
 
-def _with_id(run: Run, run_id: Name) -> Run:
+def _with_run_id(run: Run, run_id: Name) -> Run:
     metadata = msgspec.structs.replace(run.metadata, name=run_id)
     return msgspec.structs.replace(run, metadata=metadata)
 
 
-def _task_of(job: Job) -> Task:
+def _task_from_job(job: Job) -> Task:
     spec = job.spec
     return Task(**{name: getattr(spec, name) for name in Task.__struct_fields__})
 

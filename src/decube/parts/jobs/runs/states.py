@@ -92,7 +92,7 @@ def apply_report(run: Run, report: Report, session: str, now: datetime, server: 
     if report.state == "RUNNING":
         return _with_status(run, replace(status, state="RUNNING", started_at=started_at))
     if report.state == "PENDING":
-        return _requeue(run, _close_attempt(run, "LOST", now, reason="it was handed back"), now)
+        return _requeue_run(run, _close_attempt(run, "LOST", now, reason="it was handed back"), now)
     if report.state == "LOST":
         return _apply_stop_by_executor(run, now)
     last_attempt = Attempt(
@@ -105,8 +105,8 @@ def apply_report(run: Run, report: Report, session: str, now: datetime, server: 
         reason=report.reason,
     )
     if _should_retry(run, last_attempt):
-        return _requeue(run, last_attempt, now, is_failure=True)
-    return _finish(run, last_attempt)
+        return _requeue_run(run, last_attempt, now, is_failure=True)
+    return _finish_run(run, last_attempt)
 
 
 def block(run: Run, reason: str, until: datetime) -> Run:
@@ -130,12 +130,12 @@ def fail_pending(run: Run, reason: str, now: datetime) -> Run:
     """Fail a pending run that can never start."""
     if run.status.state != "PENDING":
         return run
-    return _finish(run, _close_attempt(run, "FAILED", now, reason=reason))
+    return _finish_run(run, _close_attempt(run, "FAILED", now, reason=reason))
 
 
 def apply_executor_lost(run: Run, session: str, now: datetime, reason: str) -> Run:
     """Apply the job's `on_lost` policy to a run whose executor's session has expired."""
-    if not _is_active_in(run, session):
+    if not _is_active_in_session(run, session):
         return run
     # An assigned run may have started: the report can be lost with the executor.
     status, policy = run.status, run.spec.task.on_lost
@@ -150,15 +150,15 @@ def apply_executor_lost(run: Run, session: str, now: datetime, reason: str) -> R
         reason = f"{reason} ({losses} of {losses_max})"
     last_attempt = _close_attempt(run, "LOST", now, reason=reason)
     return (
-        _finish(run, last_attempt)
+        _finish_run(run, last_attempt)
         if losses == losses_max
-        else _requeue(run, last_attempt, now, is_loss=True)
+        else _requeue_run(run, last_attempt, now, is_loss=True)
     )
 
 
 def apply_executor_shutdown(run: Run, session: str, now: datetime) -> Run:
     """Apply the job's `on_lost` policy to a run whose executor shut down gracefully."""
-    if not _is_active_in(run, session):
+    if not _is_active_in_session(run, session):
         return run
     if run.spec.task.on_lost == "keep":
         reason = _stop_reason(run.status.executor)
@@ -166,7 +166,7 @@ def apply_executor_shutdown(run: Run, session: str, now: datetime) -> Run:
     return _apply_stop_by_executor(run, now)
 
 
-def _is_active_in(run: Run, session: str) -> bool:
+def _is_active_in_session(run: Run, session: str) -> bool:
     return run.status.state in ("ASSIGNED", "RUNNING") and run.status.session == session
 
 
@@ -174,7 +174,7 @@ def _apply_stop_by_executor(run: Run, now: datetime) -> Run:
     """Requeue or finish a run that its executor stopped while shutting down."""
     last_attempt = _close_attempt(run, "LOST", now, reason=_stop_reason(run.status.executor))
     return (
-        _requeue(run, last_attempt, now)
+        _requeue_run(run, last_attempt, now)
         if run.spec.task.on_lost == "retry"
         else _finish_without_result(run, last_attempt)
     )
@@ -206,7 +206,7 @@ def mark_restored(run: Run) -> Run:
 
 
 def mark_in_doubt(run: Run, cause: str) -> Run:
-    """Mark a run that may have started or finished in the period that a store rollback lost."""
+    """Mark a run's state as uncertain: a store rollback may have lost its start or its end."""
     status = mark_restored(run).status
     if status.state == "PENDING":
         reason = f"it may have run before the {cause}: {_DECISION_HINT}"
@@ -215,13 +215,13 @@ def mark_in_doubt(run: Run, cause: str) -> Run:
 
 
 def awaits_decision(run: Run) -> bool:
-    """Return whether a run is in doubt until an operator or its returning executor resolves it."""
+    """Return whether a run left uncertain by a store rollback awaits a user or its executor."""
     status = run.status
     return status.is_in_doubt and status.state in ("PENDING", "LOST") and not is_finished(run)
 
 
 def can_be_adopted(run: Run, attempt: int) -> bool:
-    """Return whether a run is in doubt, and the given attempt may be its current one."""
+    """Return whether an attempt may be the current one of a run left uncertain by a rollback."""
     status = run.status
     first = status.attempt + (status.state == "PENDING")
     return status.is_in_doubt and not is_finished(run) and attempt >= first
@@ -237,10 +237,10 @@ def adopt(  # noqa: PLR0913 - the fields of one attempt
     now: datetime,
     slots: tuple[str, ...],
 ) -> Run:
-    """Resolve a run in doubt by adopting the attempt that an executor is still running."""
+    """Give a run left uncertain by a store rollback the attempt that an executor still runs."""
     if not can_be_adopted(run, attempt):
         return run
-    status = _at_attempt(run, attempt, executor).status
+    status = _with_current_attempt(run, attempt, executor).status
     timestamp = rfc3339_micro(now)
     return _with_status(
         run,
@@ -259,19 +259,19 @@ def adopt(  # noqa: PLR0913 - the fields of one attempt
 def replay_result(
     run: Run, *, report: Report, executor: str, now: datetime, is_notified: bool
 ) -> Run:
-    """Resolve a run in doubt with the result that its executor remembers.
+    """Apply the result that an executor remembers to a run left uncertain by a store rollback.
 
     If the result calls for a retry, the run stays in doubt: the retry may have run elsewhere.
     """
     if report.state not in _REPORTED_STATES or not can_be_adopted(run, report.attempt):
         return run
-    run = _at_attempt(run, report.attempt, executor)
+    run = _with_current_attempt(run, report.attempt, executor)
     run = _with_status(run, replace(run.status, state="RUNNING", is_notified=is_notified))
     run = apply_report(run, report, run.status.session, now)
     return run if is_finished(run) else mark_in_doubt(run, "store went back in time")
 
 
-def _at_attempt(run: Run, attempt: int, executor: str) -> Run:
+def _with_current_attempt(run: Run, attempt: int, executor: str) -> Run:
     """Clear a run's rollback flags, and set its current attempt and executor."""
     status = run.status
     if attempt != status.attempt:
@@ -282,11 +282,11 @@ def _at_attempt(run: Run, attempt: int, executor: str) -> Run:
 
 
 def supersede(run: Run, user: str, now: datetime) -> Run:
-    """Finish a run in doubt as LOST because a user retries it. Raises `Conflict` if resolved."""
+    """Finish a run left uncertain by a rollback as LOST, for a user's retry. Raises `Conflict`."""
     if not awaits_decision(run):
         raise Conflict(f"run {run.metadata.name} does not wait for a decision any more")
     reason = f"its result is unknown, and {user} has started it again"
-    return _finish(run, _close_attempt(run, "LOST", now, reason=reason))
+    return _finish_run(run, _close_attempt(run, "LOST", now, reason=reason))
 
 
 def cancel(run: Run, user: str, now: datetime) -> Run:
@@ -297,7 +297,7 @@ def cancel(run: Run, user: str, now: datetime) -> Run:
     run = _with_status(run, replace(status, cancelled_by=user))
     if status.state in ("ASSIGNED", "RUNNING"):
         return run
-    return _finish(run, _close_attempt(run, "CANCELLED", now, reason=f"cancelled by {user}"))
+    return _finish_run(run, _close_attempt(run, "CANCELLED", now, reason=f"cancelled by {user}"))
 
 
 def _close_attempt(run: Run, state: State, now: datetime, *, reason: str) -> Attempt:
@@ -333,7 +333,7 @@ def _should_retry(run: Run, last_attempt: Attempt) -> bool:
     return run.status.failures < retries.max
 
 
-def _requeue(
+def _requeue_run(
     run: Run,
     last_attempt: Attempt,
     now: datetime,
@@ -370,13 +370,13 @@ def _requeue(
 
 def _finish_without_result(run: Run, last_attempt: Attempt) -> Run:
     """Finish a run whose attempt has no result, as CANCELLED if a user cancelled it."""
-    return _finish(
+    return _finish_run(
         run, replace(last_attempt, state="CANCELLED") if run.status.cancelled_by else last_attempt
     )
 
 
-def _finish(run: Run, last_attempt: Attempt) -> Run:
-    """Finish a run with the result of its last attempt, and release its concurrency slots."""
+def _finish_run(run: Run, last_attempt: Attempt) -> Run:
+    """Finish a run with the result of its last attempt, and free its concurrency quota."""
     status = run.status
     return _with_status(
         run,

@@ -56,7 +56,7 @@ BATCH_BYTES_MAX: Final = REQUEST_BYTES_MAX * 2 // 3
 
 
 def _accept_any(run: Run) -> None:
-    """Skip validation: only the transitions in `states` produce runs."""
+    """Skip the validation of a run, because only the server's own state machine writes runs."""
 
 
 RUNS: Final = Kind("runs", "run", Run, _accept_any, is_namespaced=False, check_name=validate_run_id)
@@ -66,7 +66,7 @@ FINISHED_RUNS: Final = Kind(
 
 
 class SlotTaken(Conflict):
-    """The run could not be assigned, because another run took its concurrency slot first."""
+    """The run could not be assigned, because another run reached its concurrency limit first."""
 
 
 class ConditionFailed(Conflict):
@@ -95,7 +95,7 @@ class RunStorage:
     async def get(self, run_id: str) -> Run:
         """Read a run, finished or not. Raises `Invalid`, `NotFound` and `Corrupt`."""
         validate_run_id(run_id)
-        reads = (_read_request(RUNS, run_id), _read_request(FINISHED_RUNS, run_id))
+        reads = (_run_range_request(RUNS, run_id), _run_range_request(FINISHED_RUNS, run_id))
         response = await self.store.txn(Txn(success=reads))
         for codec, result in zip((self.codec, self._finished), response.results, strict=True):
             if isinstance(result, RangeResult) and result.kvs:
@@ -130,7 +130,7 @@ class RunStorage:
         results: list[Run | DecubeError | None] = [None] * len(updates)
         rows = {index: cached for index, (_, cached) in enumerate(updates)}
         for _ in range(_CONFLICT_RETRIES_MAX):
-            await self._read_missing(updates, rows, results)
+            await self._read_uncached_runs(updates, rows, results)
             writes: list[tuple[int, Run, Txn]] = []
             for index, row in list(rows.items()):
                 if row is None:
@@ -152,7 +152,7 @@ class RunStorage:
                 elif new is old:
                     rows[index] = None
                 else:
-                    writes.append((index, new, self._update_txn(row, old, new)))
+                    writes.append((index, new, self._build_update_transaction(row, old, new)))
             await self._commit(writes, rows, results, () if condition is None else (condition,))
             if not rows:
                 break
@@ -165,7 +165,7 @@ class RunStorage:
         for start in range(0, len(run_ids), BATCH_MAX):
             batch = run_ids[start : start + BATCH_MAX]
             response = await self.store.txn(
-                Txn(success=tuple(_read_request(RUNS, run_id) for run_id in batch))
+                Txn(success=tuple(_run_range_request(RUNS, run_id) for run_id in batch))
             )
             for run_id, result in zip(batch, response.results, strict=True):
                 if isinstance(result, RangeResult) and result.kvs:
@@ -173,17 +173,17 @@ class RunStorage:
         return unfinished
 
     async def free_slots(self) -> None:
-        """Free the concurrency slots of runs that another store client has deleted."""
+        """Free the concurrency quota held by runs that were deleted directly in the store."""
         keys = KeyRange(SLOTS_PREFIX, SLOTS_PREFIX[:-1] + b"0")
         while (page := await self.store.range(RangeRequest(range=keys, limit=BATCH_MAX))).kvs:
             for slot in page.kvs:
                 run_id = slot.value.decode(errors="replace")
                 name = slot.key.removeprefix(SLOTS_PREFIX).decode(errors="replace")
-                rows = (await self.store.range(_read_request(RUNS, run_id))).kvs
+                rows = (await self.store.range(_run_range_request(RUNS, run_id))).kvs
                 run = self.codec.decode_or_report(rows[0]) if rows else None
                 if rows and (run is None or name in run.status.slots):
                     continue
-                is_unchanged = _has_revision(slot.key, slot.mod_revision)
+                is_unchanged = _compare_mod_revision(slot.key, slot.mod_revision)
                 deletion = Delete(KeyRange(slot.key))
                 await self.store.txn(Txn(compares=(is_unchanged,), success=(deletion,)))
             keys = KeyRange(page.kvs[-1].key + b"\0", keys.end)
@@ -214,19 +214,19 @@ class RunStorage:
                     results[index] = SlotTaken("another run is below this limit already")
                     del rows[index]
 
-    async def _read_missing(
+    async def _read_uncached_runs(
         self,
         updates: Sequence[tuple[RunUpdate, KeyValue | None]],
         rows: dict[int, KeyValue | None],
         results: list[Run | DecubeError | None],
     ) -> None:
-        """Fill in the rows that are not cached, and resolve updates of finished runs."""
+        """Read the runs that are not cached from the store, and settle updates of finished ones."""
         missing = [index for index, row in rows.items() if row is None]
         for start in range(0, len(missing), BATCH_MAX // 2):
             indexes = missing[start : start + BATCH_MAX // 2]
             ids = [updates[index][0].run_id for index in indexes]
             reads = [
-                _read_request(kind, run_id) for run_id in ids for kind in (RUNS, FINISHED_RUNS)
+                _run_range_request(kind, run_id) for run_id in ids for kind in (RUNS, FINISHED_RUNS)
             ]
             response = await self.store.txn(Txn(success=tuple(reads)))
             row_lists = [
@@ -238,10 +238,10 @@ class RunStorage:
                 if current:
                     rows[index] = current[0]
                     continue
-                results[index] = self._finished_result(updates[index][0], finished)
+                results[index] = self._result_for_finished_run(updates[index][0], finished)
                 del rows[index]
 
-    def _finished_result(
+    def _result_for_finished_run(
         self, update: RunUpdate, finished: tuple[KeyValue, ...]
     ) -> Run | DecubeError:
         if not finished:
@@ -253,20 +253,20 @@ class RunStorage:
             return error
         return run if changed is run else Conflict(f"run {update.run_id} has finished")
 
-    def _update_txn(self, row: KeyValue, old: Run, new: Run) -> Txn:
-        """Return the transaction that writes a run's new version, and moves it if it finished."""
+    def _build_update_transaction(self, row: KeyValue, old: Run, new: Run) -> Txn:
+        """Return the transaction that stores an updated run, under a new key if it has finished."""
         value = self.codec.encode_change(row, old, new)
         success: tuple[Operation, ...] = (Put(row.key, value),)
         if is_finished(new):
             key = FINISHED_RUNS.key(new.metadata.namespace, new.metadata.name)
             success = (Delete(KeyRange(row.key)), Put(key, value), *outbox_writes(new))
         keys = KeyRange(row.key)
-        compares = [_has_revision(row.key, row.mod_revision)]
+        compares = [_compare_mod_revision(row.key, row.mod_revision)]
         old_slots, new_slots = old.status.slots, new.status.slots
         if old_slots != new_slots:
-            taken = [_slot_key(slot) for slot in new_slots if slot not in old_slots]
+            taken = [_concurrency_slot_key(slot) for slot in new_slots if slot not in old_slots]
             compares += [is_absent(key) for key in taken]
-            released = [_slot_key(slot) for slot in old_slots if slot not in new_slots]
+            released = [_concurrency_slot_key(slot) for slot in old_slots if slot not in new_slots]
             success += tuple(Delete(KeyRange(key)) for key in released)
             success += tuple(Put(key, new.metadata.name.encode()) for key in taken)
         return Txn(compares=tuple(compares), success=success, failure=(RangeRequest(range=keys),))
@@ -280,18 +280,18 @@ def idempotency_key(spec: RunSpec) -> bytes:
 
 def is_absent(key: bytes) -> Compare:
     """Return a transaction condition that holds if a key does not exist."""
-    return _has_revision(key, 0)
+    return _compare_mod_revision(key, 0)
 
 
-def _has_revision(key: bytes, revision: int) -> Compare:
+def _compare_mod_revision(key: bytes, revision: int) -> Compare:
     return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, revision)
 
 
-def _slot_key(slot: str) -> bytes:
+def _concurrency_slot_key(slot: str) -> bytes:
     return SLOTS_PREFIX + slot.encode()
 
 
-def _read_request(kind: Kind[Run], run_id: str) -> RangeRequest:
+def _run_range_request(kind: Kind[Run], run_id: str) -> RangeRequest:
     return RangeRequest(range=KeyRange(kind.root.encode() + run_id.encode()))
 
 

@@ -81,7 +81,7 @@ class ScheduleTimer:
         """Launch a schedule if it is due, and return the seconds until it must be requeued."""
         schedule, now = entry.view, self._clock.now()
         try:
-            if await self._handle_due_time(schedule, now):
+            if await self._launch_or_skip_due_run(schedule, now):
                 return None  # the update triggers the next reconcile
         except Conflict:
             return CONFLICT_REQUEUE_S  # the cache is stale, and gets the new version soon
@@ -95,8 +95,8 @@ class ScheduleTimer:
         await self._launcher.remove(schedule)
         return None
 
-    async def _handle_due_time(self, schedule: Schedule, now: datetime) -> bool:
-        """Launch or skip the due time, and return whether that updated the schedule."""
+    async def _launch_or_skip_due_run(self, schedule: Schedule, now: datetime) -> bool:
+        """Launch or skip a schedule's due run, and return whether that updated the schedule."""
         if is_ahead_of_clock(schedule, now):
             await self._launcher.reset_to_now(schedule, now)
         elif (time := due_time(schedule, now)) is not None:
@@ -125,16 +125,16 @@ class ScheduleLauncher:
         late_s = (now - time).total_seconds()
         if late_s > schedule.spec.catch_up_seconds:
             reason = f"no server started it until {rfc3339(now)}: see catch_up_seconds"
-            await self._record_skipped(schedule, time, reason)
+            await self._record_skipped_launch(schedule, time, reason)
             return
-        unfinished = await self._unfinished(schedule)
+        unfinished = await self._unfinished_run_ids(schedule)
         if reason := _overlap_conflict(schedule, unfinished):
-            await self._record_skipped(schedule, time, reason)
+            await self._record_skipped_launch(schedule, time, reason)
             return
         try:
-            await self._launch(schedule, time, schedule.spec.owner, unfinished, is_manual=False)
+            await self._launch_run(schedule, time, schedule.spec.owner, unfinished, is_manual=False)
         except (NotFound, Invalid, Denied) as error:
-            await self._record_skipped(schedule, time, error.message)
+            await self._record_skipped_launch(schedule, time, error.message)
 
     async def launch_now(self, schedule: Schedule, now: datetime, user: User) -> Name:
         """Launch a run manually and return its id.
@@ -142,13 +142,13 @@ class ScheduleLauncher:
         Raises `Conflict` if the overlap policy forbids it or the schedule has changed, and the
         errors of `RunSubmitter.queue`.
         """
-        unfinished = await self._unfinished(schedule)
+        unfinished = await self._unfinished_run_ids(schedule)
         if reason := _overlap_conflict(schedule, unfinished):
             raise Conflict(f"schedule {schedule.metadata.name} starts no run now: {reason}")
-        return await self._launch(schedule, now, user, unfinished, is_manual=True)
+        return await self._launch_run(schedule, now, user, unfinished, is_manual=True)
 
     async def reset_to_now(self, schedule: Schedule, now: datetime) -> None:
-        """Reset `decided_until` to now, after a wrong clock moved it. Raises `Conflict`."""
+        """Reset a schedule's last handled time to now, after a clock error. Raises `Conflict`."""
         status = replace(schedule.status, decided_until=rfc3339(now))
         await self._schedules.update(
             "",
@@ -164,13 +164,13 @@ class ScheduleLauncher:
         await self._schedules.delete("", metadata.name, expected=metadata.resource_version)
         _log.info("a schedule whose date has passed was deleted", schedule=metadata.name)
 
-    async def _unfinished(self, schedule: Schedule) -> Sequence[Name]:
+    async def _unfinished_run_ids(self, schedule: Schedule) -> Sequence[Name]:
         if schedule.spec.overlap == "allow":
             return ()
         metadata = schedule.metadata
         return await self._runs.unfinished(metadata.name, metadata.resource_version)
 
-    async def _launch(
+    async def _launch_run(
         self,
         schedule: Schedule,
         time: datetime,
@@ -192,7 +192,7 @@ class ScheduleLauncher:
         companions = await self._schedules.prepare_update(
             "",
             metadata.name,
-            lambda current: _with_launch(current, time, run=run.id, is_manual=is_manual),
+            lambda current: _with_launch_status(current, time, run=run.id, is_manual=is_manual),
             expected=metadata.resource_version,
         )
         await self._runs.queue(user, run, companions=companions)
@@ -202,20 +202,20 @@ class ScheduleLauncher:
                 await self._runs.cancel(run_id, user)
         return run.id
 
-    async def _record_skipped(self, schedule: Schedule, time: datetime, reason: str) -> None:
+    async def _record_skipped_launch(self, schedule: Schedule, time: datetime, reason: str) -> None:
         """Record in the status that a launch time was skipped, and why."""
         name = schedule.metadata.name
         await self._schedules.update(
             "",
             name,
-            lambda current: _with_launch(current, time, reason=reason),
+            lambda current: _with_launch_status(current, time, reason=reason),
             expected=schedule.metadata.resource_version,
         )
         _log.warning("a scheduled time has no run", schedule=name, time=rfc3339(time), why=reason)
 
 
 def _overlap_conflict(schedule: Schedule, unfinished: Sequence[Name]) -> str:
-    """Return why the overlap policy forbids another run, or ""."""
+    """Return why a schedule's concurrency policy forbids another run now, or ""."""
     policy = schedule.spec.overlap
     if policy == "skip" and unfinished:
         return f"run {unfinished[0]} is unfinished"
@@ -224,7 +224,7 @@ def _overlap_conflict(schedule: Schedule, unfinished: Sequence[Name]) -> str:
     return ""
 
 
-def _with_launch(
+def _with_launch_status(
     schedule: Schedule, time: datetime, *, run: str = "", reason: str = "", is_manual: bool = False
 ) -> Schedule:
     status = replace(schedule.status, last_time=rfc3339(time), last_run=run, last_reason=reason)

@@ -61,7 +61,7 @@ def parse_zone(name: str) -> tzinfo:
         return ZoneInfo(name)
     except (ValueError, OSError, KeyError) as error:
         raise Invalid(
-            f"time_zone {quoted(name)} is unknown: {_zone_hint(name)}", field="time_zone"
+            f"time_zone {quoted(name)} is unknown: {_suggest_time_zone(name)}", field="time_zone"
         ) from error
 
 
@@ -71,20 +71,20 @@ def _normalize_cron(cron: str) -> str:
     expression = " ".join(cron.split())
     if expression.startswith("@"):
         if (expanded := MACROS.get(expression.lower())) is None:
-            raise _invalid_cron(f"{quoted(expression)} is none of {', '.join(MACROS)}")
+            raise _invalid_cron_error(f"{quoted(expression)} is none of {', '.join(MACROS)}")
         return expanded
     fields = expression.split()
     if len(fields) != len(_FIELDS):
-        raise _invalid_cron(f"{quoted(cron)} does not have the 5 fields {' '.join(_FIELDS)}")
+        raise _invalid_cron_error(f"{quoted(cron)} does not have the 5 fields {' '.join(_FIELDS)}")
     if len(expression) > EXPRESSION_LENGTH_MAX:
         limit = f"at most {EXPRESSION_LENGTH_MAX} are allowed"
-        raise _invalid_cron(f"it has {len(expression)} characters, {limit}")
+        raise _invalid_cron_error(f"it has {len(expression)} characters, {limit}")
     if syntax_error(expression) or not ever_fires(expression):
-        raise _invalid_cron(_diagnose(fields))
+        raise _invalid_cron_error(_explain_invalid_cron(fields))
     return expression
 
 
-def _diagnose(fields: list[str]) -> str:
+def _explain_invalid_cron(fields: list[str]) -> str:
     """Name the first invalid cron field; if each is valid alone, the date does not exist."""
     for index, (name, values) in enumerate(_FIELDS.items()):
         isolated = ["*"] * len(_FIELDS)
@@ -96,17 +96,17 @@ def _diagnose(fields: list[str]) -> str:
     return f"{quoted(' '.join(fields))} never comes: no month has this day"
 
 
-def _invalid_cron(reason: str) -> Invalid:
+def _invalid_cron_error(reason: str) -> Invalid:
     return Invalid(f"the cron expression is not valid: {reason}", field="cron")
 
 
 @cache
-def _available_zones() -> frozenset[str]:
+def _available_time_zones() -> frozenset[str]:
     return frozenset(available_timezones())  # reads many files
 
 
-def _zone_hint(name: str) -> str:
-    zones = _available_zones()
+def _suggest_time_zone(name: str) -> str:
+    zones = _available_time_zones()
     if not zones:
         return "this server has no time zones, install the package tzdata"
     city = name.rpartition("/")[2].replace(" ", "_").lower()

@@ -42,7 +42,7 @@ class RunSubmitter(Protocol):
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
     ) -> StoredArguments:
-        """Authorize a user to run a job, and validate `arguments` merged over the `kept` ones.
+        """Authorize a user to run a job, and validate new arguments merged with stored ones.
 
         Returns the merged arguments for storage. Raises `NotFound`, `Invalid` and `Denied`.
         """
@@ -53,14 +53,14 @@ class RunSubmitter(Protocol):
         ...
 
     async def queue(self, user: User, run: ScheduledRun, *, companions: Companions) -> None:
-        """Queue a run in one transaction with `companions`.
+        """Queue a schedule's run, in the same transaction as the caller's other writes.
 
         Raises like `admit`, and `Conflict` if a comparison of `companions` fails.
         """
         ...
 
     async def unfinished(self, schedule: str, seen: ResourceVersion) -> Sequence[Name]:
-        """Return a schedule's unfinished runs, including all queued up to the version `seen`."""
+        """Return a schedule's unfinished runs, at least as fresh as a given resourceVersion."""
         ...
 
     async def cancel(self, run_id: Name, by: User) -> None:
@@ -80,7 +80,7 @@ class QueueSubmitter:
     async def admit(
         self, user: User, job: str, arguments: Mapping[str, str], kept: StoredArguments
     ) -> StoredArguments:
-        """Authorize a user to run a job, and validate `arguments` merged over the `kept` ones."""
+        """Authorize a user to run a job, and validate new arguments merged with stored ones."""
         definition = await self._catalog.get(job)
         given = {**kept.plain, **self._catalog.open(kept.secret), **arguments}
         secret = (await self._catalog.admit(definition, user, given)).secret
@@ -90,7 +90,7 @@ class QueueSubmitter:
         return StoredArguments(plain, await self._catalog.seal(secret_values))
 
     async def queue(self, user: User, run: ScheduledRun, *, companions: Companions) -> None:
-        """Queue a run in one transaction with `companions`."""
+        """Queue a schedule's run, in the same transaction as the caller's other writes."""
         secret = self._catalog.open(run.arguments.secret)
         request = RunRequest(
             job=run.job,
@@ -106,7 +106,7 @@ class QueueSubmitter:
         await self._runs.queue(user, request, run_id=run.id, companions=companions)
 
     async def unfinished(self, schedule: str, seen: ResourceVersion) -> Sequence[Name]:
-        """Return a schedule's unfinished runs, including all queued up to the version `seen`."""
+        """Return a schedule's unfinished runs, at least as fresh as a given resourceVersion."""
         return await self._dispatcher.unfinished(schedule, seen)
 
     async def cancel(self, run_id: Name, by: User) -> None:

@@ -124,7 +124,7 @@ class ScheduleService:
         def change(current: Schedule) -> Schedule:
             if current.spec.paused == paused:
                 return current
-            return self._with_spec_from_now(current, replace(current.spec, paused=paused))
+            return self._with_spec_effective_now(current, replace(current.spec, paused=paused))
 
         return await self._objects.update("", name, change)
 
@@ -162,11 +162,11 @@ class ScheduleService:
             changed = replace(change.applied_to(current.spec), user=user.name, groups=user.groups)
             if given is not UNSET:
                 changed = replace(changed, arguments=admitted)
-            return self._with_spec_from_now(current, changed)
+            return self._with_spec_effective_now(current, changed)
 
         return apply
 
-    def _with_spec_from_now(self, schedule: Schedule, spec: ScheduleSpec) -> Schedule:
+    def _with_spec_effective_now(self, schedule: Schedule, spec: ScheduleSpec) -> Schedule:
         # The clock of the server that started the last run can be a little ahead of this one.
         decided = max(schedule.status.decided_until, rfc3339(self._clock.now()))
         status = replace(schedule.status, decided_until=decided)

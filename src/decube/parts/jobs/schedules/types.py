@@ -117,7 +117,7 @@ SCHEDULES: Final = Kind(
 
 
 def is_ahead_of_clock(schedule: Schedule, now: datetime) -> bool:
-    """Return whether `decided_until` lies in the future, written by a server with a wrong clock."""
+    """Return whether a schedule's last handled time is in the future, due to a wrong clock."""
     return datetime.fromisoformat(schedule.status.decided_until) > now + CLOCK_SKEW_MAX
 
 

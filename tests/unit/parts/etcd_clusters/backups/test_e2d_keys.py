@@ -41,5 +41,5 @@ def test_another_file_is_rejected_without_showing_its_content(content: bytes) ->
 def test_the_derived_key_is_written_as_age_does(seed: int) -> None:
     """`age` reads it as well, so a backup can be restored without DeCube."""
     secret = hashlib.sha256(b"%d" % seed).digest()
-    text = e2d._bech32("age-secret-key-", secret).upper()
+    text = e2d._encode_bech32("age-secret-key-", secret).upper()
     assert str(pyrage.x25519.Identity.from_str(text)) == text

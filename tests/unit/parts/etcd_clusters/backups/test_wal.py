@@ -29,14 +29,16 @@ def log(*records: tuple[int, bytes]) -> bytes:
     content, crc = b"", 0
     for kind, data in records:
         crc = wal._crc32c(crc, data)
-        content += wal._frame(kind, crc, data)
+        content += wal._encode_wal_frame(kind, crc, data)
     return content
 
 
 def committed(directory: Path) -> tuple[int, int, int]:
     """Return term, vote and commit index of the last state in a log."""
-    records = wal._read(max(directory.glob("*.wal")))
-    fields = [dict(wal._fields(entry.data)) for entry in records if entry.kind == STATE]
+    records = wal._read_wal_file(max(directory.glob("*.wal")))
+    fields = [
+        dict(wal._parse_protobuf_fields(entry.data)) for entry in records if entry.kind == STATE
+    ]
     return fields[-1][1], fields[-1][2], fields[-1][3]  # type: ignore[return-value]
 
 
@@ -59,7 +61,7 @@ def test_an_entry_that_was_cut_off_is_dropped(tmp_path: Path) -> None:
     (tmp_path / "1.wal").write_bytes(torn + BLANK)
     assert wal.commit_all(tmp_path) == 2
     assert committed(tmp_path) == (2, 9, 2)
-    records = wal._read(tmp_path / "1.wal")
+    records = wal._read_wal_file(tmp_path / "1.wal")
     assert [entry.kind for entry in records] == [STATE, ENTRY, ENTRY, STATE]
 
 

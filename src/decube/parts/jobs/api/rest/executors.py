@@ -71,7 +71,7 @@ def executor_view_of(executor: Executor, running: int) -> ExecutorView:
 
 
 class ExecutorRoutes:
-    """The handlers of the executor routes. `recheck` authorizes a long poll again after a wait."""
+    """The REST handlers through which executors register, poll for runs and report status."""
 
     def __init__(self, dispatcher: Dispatcher, recheck: Callable[[Scope], Awaitable[None]]) -> None:
         self._dispatcher = dispatcher

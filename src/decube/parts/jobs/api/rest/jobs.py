@@ -166,7 +166,7 @@ def job_view_of(job: Job) -> JobView:
 
 
 class JobRoutes:
-    """The handlers of the job routes. `unblock` retries the runs that wait for a job's secrets."""
+    """The REST handlers that list, create, read, update and delete job definitions."""
 
     def __init__(self, jobs: DefinitionService, unblock: Callable[[str], Awaitable[None]]) -> None:
         self._jobs = jobs

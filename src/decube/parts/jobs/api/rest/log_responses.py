@@ -62,11 +62,11 @@ class LogSink(Protocol):
     """Writes a streamed log to a client in one wire format."""
 
     async def open(self) -> None:
-        """Begin the response. Until then, errors become ordinary error responses."""
+        """Begin the HTTP response. Errors before this call become normal error responses."""
         ...
 
     async def write(self, chunk: bytes) -> None:
-        """Send a chunk. An empty chunk keeps an idle connection alive."""
+        """Send a chunk of the log. An empty chunk keeps an idle connection alive."""
         ...
 
     async def end(self, reason: DecubeError | None, *, is_complete: bool) -> None:
@@ -131,15 +131,15 @@ class ServerSentEventSink:
     async def write(self, chunk: bytes) -> None:
         """Send a chunk as an event, or a comment as a keep-alive."""
         text = self._text.decode(chunk)
-        await self._write(self._event(text) if text else ":\n\n")
+        await self._write(self._format_event(text) if text else ":\n\n")
 
-    def _event(self, text: str) -> str:
+    def _format_event(self, text: str) -> str:
         # The format has no carriage returns: each kind of line end begins a new line.
         lines = text.replace("\r\n", "\n").replace("\r", "\n").replace("\n", "\ndata: ")
         return f"id: {self._attempt}:{self._text.offset}\ndata: {lines}\n\n"
 
     async def end(self, reason: DecubeError | None, *, is_complete: bool) -> None:
-        """Send the final event, if any. Without one, the browser reconnects."""
+        """Send the last server-sent event, if any. Without one, the browser reconnects."""
         if reason is not None:
             await self._write(f"event: failure\ndata: {_encode(error_detail(reason)).decode()}\n\n")
         elif is_complete:
@@ -208,7 +208,7 @@ async def send_log(
     reason: DecubeError | None = None
     is_complete = False
     try:
-        is_complete = await _copy(
+        is_complete = await _copy_chunks_to_sink(
             chunks, sink, {disconnected, stopping}, revocation, streams.bookmark_interval_s
         )
     except DecubeError as error:
@@ -231,14 +231,14 @@ async def send_log(
         )  # without it, an aborted response is logged as an internal error
 
 
-async def _copy(
+async def _copy_chunks_to_sink(
     chunks: AsyncIterator[bytes],
     sink: LogSink,
     interruptions: set[asyncio.Task[None]],
     revocation: asyncio.Future[Any],
     interval_s: float,
 ) -> bool:
-    """Copy chunks to a sink until the stream must end, and return whether the log is complete."""
+    """Send log chunks to the client until the stream must end; return if the log is complete."""
     next_chunk = asyncio.ensure_future(anext(chunks, None))
     try:
         while True:

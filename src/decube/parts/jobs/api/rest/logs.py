@@ -141,12 +141,12 @@ class LogRoutes:
         if has_events or is_websocket(scope) or follow:
             if limit is not None:
                 raise Invalid("limit cannot be combined with follow", field="limit")
-            return await self._stream(log, start, has_events=has_events)
-        info = await self._describe(log, start)
+            return await self._stream_log(log, start, has_events=has_events)
+        info = await self._read_log_info(log, start)
         if offset is None and limit is None and tail is None:
             return self._serve_range_header(log, headers.get(b"range", b""), info)
         end = info.size if limit is None else min(start + limit, info.size)
-        return self._response(log, ByteRange(min(start, info.size), end), 200, info.headers)
+        return self._range_response(log, ByteRange(min(start, info.size), end), 200, info.headers)
 
     @put(
         "/api/v1/runs/{id}/log",
@@ -170,7 +170,7 @@ class LogRoutes:
         the server has crashed or is another one. So keep the log until an append with `end=true`
         has succeeded: only that waits until everything is saved.
         """
-        log_id = _log_id(run_id, attempt)
+        log_id = _parse_log_id(run_id, attempt)
         return LogAppended(await self._writer.append(log_id, offset, body, is_end=end))
 
     @post(
@@ -189,9 +189,9 @@ class LogRoutes:
         return LogOutcomes(tuple(outcomes))
 
     async def _append(self, chunk: LogAppend, executor: str) -> LogOutcome:
-        """Append one chunk of a batch. An error becomes its outcome, and affects no other chunk."""
+        """Append one log chunk of a batch. An error is returned, and affects no other chunk."""
         try:
-            log_id = _log_id(chunk.run, chunk.attempt)
+            log_id = _parse_log_id(chunk.run, chunk.attempt)
             _validate_range("offset", chunk.offset, 0, OFFSET_MAX)
             next_offset = await self._writer.append(
                 log_id, chunk.offset, chunk.content, is_end=chunk.end, executor=executor
@@ -205,21 +205,21 @@ class LogRoutes:
         """Respond with the bytes that a `Range` header selects, or with the whole log."""
         byte_range = parse_range(header, info.size)
         if byte_range is None:
-            return self._response(log, ByteRange(0, info.size), 200, info.headers)
+            return self._range_response(log, ByteRange(0, info.size), 200, info.headers)
         if byte_range.start >= byte_range.end:
             return Response(416, b"", ((b"content-range", b"bytes */%d" % info.size),))
         content_range = b"bytes %d-%d/%d" % (byte_range.start, byte_range.end - 1, info.size)
         headers = (*info.headers, (b"content-range", content_range))
-        return self._response(log, byte_range, 206, headers)
+        return self._range_response(log, byte_range, 206, headers)
 
-    def _response(
+    def _range_response(
         self, log: SelectedLog, byte_range: ByteRange, status: int, headers: tuple[Header, ...]
     ) -> ASGIApp:
         return LogRangeResponse(
             self._reader.chunks(log.id, *byte_range), byte_range, status, headers
         )
 
-    async def _describe(self, log: SelectedLog, offset: int) -> _LogInfo:
+    async def _read_log_info(self, log: SelectedLog, offset: int) -> _LogInfo:
         size, is_complete = await self._reader.state(log.id)
         is_complete = is_complete or log.is_attempt_over
         headers = (
@@ -231,9 +231,9 @@ class LogRoutes:
         )
         return _LogInfo(size, is_complete, headers)
 
-    async def _stream(self, log: SelectedLog, offset: int, *, has_events: bool) -> ASGIApp:
+    async def _stream_log(self, log: SelectedLog, offset: int, *, has_events: bool) -> ASGIApp:
         """Return a response that follows a log, or a 204 that stops a browser from reconnecting."""
-        info = await self._describe(log, offset)
+        info = await self._read_log_info(log, offset)
         if has_events and info.is_complete and offset >= info.size:
             return Response(204, b"", ())
 
@@ -249,7 +249,7 @@ class LogRoutes:
         return stream
 
 
-def _log_id(run_id: str, attempt: int) -> LogId:
+def _parse_log_id(run_id: str, attempt: int) -> LogId:
     run = int(validate_run_id(run_id))
     _validate_range("attempt", attempt, 1, ATTEMPT_MAX)
     return LogId(run, attempt)

@@ -143,7 +143,7 @@ def run_view_of(run: Run) -> RunView:
 
 
 class RunRoutes:
-    """The handlers of the run routes. `recheck` authorizes a request again after it waited."""
+    """The REST handlers that list, create, read, cancel and retry the runs of jobs."""
 
     def __init__(self, services: JobServices, recheck: Callable[[Scope], Awaitable[None]]) -> None:
         self._runs = services.runs
@@ -175,7 +175,7 @@ class RunRoutes:
             before=continue_token,
         )
         page = await self._history.list(query)
-        return RunList([self._view(run) for run in page.runs], len(page.runs), page.before)
+        return RunList([self._to_run_view(run) for run in page.runs], len(page.runs), page.before)
 
     @post(
         "/api/v1/runs",
@@ -191,7 +191,7 @@ class RunRoutes:
         """
         run = await self._runs.queue(user_of(scope), body.request())
         set_object(scope, run.metadata.name)
-        return RunFound(self._view(run))
+        return RunFound(self._to_run_view(run))
 
     @post(
         "/api/v1/runs/batch",
@@ -218,7 +218,7 @@ class RunRoutes:
         if wait:
             await self._dispatcher.wait_until_finished(run_id, wait)
             await self._recheck(scope)
-        return RunFound(self._view(await self._runs.get(run_id)))
+        return RunFound(self._to_run_view(await self._runs.get(run_id)))
 
     @post(
         "/api/v1/runs/{id}/cancel",
@@ -230,7 +230,7 @@ class RunRoutes:
 
         An active run ends once its executor has stopped it.
         """
-        return RunFound(self._view(await self._runs.cancel(run_id, user_of(scope))))
+        return RunFound(self._to_run_view(await self._runs.cancel(run_id, user_of(scope))))
 
     @post(
         "/api/v1/runs/{id}/retry",
@@ -245,7 +245,7 @@ class RunRoutes:
         """
         run = await self._runs.retry(run_id, user_of(scope))
         set_object(scope, run.metadata.name)
-        return RunFound(self._view(run))
+        return RunFound(self._to_run_view(run))
 
-    def _view(self, run: Run) -> RunView:
+    def _to_run_view(self, run: Run) -> RunView:
         return run_view_of(self._dispatcher.with_pending_reason(run))

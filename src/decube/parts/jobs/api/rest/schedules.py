@@ -158,7 +158,7 @@ class ScheduleRoutes:
         date of a single run. The response lists the next launch times.
         """
         set_object(scope, body.name)
-        return self._response(await self._schedules.create(body.name, body, user_of(scope)))
+        return self._to_response(await self._schedules.create(body.name, body, user_of(scope)))
 
     @get(
         "/api/v1/schedules/{name}",
@@ -167,7 +167,7 @@ class ScheduleRoutes:
     )
     async def get_schedule(self, name: ScheduleName) -> ScheduleFound:
         """Read a schedule."""
-        return self._response(await self._schedules.get(name))
+        return self._to_response(await self._schedules.get(name))
 
     @put("/api/v1/schedules/{name}", _UPDATE, example=_EXAMPLE, errors=(404, 409, *STORE_ERRORS))
     async def update_schedule(
@@ -177,7 +177,7 @@ class ScheduleRoutes:
 
         Absent fields are unchanged. Its runs then belong to the user of this request.
         """
-        return self._response(await self._schedules.update(name, body, user_of(scope)))
+        return self._to_response(await self._schedules.update(name, body, user_of(scope)))
 
     @delete(
         "/api/v1/schedules/{name}",
@@ -194,7 +194,7 @@ class ScheduleRoutes:
     @post("/api/v1/schedules/{name}/pause", _UPDATE, errors=(404, 409, *STORE_ERRORS))
     async def pause_schedule(self, name: ScheduleName) -> ScheduleFound:
         """Pause a schedule."""
-        return self._response(await self._schedules.set_paused(name, paused=True))
+        return self._to_response(await self._schedules.set_paused(name, paused=True))
 
     @post("/api/v1/schedules/{name}/resume", _UPDATE, errors=(404, 409, *STORE_ERRORS))
     async def resume_schedule(self, name: ScheduleName) -> ScheduleFound:
@@ -202,7 +202,7 @@ class ScheduleRoutes:
 
         Launch times during the pause are not caught up.
         """
-        return self._response(await self._schedules.set_paused(name, paused=False))
+        return self._to_response(await self._schedules.set_paused(name, paused=False))
 
     @post(
         "/api/v1/schedules/{name}/trigger",
@@ -219,6 +219,6 @@ class ScheduleRoutes:
         set_object(scope, run_id)
         return ScheduleTriggered(run_id)
 
-    def _response(self, schedule: Schedule) -> ScheduleFound:
+    def _to_response(self, schedule: Schedule) -> ScheduleFound:
         upcoming = self._schedules.next_times(schedule, NEXT_TIMES)
         return ScheduleFound(schedule_view_of(schedule, upcoming))

@@ -38,7 +38,7 @@ class OctaviusClientCalls:
         self._access.caller_of(caller)
         name = request.metadata.name
         try:
-            await self._jobs.create(name, _spec_of(request.metadata), {})
+            await self._jobs.create(name, _job_spec_from_protobuf(request.metadata), {})
         except AlreadyExists as error:
             raise AlreadyExists(
                 "in etcd database: key already present", resource_version=error.resource_version
@@ -48,7 +48,7 @@ class OctaviusClientCalls:
     async def describe(self, request: pb.RequestToDescribe, caller: Caller) -> pb.Metadata:
         """Read a job."""
         self._access.caller_of(caller)
-        return _metadata_of(await self._job(request.job_name))
+        return _job_to_protobuf(await self._get_job(request.job_name))
 
     async def list(self, _request: pb.RequestToGetJobList, caller: Caller) -> pb.JobList:
         """List the names of all jobs."""
@@ -65,7 +65,7 @@ class OctaviusClientCalls:
     async def execute(self, request: pb.RequestToExecute, caller: Caller) -> pb.Response:
         """Queue a run, and return its id."""
         user = self._access.caller_of(caller)
-        await self._job(request.job_name)
+        await self._get_job(request.job_name)
         run_request = RunRequest(job=request.job_name, arguments=dict(request.job_data))
         try:
             run = await self._runs.queue(user, run_request)
@@ -88,14 +88,14 @@ class OctaviusClientCalls:
             text = f"[DeCube: the first {start} bytes are left out]\n{text}"
         return pb.Log(log=text)
 
-    async def _job(self, name: str) -> Job:
+    async def _get_job(self, name: str) -> Job:
         try:
             return await self._jobs.get(name)
         except (NotFound, Invalid) as error:
             raise NotFound(f"job with {quoted(name)[1:-1]} name not found") from error
 
 
-def _spec_of(metadata: pb.Metadata) -> JobSpec:
+def _job_spec_from_protobuf(metadata: pb.Metadata) -> JobSpec:
     variables = metadata.env_vars
     return JobSpec(
         **{name: getattr(metadata, name) for name in _STRING_FIELDS},
@@ -112,7 +112,7 @@ def _spec_of(metadata: pb.Metadata) -> JobSpec:
     )
 
 
-def _metadata_of(job: Job) -> pb.Metadata:
+def _job_to_protobuf(job: Job) -> pb.Metadata:
     spec = job.spec
     return pb.Metadata(
         **{name: getattr(spec, name) for name in _STRING_FIELDS},

@@ -74,7 +74,7 @@ class OctaviusExecutorCalls:
         return pb.HealthResponse(received=True)
 
     async def post_executor_status(self, request: pb.Status, caller: Caller) -> pb.Acknowledgement:
-        """Record a heartbeat. The reported status is ignored: the executor's runs imply it."""
+        """Record an executor's heartbeat, ignoring the status that it reports."""
         self._access.caller_of(caller)
         await self._executors.renew(executor_name(request.ID))
         return pb.Acknowledgement(received=True)
@@ -95,11 +95,11 @@ class OctaviusExecutorCalls:
     async def post_execution_data(
         self, request: pb.ExecutionContext, caller: Caller
     ) -> pb.Acknowledgement:
-        """Store a run's state and new output. `received` is false for a stale attempt."""
+        """Store a run's reported state and new output, unless its attempt was superseded."""
         self._access.caller_of(caller)
         name, attempt = executor_name(request.executorID), parse_job_id(request.jobID)
         run = await self._runs.get(attempt.run)
-        if not _was_assigned(run, attempt.attempt, name):
+        if not _was_assigned_to_executor(run, attempt.attempt, name):
             return pb.Acknowledgement(received=False)
         has_more = await self._outputs.add(run, attempt.attempt, request.Output)
         state, reason = state_of(request.Status)
@@ -111,7 +111,7 @@ class OctaviusExecutorCalls:
         return pb.Acknowledgement(received=is_current)
 
 
-def _was_assigned(run: Run, attempt: int, executor: str) -> bool:
+def _was_assigned_to_executor(run: Run, attempt: int, executor: str) -> bool:
     """Return whether an attempt of a run is or was assigned to an executor."""
     status = run.status
     return (status.attempt, status.executor) == (attempt, executor) or any(
@@ -157,28 +157,28 @@ class OutputCollector:
         Raises `Unavailable`, and `KeyMissing` if the secrets cannot be masked.
         """
         log = LogId(int(run.metadata.name), attempt)
-        output = self._outputs.pop(log, None) or _OutputCursor(await self._secrets(run))
+        output = self._outputs.pop(log, None) or _OutputCursor(await self._run_secrets(run))
         has_more = len(text.encode()) > output.read
         try:
-            await self._append(log, output, text.encode(), is_end=is_end)
+            await self._append_masked_output(log, output, text.encode(), is_end=is_end)
         except Conflict:
             # Another server had the log before, or it has ended.
-            output = _OutputCursor(await self._secrets(run))
+            output = _OutputCursor(await self._run_secrets(run))
             with suppress(Conflict):
-                await self._append(log, output, text.encode(), is_end=is_end)
+                await self._append_masked_output(log, output, text.encode(), is_end=is_end)
         if not is_end:
             self._outputs[log] = output
             if len(self._outputs) > _CURSORS_MAX:
                 del self._outputs[next(iter(self._outputs))]
         return has_more
 
-    async def _secrets(self, run: Run) -> list[str]:
+    async def _run_secrets(self, run: Run) -> list[str]:
         if not run.spec.secret_names:
             return []
         environment = await self._environment(run)
         return [environment[name] for name in run.spec.secret_names if name in environment]
 
-    async def _append(
+    async def _append_masked_output(
         self, log: LogId, output: _OutputCursor, content: bytes, *, is_end: bool
     ) -> None:
         masked = output.mask.feed(content[output.read :])

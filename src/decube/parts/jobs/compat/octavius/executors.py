@@ -67,10 +67,10 @@ class OctaviusExecutors:
 
         async def heartbeat(session: str) -> None:
             await self._dispatcher.sessions.renew(name, session)
-            if overdue := tuple(self._overdue(session)):
+            if overdue := tuple(self._report_timed_out_runs(session)):
                 await self._dispatcher.report(name, Reports(session, overdue))
 
-        await self._in_session(name, heartbeat)
+        await self._call_in_session(name, heartbeat)
 
     async def next_run(self, name: Name) -> Assignment | None:
         """Assign a run and mark it as started; None if there is none for this executor."""
@@ -84,15 +84,15 @@ class OctaviusExecutors:
                 run = work.assignments[0]
                 is_supported = bool(run.task.image_name) and not run.task.command
                 if (
-                    await self._start(name, session, run, is_supported=is_supported)
+                    await self._report_run_started(name, session, run, is_supported=is_supported)
                     and is_supported
                 ):
                     return run
             return None
 
-        return await self._in_session(name, poll)
+        return await self._call_in_session(name, poll)
 
-    async def _start(
+    async def _report_run_started(
         self, name: Name, session: str, run: Assignment, *, is_supported: bool
     ) -> bool:
         """Report a run as started or as unsupported, and return whether that was accepted."""
@@ -107,15 +107,15 @@ class OctaviusExecutors:
         return verdicts.verdicts[0] == "accepted"
 
     async def report(self, name: Name, report: Report) -> bool:
-        """Apply a status report, and return False if its attempt is stale."""
+        """Apply an executor's status report on a run; False if the attempt was superseded."""
 
         async def send_report(session: str) -> bool:
             response = await self._dispatcher.report(name, Reports(session, (report,)))
             return response.verdicts[0] == "accepted"
 
-        return await self._in_session(name, send_report)
+        return await self._call_in_session(name, send_report)
 
-    def _overdue(self, session: str) -> Iterator[Report]:
+    def _report_timed_out_runs(self, session: str) -> Iterator[Report]:
         now = self._clock.now()
         for entry in self._dispatcher.runs.select("session", session):
             run = self._codec.decode(entry.row)
@@ -130,18 +130,18 @@ class OctaviusExecutors:
                     reason="its executor reported no end in time",
                 )
 
-    async def _in_session(self, name: Name, action: Callable[[str], Awaitable[T]]) -> T:
-        """Run an action in an executor's session, and retry in a new one if that has expired."""
-        session = await self._session(name, expired="")
+    async def _call_in_session(self, name: Name, action: Callable[[str], Awaitable[T]]) -> T:
+        """Call a function with an executor's session id; retry in a new session if it expired."""
+        session = await self._get_or_open_session(name, expired="")
         try:
             return await action(session)
         except Conflict as error:
             if error.details.get("reason") != SESSION_OVER:
                 raise
-        return await action(await self._session(name, expired=session))
+        return await action(await self._get_or_open_session(name, expired=session))
 
-    async def _session(self, name: Name, *, expired: str) -> str:
-        """Return an executor's current session, or open one if there is only the `expired` one."""
+    async def _get_or_open_session(self, name: Name, *, expired: str) -> str:
+        """Return an executor's session id, opening a new session if it has none or it expired."""
         cache = self._dispatcher.sessions.cache
         async with self._opening:
             session = self._sessions.get(name, "")
@@ -158,7 +158,7 @@ class OctaviusExecutors:
             return session
 
     async def _attempts_to_resume(self, name: Name) -> tuple[AttemptId, ...]:
-        """Return the attempts to resume after a store rollback, which these executors cannot list.
+        """Return the runs that an executor should continue after the store was rolled back.
 
         An attempt in doubt may have ended, so it is resumed only if it has a timeout and no
         retries.

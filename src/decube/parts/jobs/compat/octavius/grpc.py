@@ -21,10 +21,10 @@ def octavius_calls(
     services: JobServices, registrations: OctaviusRegistrations
 ) -> dict[str, GrpcCall]:
     """Return the RPCs of Octavius' four gRPC services by method name, each with its permission."""
-    return _client_calls(services) | _executor_calls(services, registrations)
+    return _client_rpcs(services) | _executor_rpcs(services, registrations)
 
 
-def _client_calls(services: JobServices) -> dict[str, GrpcCall]:
+def _client_rpcs(services: JobServices) -> dict[str, GrpcCall]:
     calls = OctaviusClientCalls(services.access, services.jobs, services.runs, services.logs)
 
     def call(run: CallWithCaller, verb: Verb, resource: str, name: str = "") -> GrpcCall:
@@ -45,7 +45,7 @@ def _client_calls(services: JobServices) -> dict[str, GrpcCall]:
     }
 
 
-def _executor_calls(
+def _executor_rpcs(
     services: JobServices, registrations: OctaviusRegistrations
 ) -> dict[str, GrpcCall]:
     calls = OctaviusExecutorCalls(

@@ -40,12 +40,12 @@ class OctaviusExecutor(Resource, frozen=True, rename="camel", omit_defaults=True
     spec: RegistrationSpec = RegistrationSpec()
 
 
-def _accept_any(executor: OctaviusExecutor) -> None:
+def _skip_validation(executor: OctaviusExecutor) -> None:
     """Skip validation: only `OctaviusRegistrations` writes these objects."""
 
 
 OCTAVIUS_EXECUTORS: Final = Kind(
-    "octavius-executors", "executor", OctaviusExecutor, _accept_any, is_namespaced=False
+    "octavius-executors", "executor", OctaviusExecutor, _skip_validation, is_namespaced=False
 )
 
 
@@ -79,11 +79,11 @@ class OctaviusRegistrations:
         try:
             spec = (await self._objects.get("", executor_name(executor_id))).spec
         except (NotFound, Invalid) as error:
-            raise _not_registered() from error
+            raise _not_registered_error() from error
         if spec.address != address:
-            raise _not_registered()
+            raise _not_registered_error()
         return self._secrets.open(spec.token)[_TOKEN]
 
 
-def _not_registered() -> Denied:
+def _not_registered_error() -> Denied:
     return Denied("executor not registered", hint="run `executor register` on this machine")

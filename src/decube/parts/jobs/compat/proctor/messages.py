@@ -78,7 +78,7 @@ class ProctorMetadata(msgspec.Struct, frozen=True):
     organization: str = ""
 
     def applied_to(self, spec: JobSpec) -> JobSpec:
-        """Return a job spec updated with this metadata, keeping the fields that Proctor lacks."""
+        """Return a job spec updated from this Proctor definition; other fields are kept."""
         parameters = {variable.name: variable for variable in spec.env_vars.args}
         args = tuple(
             replace(
@@ -138,13 +138,13 @@ def execution_of(run: Run) -> ProctorExecution:
         job_name=spec.job,
         name=f"{spec.job}-{meta.name}",
         image_tag=image_tag(spec.task.image_name),
-        created_at=_go_time(meta.creation_timestamp),
-        updated_at=_go_time(latest or meta.creation_timestamp),
+        created_at=_format_go_time(meta.creation_timestamp),
+        updated_at=_format_go_time(latest or meta.creation_timestamp),
         status=_STATUSES.get(status.state, _FAILED if is_finished else _STARTED),
     )
 
 
-def _go_time(timestamp: str) -> str:
+def _format_go_time(timestamp: str) -> str:
     """Format an RFC 3339 timestamp like Go's `Time.String`."""
     return f"{datetime.fromisoformat(timestamp):%Y-%m-%d %H:%M:%S.%f} +0000 UTC"
 
@@ -168,18 +168,18 @@ def decode_body(kind: type[T], body: bytes, message: str) -> T:
     Raises `Invalid` with `message`, which is Proctor's error message for the route.
     """
     try:
-        return msgspec.convert(_without_nulls(msgspec.json.decode(body)), kind)
+        return msgspec.convert(_remove_nulls(msgspec.json.decode(body)), kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
         raise Invalid(message) from error
 
 
-def _without_nulls(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
+def _remove_nulls(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
     if isinstance(value, dict):
         return {
-            name: _without_nulls(element) for name, element in value.items() if element is not None
+            name: _remove_nulls(element) for name, element in value.items() if element is not None
         }
     if isinstance(value, list):
-        return [_without_nulls(element) for element in value if element is not None]
+        return [_remove_nulls(element) for element in value if element is not None]
     return value
 
 

@@ -72,16 +72,16 @@ class ProctorRoutes:
     @proctor_post("/execution", needs("create", "runs"))
     async def execute(self, scope: Scope, body: bytes) -> ASGIApp:
         """Queue a run."""
-        return await with_text_errors(self._execute(scope, body, execution_of))
+        return await with_text_errors(self._queue_run(scope, body, execution_of))
 
     @proctor_post("/jobs/execute", needs("create", "runs"))
     async def execute_v1(self, scope: Scope, body: bytes) -> ASGIApp:
         """Queue a run for a version 1 client, which identifies it by `name`."""
         return await with_text_errors(
-            self._execute(scope, body, lambda run: {"name": run.metadata.name})
+            self._queue_run(scope, body, lambda run: {"name": run.metadata.name})
         )
 
-    async def _execute(self, scope: Scope, body: bytes, view: Callable[[Run], object]) -> ASGIApp:
+    async def _queue_run(self, scope: Scope, body: bytes, view: Callable[[Run], object]) -> ASGIApp:
         user = self._user_of(scope)
         execution = decode_body(ExecutionRequest, body, "Failed to parse request body from CLI")
         request = RunRequest(
@@ -122,14 +122,14 @@ class ProctorRoutes:
         # `context_id`, in version 1 `job_name`.
         _, _, run_id = scope["query_string"].decode("latin-1").partition("=")
         if not (run_id.isascii() and run_id.isdigit()):
-            return self._close_with("No valid execution context id provided when fetching logs")
+            return self._close_socket("No valid execution context id provided when fetching logs")
         try:
             selected = await self._services.logs.reader.select(run_id)
         except (Invalid, NotFound):
-            return self._close_with(f"No execution context found with id {run_id[:20]}")
+            return self._close_socket(f"No execution context found with id {run_id[:20]}")
         return self._stream_log(selected)
 
-    def _close_with(self, reason: str) -> ASGIApp:
+    def _close_socket(self, reason: str) -> ASGIApp:
         """Return a handler that accepts a WebSocket and closes it at once with a reason."""
 
         async def stream(scope: Scope, _receive: Receive, send: Send) -> None:

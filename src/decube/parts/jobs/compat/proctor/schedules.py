@@ -72,18 +72,18 @@ class ProctorScheduleRoutes:
     async def create(self, scope: Scope, body: bytes) -> ASGIApp:
         """Create a schedule."""
         try:
-            return await self._create(scope, body)
+            return await self._create_schedule(scope, body)
         except Invalid as error:
-            return self._text(BAD_REQUEST, error.message)
+            return self._text_response(BAD_REQUEST, error.message)
 
-    async def _create(self, scope: Scope, body: bytes) -> ASGIApp:
+    async def _create_schedule(self, scope: Scope, body: bytes) -> ASGIApp:
         user = self._user_of(scope)
         requested = self._dialect.read(body)
         receivers = _validate_schedule(requested)
         try:
             job = await self._services.jobs.get(requested.job_name)
         except (Invalid, NotFound):
-            return self._text(NOT_FOUND, "Metadata not found")
+            return self._text_response(NOT_FOUND, "Metadata not found")
         arguments = requested.args
         change = ScheduleChange(job=requested.job_name, cron=requested.cron, arguments=arguments)
         try:
@@ -95,8 +95,8 @@ class ProctorScheduleRoutes:
                 notify=receivers,
             )
         except AlreadyExists:
-            return self._text(CONFLICT, "Schedule job name and args duplicate is found")
-        return json_response(CREATED, self._view(schedule))
+            return self._text_response(CONFLICT, "Schedule job name and args duplicate is found")
+        return json_response(CREATED, self._to_response_body(schedule))
 
     async def list_schedules(self, scope: Scope) -> ASGIApp:
         """Read the schedules that are not paused."""
@@ -106,37 +106,37 @@ class ProctorScheduleRoutes:
         while True:
             page = await self._schedules.list(continue_token=token)
             views += [
-                self._view(schedule)
+                self._to_response_body(schedule)
                 for schedule in page.items
                 if schedule.metadata.name.isdigit() and not schedule.spec.paused
             ]
             token = page.continue_token
             if not token:
-                return json_response(OK, views) if views else self._text(NO_CONTENT)
+                return json_response(OK, views) if views else self._text_response(NO_CONTENT)
 
     async def get_schedule(self, scope: Scope, name: str) -> ASGIApp:
         """Read a schedule."""
         self._user_of(scope)
         if not (name.isascii() and name.isdigit()):
-            return self._text(BAD_REQUEST, NOT_A_NUMBER)
+            return self._text_response(BAD_REQUEST, NOT_A_NUMBER)
         try:
-            return json_response(OK, self._view(await self._schedules.get(name)))
+            return json_response(OK, self._to_response_body(await self._schedules.get(name)))
         except (Invalid, NotFound):
-            return self._text(NOT_FOUND, "Schedule list is not found")
+            return self._text_response(NOT_FOUND, "Schedule list is not found")
 
     async def remove(self, scope: Scope, name: str) -> ASGIApp:
         """Delete a schedule."""
         self._user_of(scope)
         if not (name.isascii() and name.isdigit()):
-            return self._text(BAD_REQUEST, NOT_A_NUMBER)
+            return self._text_response(BAD_REQUEST, NOT_A_NUMBER)
         await self._schedules.delete(name)
-        return self._text(OK, "Schedule delete is successful", name)
+        return self._text_response(OK, "Schedule delete is successful", name)
 
-    def _view(self, schedule: Schedule) -> object:
-        return self._dialect.view(_view_of(schedule))
+    def _to_response_body(self, schedule: Schedule) -> object:
+        return self._dialect.view(_to_proctor_schedule(schedule))
 
-    def _text(self, status: int, message: str = "", name: str = "") -> ASGIApp:
-        """Return a plain-text response, translating the version 2 message to this API version."""
+    def _text_response(self, status: int, message: str = "", name: str = "") -> ASGIApp:
+        """Return a plain-text response, worded as this version of Proctor's API words it."""
         return text_response(
             status, self._dialect.messages.get(message, message).replace("{id}", name)
         )
@@ -169,7 +169,7 @@ def _schedule_name(job: Job, arguments: dict[str, str]) -> str:
     return str(int.from_bytes(digest[:8], "big") >> (64 - _ID_BITS))
 
 
-def _view_of(schedule: Schedule) -> ProctorSchedule:
+def _to_proctor_schedule(schedule: Schedule) -> ProctorSchedule:
     meta, spec = schedule.metadata, schedule.spec
     return ProctorSchedule(
         id=int(meta.name),
@@ -215,7 +215,7 @@ class ProctorScheduleV1(msgspec.Struct, frozen=True):
 
 
 class ScheduleDialect(NamedTuple):
-    """One version of Proctor's schedule API: its path, codec, and the messages unlike version 2."""
+    """What differs between versions of Proctor's schedule API: path, encoding and messages."""
 
     path: str
     read: Callable[[bytes], ProctorSchedule]
@@ -223,11 +223,11 @@ class ScheduleDialect(NamedTuple):
     messages: Mapping[str, str]
 
 
-def _decode_v2(body: bytes) -> ProctorSchedule:
+def _decode_v2_schedule(body: bytes) -> ProctorSchedule:
     return decode_body(ProctorSchedule, body, "Malformed request")
 
 
-def _decode_v1(body: bytes) -> ProctorSchedule:
+def _decode_v1_schedule(body: bytes) -> ProctorSchedule:
     given = decode_body(ProctorScheduleV1, body, "Malformed request")
     return ProctorSchedule(
         job_name=given.name,
@@ -239,7 +239,7 @@ def _decode_v1(body: bytes) -> ProctorSchedule:
     )
 
 
-def _to_v1(schedule: ProctorSchedule) -> ProctorScheduleV1:
+def _to_v1_schedule(schedule: ProctorSchedule) -> ProctorScheduleV1:
     return ProctorScheduleV1(
         id=str(schedule.id),
         name=schedule.job_name,
@@ -251,11 +251,11 @@ def _to_v1(schedule: ProctorSchedule) -> ProctorScheduleV1:
     )
 
 
-V2: Final = ScheduleDialect("/schedule", _decode_v2, lambda schedule: schedule, {})
+V2: Final = ScheduleDialect("/schedule", _decode_v2_schedule, lambda schedule: schedule, {})
 V1: Final = ScheduleDialect(
     "/jobs/schedule",
-    _decode_v1,
-    _to_v1,
+    _decode_v1_schedule,
+    _to_v1_schedule,
     {
         "Malformed request": "malformed request",
         "Schedule tag(s) are missing": "Tag(s) are missing",

@@ -68,7 +68,7 @@ class ContainerdBackend:
             await self.runtime.remove_sandbox(pod.id)
 
     def create(self, request: StartRequest, directory: Path) -> ContainerdPod:
-        """Return the pod of an attempt, which writes its log to `directory`."""
+        """Return the not yet started pod for a run's attempt, which logs to `directory`."""
         return ContainerdPod(self, request, directory)
 
     async def close(self) -> None:
@@ -94,7 +94,7 @@ class ContainerdPod:
         """Pull the image if it is absent, or if its tag is `latest`."""
         image = self._request["image"]
         is_present = await self._runtime.images.find(image) is not None
-        if is_present and not _is_latest(image):
+        if is_present and not _has_latest_tag(image):
             return
         note(f"pulling {image}")
         try:
@@ -152,11 +152,11 @@ class ContainerdPod:
                         polls.reset()
                 elif await changes.wait(_STATUS_POLL_S) and not changes.is_closed:
                     continue
-                await self._poll_status()
+                await self._poll_container_exit()
         finally:
             log.close()
 
-    async def _poll_status(self) -> None:
+    async def _poll_container_exit(self) -> None:
         try:
             self._exit = await self._runtime.exit_of(self._container_id)
         except Unavailable:  # containers run on while their runtime is restarted
@@ -184,6 +184,6 @@ class ContainerdPod:
         (self._directory / _LOG).unlink(missing_ok=True)
 
 
-def _is_latest(image: str) -> bool:
+def _has_latest_tag(image: str) -> bool:
     """Return whether an image reference has the mutable tag `latest`, explicitly or by default."""
     return image.endswith(":latest") or not _TAGGED.search(image)

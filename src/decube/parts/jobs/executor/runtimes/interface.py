@@ -21,7 +21,7 @@ class RuntimeEvents(Protocol):
         ...
 
     def ended(self, result: AttemptResult, log: str) -> None:
-        """Handle the result of an attempt, even if its job never started."""
+        """Handle the result of a run's attempt, even if its process never started."""
         ...
 
 
@@ -29,15 +29,15 @@ class JobRuntime(Protocol):
     """Starts, stops and monitors jobs for an executor, like a Nomad task driver."""
 
     async def open(self, events: RuntimeEvents) -> None:
-        """Replay the attempts of an earlier executor process to `events`, then send new events."""
+        """Connect, report jobs left by an earlier executor process, then report new events."""
         ...
 
     def renew(self, stop_at_s: float, kill_at_s: float) -> None:
-        """Set the deadlines for SIGTERM and SIGKILL to all jobs, in seconds since boot."""
+        """Set when all jobs get SIGTERM and SIGKILL unless the executor's lease is renewed."""
         ...
 
     def start(self, assignment: Assignment) -> None:
-        """Start the job of an assignment."""
+        """Start the job that the server has assigned to this executor."""
         ...
 
     def stop(self, attempt: str, cause: EndCause, grace_s: float) -> None:
@@ -54,7 +54,7 @@ class JobRuntime(Protocol):
 
 
 def attempt_key(run: str, number: int) -> str:
-    """Return the key of an attempt: `RUN.NUMBER`."""
+    """Return the string `RUN.NUMBER` that identifies one attempt of a run."""
     return f"{run}.{number}"
 
 

@@ -36,7 +36,7 @@ Json = dict[str, Any]
 
 
 class KubernetesSettings(NamedTuple):
-    """Where and how the Jobs run. The comments name Octavius' equivalent settings."""
+    """The namespace and options with which an executor creates Kubernetes Jobs."""
 
     kubeconfig: str  # kube_config
     context: str  # kube_context
@@ -54,7 +54,7 @@ class KubernetesBackend:
         self.cluster = NamespaceClient(settings.kubeconfig, settings.context, settings.namespace)
 
     async def open(self) -> None:
-        """Delete the Jobs of a killed supervisor, which also verifies the credentials."""
+        """Delete Jobs left by a killed supervisor process; this also checks the credentials."""
         selector = f"{_OWNER_LABEL}={self.owner}"
         try:
             job_list = await self.cluster.request(
@@ -71,7 +71,7 @@ class KubernetesBackend:
             raise Unavailable(error.message, hint="check --kubeconfig and --context") from error
 
     def create(self, request: StartRequest, directory: Path) -> KubernetesJob:  # noqa: ARG002 - of the protocol
-        """Return the not yet created Job of an attempt."""
+        """Return an object that will run an attempt as a Kubernetes Job, without creating it."""
         return KubernetesJob(self, request)
 
     async def close(self) -> None:
@@ -149,7 +149,7 @@ class KubernetesJob:
         path = self._cluster.path("pods", self._pod["metadata"]["name"])
         log, backoff = PodLogFollower(self._cluster, path, _CONTAINER), Backoff()
         while True:
-            has_ended = self._has_ended()
+            has_ended = self._has_pod_ended()
             async for data in log.read():
                 yield data
             if has_ended and not log.problem:
@@ -163,7 +163,7 @@ class KubernetesJob:
     async def _wait_for_container(self) -> None:
         """Wait until the container has started. Raises `Internal` if it never will."""
         backoff, noted = Backoff(), ""
-        while not self._has_ended() and "running" not in self._state():
+        while not self._has_pod_ended() and "running" not in self._state():
             waiting = self._state().get("waiting", {})
             reason = waiting.get("reason", "")
             message = (
@@ -173,7 +173,7 @@ class KubernetesJob:
             )
             if reason in _FATAL_WAITING_REASONS:
                 raise Internal(f"cannot start {self._request['image']}: {message or noted}")
-            message = message or self._scheduling_message()
+            message = message or self._pod_scheduled_message()
             if message and message != noted:
                 self._note(message)
                 noted = message
@@ -196,11 +196,11 @@ class KubernetesJob:
         state: Json = containers[0].get("state", {})
         return state
 
-    def _has_ended(self) -> bool:
+    def _has_pod_ended(self) -> bool:
         is_failed = self._pod.get("status", {}).get("phase") == "Failed"
         return self._is_deleted or "terminated" in self._state() or is_failed
 
-    def _scheduling_message(self) -> str:
+    def _pod_scheduled_message(self) -> str:
         conditions = self._pod.get("status", {}).get("conditions") or []
         scheduled = (condition for condition in conditions if condition["type"] == "PodScheduled")
         return next((condition.get("message", "") for condition in scheduled), "")

@@ -83,7 +83,7 @@ class NamespaceClient:
         """Send a request, and return the decoded response."""
         media_type = "application/merge-patch+json" if method == "PATCH" else "application/json"
         content = b"" if body is None else json.dumps(body).encode()
-        request = Request(method, _with_query(path, query), content, media_type)
+        request = Request(method, _append_query_string(path, query), content, media_type)
         try:
             response = await self._client.send(request)
         except (Unavailable, ConfigError, OSError) as error:
@@ -95,7 +95,7 @@ class NamespaceClient:
     @asynccontextmanager
     async def stream(self, path: str, **query: str) -> AsyncIterator[AsyncIterator[bytes]]:
         """Open a stream of bytes, which can end at any time with `Unavailable`."""
-        request = Request("GET", _with_query(path, query))
+        request = Request("GET", _append_query_string(path, query))
         try:
             async with self._client.stream(request, STREAM_S_MAX) as (response, chunks):
                 if response.status < HTTPStatus.BAD_REQUEST:
@@ -106,7 +106,7 @@ class NamespaceClient:
 
 
 def _client_config(context: SingleConfig) -> ClientConfig:
-    """Convert a kubeconfig context. `HTTPS_PROXY` and `NO_PROXY` apply, as for kubectl."""
+    """Build the HTTP client's configuration from a kubeconfig context and proxy variables."""
     url, user = urlsplit(context.cluster.server), context.user
     if user is None or url.hostname is None:
         raise ValueError("its context needs a user and the URL of a server")
@@ -118,14 +118,14 @@ def _client_config(context: SingleConfig) -> ClientConfig:
         base=url.path.rstrip("/"),
         context=verify_cluster(context.cluster, user, context.abs_file) if is_secure else None,
         socket=None,
-        proxy=_proxy_for(url),
+        proxy=_proxy_url_for(url),
         connect_timeout_s=CONNECT_S_MAX,
     )
     authorization = partial(_fetch_authorization, user) if user_auth(user) else None
     return ClientConfig(destination, "", context.namespace, authorization)
 
 
-def _proxy_for(server: SplitResult) -> str:
+def _proxy_url_for(server: SplitResult) -> str:
     """Return the URL of the proxy that the environment sets for a server, or "" for none."""
     if proxy_bypass(server.netloc) or proxy_bypass(server.hostname or ""):
         return ""
@@ -148,12 +148,12 @@ async def _fetch_authorization(user: User) -> str:
         return (await anext(flow)).headers.get("Authorization", "")
 
 
-def _with_query(path: str, query: Mapping[str, str]) -> str:
+def _append_query_string(path: str, query: Mapping[str, str]) -> str:
     return f"{path}?{urlencode(query)}" if query else path
 
 
 def _raise_for_status(response: Response) -> None:
-    """Raise the error that a response reports."""
+    """Raise the error that a response of the Kubernetes API server reports, if any."""
     if response.status >= HTTPStatus.BAD_REQUEST:
         try:
             message = str(json.loads(response.body)["message"])
@@ -185,7 +185,7 @@ class PodLogFollower:
             async with self._cluster.stream(self._path, **self._query, **since) as chunks:
                 async for chunk in chunks:
                     *lines, partial_line = (partial_line + chunk).split(b"\n")
-                    if text := b"".join(self._new_lines(lines, resume_after)):
+                    if text := b"".join(self._log_lines_after(lines, resume_after)):
                         yield text
         except Unavailable as error:  # a partial line is read again
             self.problem = error.message
@@ -193,9 +193,9 @@ class PodLogFollower:
         except (NotFound, Invalid):  # the pod was deleted, or its container did not start
             return
         if partial_line:
-            yield b"".join(self._new_lines([partial_line], resume_after))[:-1]
+            yield b"".join(self._log_lines_after([partial_line], resume_after))[:-1]
 
-    def _new_lines(self, lines: list[bytes], resume_after: bytes) -> list[bytes]:
+    def _log_lines_after(self, lines: list[bytes], resume_after: bytes) -> list[bytes]:
         """Return the log lines after a timestamp, without their timestamp prefixes."""
         contents = []
         for line in lines:

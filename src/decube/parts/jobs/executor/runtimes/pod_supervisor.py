@@ -57,7 +57,7 @@ async def _run(
         _report_startup_error(listener, error)
         return
     slots = AttemptSlots(Path(directory), None)
-    _finish_vanished(slots)
+    _finish_orphaned_attempts(slots)
     await PodSupervisor(listener, slots, backend).run()
     slots.close()
     await backend.close()
@@ -91,8 +91,8 @@ def _report_startup_error(listener: socket.socket, error: DecubeError) -> None:
     connection.close()
 
 
-def _finish_vanished(slots: AttemptSlots) -> None:
-    """Record the end of the attempts whose pods a killed supervisor left behind."""
+def _finish_orphaned_attempts(slots: AttemptSlots) -> None:
+    """Record as ended the jobs whose pods a killed supervisor process left behind."""
     for slot in slots.all:
         for file in slot.work.iterdir():
             file.unlink()
@@ -104,7 +104,7 @@ def _finish_vanished(slots: AttemptSlots) -> None:
 
 
 class PodSupervisor:
-    """The event loop that supervises one executor's pods. It exits without executor and jobs."""
+    """Supervises the pods of one executor, and exits once no executor or job is left."""
 
     def __init__(self, listener: socket.socket, slots: AttemptSlots, backend: PodBackend) -> None:
         self._listener = listener
@@ -118,17 +118,17 @@ class PodSupervisor:
     async def run(self) -> None:
         """Run until no executor is connected and no job is left."""
         loop = asyncio.get_running_loop()
-        self._accept()
+        self._accept_executor()
         self._listener.setblocking(False)  # noqa: FBT003 - the signature of the library
-        loop.add_reader(self._listener, self._accept)
+        loop.add_reader(self._listener, self._accept_executor)
         async with self._tasks:
             while self._connection is not None or self._attempts.running:
-                await self._wait()
+                await self._wait_for_event()
                 self._attempts.enforce_deadlines(boot_s())
-                self._send()
+                self._send_events()
         loop.remove_reader(self._listener)
 
-    async def _wait(self) -> None:
+    async def _wait_for_event(self) -> None:
         """Wait for an event, or for the next deadline of a job."""
         wait_s = None
         if self._attempts.running:
@@ -140,18 +140,18 @@ class PodSupervisor:
             return
         self._changed.clear()
 
-    def _accept(self) -> None:
+    def _accept_executor(self) -> None:
         """Accept the connection of a new executor process, replacing the previous one."""
         try:
             accepted, _ = self._listener.accept()
         except BlockingIOError:
             return
-        self._disconnect()
+        self._disconnect_executor()
         self._connection = ExecutorConnection(accepted)
-        asyncio.get_running_loop().add_reader(accepted, self._receive)
+        asyncio.get_running_loop().add_reader(accepted, self._receive_commands)
         self._connection.send([*self._attempts.replay_events(), {"event": "ready"}])
 
-    def _disconnect(self) -> None:
+    def _disconnect_executor(self) -> None:
         if self._connection is not None:
             loop = asyncio.get_running_loop()
             loop.remove_reader(self._connection.fileno())
@@ -160,10 +160,10 @@ class PodSupervisor:
             self._connection = None
             self._changed.set()
 
-    def _receive(self) -> None:
+    def _receive_commands(self) -> None:
         messages = None if self._connection is None else self._connection.receive()
         if messages is None:
-            self._disconnect()
+            self._disconnect_executor()
         for message in messages or ():
             self._handle_command(message)
         self._changed.set()
@@ -173,14 +173,14 @@ class PodSupervisor:
         if command == "lease":
             self._attempts.renew(LeaseDeadlines(message["stop_at"], message["kill_at"]))
         elif command == "start":
-            self._start(message["with"])
+            self._start_job(message["with"])
         elif command == "stop":
             grace_s = message["grace_s"]
             self._attempts.stop(message["id"], message["cause"], boot_s(), grace_s)
         elif command == "forget":
             self._attempts.forget(message["id"])
 
-    def _start(self, request: StartRequest) -> None:
+    def _start_job(self, request: StartRequest) -> None:
         job = self._attempts.begin(request, boot_s())
         if job is not None:
             number = next(self._numbers)
@@ -199,7 +199,7 @@ class PodSupervisor:
         self._attempts.finished(job)
         self._changed.set()
 
-    def _send(self) -> None:
+    def _send_events(self) -> None:
         """Send pending events to the executor, unless it has not read the previous ones."""
         if self._connection is None:
             self._attempts.take_events()
@@ -236,7 +236,7 @@ class PodJob(SupervisedJob):
         self._pod = pod
         exit_code, reason = None, ""
         try:
-            if await self._prepare(pod, note):
+            if await self._prepare_pod(pod, note):
                 await pod.start()
                 self._is_started = True
                 if self._cause == "exit":
@@ -250,13 +250,13 @@ class PodJob(SupervisedJob):
                     changed()
                 exit_code, reason = await pod.result()
         except (DecubeError, OSError) as error:
-            reason = _reason(error)
+            reason = _error_message(error)
             note(reason)
-        await self._remove(pod)
+        await self._remove_pod(pod)
         self.finish(None)
         self.result["exit_code"], self.result["reason"] = exit_code, reason
 
-    async def _prepare(self, pod: JobPod, note: Callable[[str], None]) -> bool:
+    async def _prepare_pod(self, pod: JobPod, note: Callable[[str], None]) -> bool:
         """Prepare the pod, and return False if the job was stopped meanwhile."""
         self._preparing = asyncio.ensure_future(pod.prepare(note))
         try:
@@ -273,19 +273,19 @@ class PodJob(SupervisedJob):
                 self._preparing.cancel()
         elif number in (signal.SIGTERM, signal.SIGKILL) and number not in self._stops:
             grace_s = _SIGTERM_GRACE_S if number == signal.SIGTERM else 0.0
-            stopping = asyncio.create_task(self._stop(grace_s), name="stop-pod")
+            stopping = asyncio.create_task(self._stop_pod(grace_s), name="stop-pod")
             self._stops[number] = stopping
             stopping.add_done_callback(lambda _: self._stops.pop(number))
 
-    async def _stop(self, grace_s: float) -> None:
+    async def _stop_pod(self, grace_s: float) -> None:
         if self._pod is not None:
             try:
                 await self._pod.stop(grace_s)
             except (DecubeError, OSError) as error:  # SIGKILL follows, and is retried
-                _log_line(f"cannot stop {self.result['id']}: {_reason(error)}")
+                _log_line(f"cannot stop {self.result['id']}: {_error_message(error)}")
 
-    async def _remove(self, pod: JobPod) -> None:
-        """Remove the pod, with retries. The result must wait, because the pod may still run."""
+    async def _remove_pod(self, pod: JobPod) -> None:
+        """Remove the job's pod, with retries, before the job's result may be reported."""
         self._is_started, self._preparing = False, None
         for task in self._stops.values():
             task.cancel()
@@ -294,7 +294,7 @@ class PodJob(SupervisedJob):
             try:
                 await pod.remove()
             except (DecubeError, OSError) as error:
-                _log_line(f"cannot remove the pod of {self.result['id']}: {_reason(error)}")
+                _log_line(f"cannot remove the pod of {self.result['id']}: {_error_message(error)}")
                 await backoff.pause()
             else:
                 break
@@ -306,7 +306,7 @@ def _log_line(text: str) -> None:
     print(timestamp(), text, file=sys.stderr, flush=True)  # noqa: T201 - its only output
 
 
-def _reason(error: DecubeError | OSError) -> str:
+def _error_message(error: DecubeError | OSError) -> str:
     return error.message if isinstance(error, DecubeError) else system_reason(error)
 
 
@@ -314,7 +314,7 @@ class JobPod(Protocol):
     """The pod that runs one attempt. All methods can raise `DecubeError` and `OSError`."""
 
     async def prepare(self, note: Callable[[str], None]) -> None:
-        """Do the slow, cancellable setup, such as pulling the image. `note` writes to the log."""
+        """Do the pod's slow, cancellable setup, such as pulling the image."""
         ...
 
     async def start(self) -> None:
@@ -334,7 +334,7 @@ class JobPod(Protocol):
         ...
 
     async def remove(self) -> None:
-        """Remove the pod and its files, however far it got. Idempotent."""
+        """Remove the pod and its files, even if it was only partly created. Idempotent."""
         ...
 
 
@@ -346,7 +346,7 @@ class PodBackend(Protocol):
         ...
 
     def create(self, request: StartRequest, directory: Path) -> JobPod:
-        """Return the not yet started pod of an attempt, which may use the empty `directory`."""
+        """Return the not yet started pod for a run's attempt, with `directory` for its files."""
         ...
 
     async def close(self) -> None:

@@ -33,7 +33,7 @@ class SimulatedJobRuntime:
         self._stop_at_s = 0.0
 
     async def open(self, events: RuntimeEvents) -> None:
-        """Register the event callbacks. There are no earlier attempts to replay."""
+        """Register the callbacks that are told when simulated jobs start and end."""
         self._events = events
 
     def renew(self, stop_at_s: float, kill_at_s: float) -> None:  # noqa: ARG002 - of the protocol
@@ -55,20 +55,20 @@ class SimulatedJobRuntime:
         }
         seconds = _parse_number(variables.get(SECONDS, ""))
         if not seconds:
-            self._end(result)
+            self._emit_job_result(result)
             return
-        timer = asyncio.get_running_loop().call_later(seconds, self._finish, attempt)
+        timer = asyncio.get_running_loop().call_later(seconds, self._finish_job, attempt)
         self._running[attempt] = (result, timer)
         if self._events is not None:
             self._events.started(result, "")
 
-    def _finish(self, attempt: str) -> None:
+    def _finish_job(self, attempt: str) -> None:
         result, _ = self._running.pop(attempt)
         if boot_s() >= self._stop_at_s and not result["keep"]:
             result["cause"] = "lease"
-        self._end(result)
+        self._emit_job_result(result)
 
-    def _end(self, result: AttemptResult) -> None:
+    def _emit_job_result(self, result: AttemptResult) -> None:
         result["finished_at"] = timestamp()
         if self._events is not None:
             self._events.ended(result, "")
@@ -79,7 +79,7 @@ class SimulatedJobRuntime:
             result, timer = self._running.pop(attempt)
             timer.cancel()
             result["cause"], result["exit_code"] = cause, _STOPPED
-            self._end(result)
+            self._emit_job_result(result)
 
     def forget(self, attempt: str) -> None:
         """Do nothing: simulated jobs leave no files."""

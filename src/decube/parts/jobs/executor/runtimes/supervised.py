@@ -57,7 +57,7 @@ _log = structlog.get_logger("decube.executor")
 def process_runtime(directory: Path, user: JobUser | None) -> SupervisedRuntime:
     """Return the runtime `process`, which runs commands on this machine as the given user."""
     return SupervisedRuntime(
-        directory, _process_supervisor(user), base_environment(user), _missing_command
+        directory, _process_supervisor_command(user), base_environment(user), _missing_command_error
     )
 
 
@@ -67,7 +67,7 @@ def containerd_runtime(
     """Return the runtime `container`. `instance` labels the sandboxes of this executor."""
     settings = {"socket": str(socket), "network": network}
     return SupervisedRuntime(
-        directory, _pod_supervisor(instance, "containerd", settings, {}), {}, _missing_image
+        directory, _pod_supervisor(instance, "containerd", settings, {}), {}, _missing_image_error
     )
 
 
@@ -80,7 +80,7 @@ def kubernetes_runtime(
         name: value for name, value in os.environ.items() if not name.startswith("DECUBE_")
     }
     program = _pod_supervisor(instance, "kubernetes", dataclasses.asdict(cluster), environment)
-    return SupervisedRuntime(directory, program, {}, _missing_image)
+    return SupervisedRuntime(directory, program, {}, _missing_image_error)
 
 
 class SupervisedRuntime:
@@ -113,10 +113,10 @@ class SupervisedRuntime:
         self._events = events
         loop = asyncio.get_running_loop()
         for tries_left in reversed(range(_CONNECT_ATTEMPTS)):
-            opened = _connect_or_start(self._directory, self._program)
+            opened = _connect_or_start_supervisor(self._directory, self._program)
             _, connection = await loop.create_connection(
                 lambda: _SupervisorConnection(
-                    _Acknowledger(events, self._unacknowledged), self._on_disconnect
+                    _CommandAckTracker(events, self._unacknowledged), self._on_disconnect
                 ),
                 sock=opened,
             )
@@ -139,13 +139,13 @@ class SupervisedRuntime:
         self._connection = connection
 
     def _on_disconnect(self, connection: _SupervisorConnection) -> None:
-        """Start a new supervisor, which kills and reports the jobs of the dead one."""
+        """Replace a dead supervisor process. The new one kills and reports its leftover jobs."""
         if self._connection is connection:
             self._connection = None
             _log.error("the supervisor of the jobs was killed: its jobs end too")
-            self._restarting = asyncio.create_task(self._restart(), name="restart-supervisor")
+            self._restarting = asyncio.create_task(self._respawn(), name="restart-supervisor")
 
-    async def _restart(self) -> None:
+    async def _respawn(self) -> None:
         backoff = Backoff()
         while self._events is not None:
             try:
@@ -157,19 +157,19 @@ class SupervisedRuntime:
                 return
 
     def _send_command(self, attempt: str, message: Message) -> None:
-        """Send a command for an attempt, and keep it for resending until it is acknowledged."""
+        """Send the supervisor a start or stop command, kept for resending until acknowledged."""
         self._unacknowledged.setdefault(attempt, {})[message["do"]] = message
         if self._connection is not None:
             self._connection.send(message)
 
-    def _send(self, message: Message) -> None:
+    def _send_or_buffer_message(self, message: Message) -> None:
         if self._connection is not None:
             self._connection.send(message)
         else:
             self._unsent.append(message)
 
     def renew(self, stop_at_s: float, kill_at_s: float) -> None:
-        """Send the supervisor the new deadlines of the jobs' lease."""
+        """Tell the supervisor when to stop all jobs unless the executor's lease is renewed."""
         self._lease = {"do": "lease", "stop_at": stop_at_s, "kill_at": kill_at_s}
         if self._connection is not None:
             self._connection.send(self._lease)
@@ -178,7 +178,7 @@ class SupervisedRuntime:
         """Tell the supervisor to start a job, or fail it if this runtime cannot run it."""
         task, attempt = assignment.task, attempt_key(assignment.run, assignment.attempt)
         if problem := self._problem(task):
-            self._fail(attempt, problem)
+            self._fail_attempt(attempt, problem)
             return
         secrets = [assignment.environment.get(name, "") for name in assignment.secret_names]
         request: StartRequest = {
@@ -195,7 +195,7 @@ class SupervisedRuntime:
         }
         self._send_command(attempt, {"do": "start", "with": request})
 
-    def _fail(self, attempt: str, reason: str) -> None:
+    def _fail_attempt(self, attempt: str, reason: str) -> None:
         now = timestamp()
         result: AttemptResult = {
             "id": attempt,
@@ -218,7 +218,7 @@ class SupervisedRuntime:
 
     def forget(self, attempt: str) -> None:
         """Delete the result and the log of an attempt."""
-        self._send({"do": "forget", "id": attempt})
+        self._send_or_buffer_message({"do": "forget", "id": attempt})
 
     async def close(self) -> None:
         """Disconnect from the supervisor, which exits after its last job."""
@@ -228,7 +228,7 @@ class SupervisedRuntime:
             await connection.close()
 
 
-def _missing_command(task: Task) -> str:
+def _missing_command_error(task: Task) -> str:
     return "" if task.command else "the job has no command, and this executor runs no images"
 
 
@@ -244,12 +244,12 @@ def base_environment(user: JobUser | None) -> dict[str, str]:
     }
 
 
-def _missing_image(task: Task) -> str:
+def _missing_image_error(task: Task) -> str:
     return "" if task.image_name else "the job has no image, and this executor runs only images"
 
 
-class _Acknowledger:
-    """Forwards the supervisor's events, and drops the commands that they acknowledge."""
+class _CommandAckTracker:
+    """Forwards the supervisor's job events, and stops resending the commands they confirm."""
 
     def __init__(
         self, events: RuntimeEvents, unacknowledged: dict[str, dict[str, Message]]
@@ -329,7 +329,7 @@ class SupervisorCommand(NamedTuple):
     environment: Mapping[str, str] = MappingProxyType({})
 
 
-def _process_supervisor(user: JobUser | None) -> SupervisorCommand:
+def _process_supervisor_command(user: JobUser | None) -> SupervisorCommand:
     """Return the command of the supervisor for processes that run as the given user."""
     ids = () if user is None else (user.uid, user.gid, *user.groups)
     # Isolated, without site-packages, and with UTF-8 in any locale.
@@ -344,17 +344,17 @@ def _pod_supervisor(
     return SupervisorCommand("runtimes.pod_supervisor", "-IXutf8", arguments, environment)
 
 
-def _connect_or_start(directory: Path, program: SupervisorCommand) -> socket.socket:
+def _connect_or_start_supervisor(directory: Path, program: SupervisorCommand) -> socket.socket:
     """Return a socket to the supervisor, starting it if necessary. Raises `OSError`."""
     path = directory / _SOCKET
     try:
-        return _connect(path)
+        return _connect_unix_socket(path)
     except (FileNotFoundError, ConnectionRefusedError):
         _start_supervisor(path, program)
-        return _connect(path)
+        return _connect_unix_socket(path)
 
 
-def _connect(path: Path) -> socket.socket:
+def _connect_unix_socket(path: Path) -> socket.socket:
     connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
         with short_address(path) as address:

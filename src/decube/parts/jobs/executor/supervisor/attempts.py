@@ -53,7 +53,7 @@ class AttemptTable(Generic[JobT]):
         }
 
     def replay_events(self) -> list[Message]:
-        """Return a `found` event for each known attempt, for a newly connected executor."""
+        """Return one event per running or ended job, to inform a newly connected executor."""
         self.take_events()
         running = [
             {"event": "found", "is_running": True, "log": str(job.slot.log), "end": job.progress()}
@@ -77,7 +77,7 @@ class AttemptTable(Generic[JobT]):
         return events
 
     def renew(self, lease: LeaseDeadlines) -> None:
-        """Set the new deadlines of the executor's lease."""
+        """Set when all jobs get SIGTERM and SIGKILL unless the executor's lease is renewed."""
         self._lease = lease
         self._due_s = min(self._due_s, lease.stop_at_s)
 
@@ -99,15 +99,15 @@ class AttemptTable(Generic[JobT]):
             self.events.append({"event": "ended", "log": "", "end": result})
             return None
         try:
-            return self._prepare(request, result)
+            return self._prepare_job_files(request, result)
         except OSError as error:
             reason = f"the executor cannot start a job: {(error.strerror or str(error)).lower()}"
             result |= {"cause": "exit", "reason": reason, "finished_at": timestamp()}
             self.events.append({"event": "ended", "log": os.devnull, "end": result})
             return None
 
-    def _prepare(self, request: StartRequest, result: AttemptResult) -> JobT:
-        """Record the attempt in a free slot, and open its log spool. Raises `OSError`."""
+    def _prepare_job_files(self, request: StartRequest, result: AttemptResult) -> JobT:
+        """Write a job's result file and open its log file. Raises `OSError`."""
         slot = self._slots.take()
         slot.write(result)
         try:
@@ -146,11 +146,11 @@ class AttemptTable(Generic[JobT]):
 
     @property
     def due_s(self) -> float:
-        """The earliest time at which `enforce_deadlines` may have work to do."""
+        """The earliest time at which a job may have to be stopped or killed."""
         return self._due_s
 
     def finished(self, job: JobT) -> None:
-        """Persist a job's result and emit it. It is kept until the executor calls `forget`."""
+        """Save a job's result, and queue an event that tells the executor about it."""
         result = job.result
         self._ended[result["id"]] = (result, job.slot)
         with contextlib.suppress(OSError):  # the event below still delivers the result
@@ -158,7 +158,7 @@ class AttemptTable(Generic[JobT]):
         self.events.append({"event": "ended", "log": str(job.slot.log), "end": result})
 
     def forget(self, attempt: str) -> None:
-        """Release the slot and the disk budget of an ended attempt."""
+        """Free the result file, log file and disk quota of an ended job for reuse."""
         result, slot = self._ended.pop(attempt, (None, None))
         if result is not None and slot is not None:
             self._budget.left += result["log_bytes"]

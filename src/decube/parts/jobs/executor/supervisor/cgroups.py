@@ -71,7 +71,7 @@ class JobCgroups:
     ) -> JobCgroup:
         """Return the cgroup of a new job. Raises `OSError` if limits cannot be enforced."""
         if self._parent is None:
-            self._parent = _find_parent(own_processes)
+            self._parent = _find_parent_cgroup(own_processes)
         return JobCgroup(self._parent / attempt, memory_bytes, cpus)
 
     def end(self, cgroup: JobCgroup) -> None:
@@ -85,15 +85,15 @@ class JobCgroups:
         self._ended = [cgroup for cgroup in self._ended if not cgroup.remove()]
 
 
-def _find_parent(own_processes: set[int]) -> Path:
+def _find_parent_cgroup(own_processes: set[int]) -> Path:
     """Return the parent of the jobs' cgroups. Raises `OSError` with the reason if there is none."""
     if not (_ROOT / "cgroup.controllers").exists():
         raise OSError("this system has no cgroup v2")
     if os.geteuid() == 0:
         with contextlib.suppress(OSError):
             _enable_controllers(_ROOT)
-            return _create_parent(_ROOT / _PARENT)
-    own = _ROOT / _own_path()
+            return _create_parent_cgroup(_ROOT / _PARENT)
+    own = _ROOT / _own_cgroup_path()
     others = {int(pid) for pid in (own / "cgroup.procs").read_text().split()} - own_processes
     if others and own != _ROOT:  # in a container, all processes belong to it
         raise OSError("other processes share the cgroup of the executor")
@@ -105,15 +105,15 @@ def _find_parent(own_processes: set[int]) -> Path:
         with contextlib.suppress(ProcessLookupError):
             (leaf / "cgroup.procs").write_text(str(pid))
     _enable_controllers(own)
-    return _create_parent(own / _PARENT)
+    return _create_parent_cgroup(own / _PARENT)
 
 
-def _own_path() -> str:
+def _own_cgroup_path() -> str:
     lines = Path("/proc/self/cgroup").read_text().splitlines()
     return next(line for line in lines if line.startswith("0::")).removeprefix("0::/")
 
 
-def _create_parent(parent: Path) -> Path:
+def _create_parent_cgroup(parent: Path) -> Path:
     parent.mkdir(exist_ok=True)
     _enable_controllers(parent)
     return parent

@@ -30,7 +30,7 @@ class LeaseDeadlines(NamedTuple):
 
 
 class SupervisedJob:
-    """A job that the supervisor has started. `result` is complete after `finish`."""
+    """A job that the supervisor has started: its process, log, deadlines and result."""
 
     def __init__(
         self, result: AttemptResult, slot: AttemptSlot, spool: LogSpool, secrets: list[str]
@@ -47,7 +47,7 @@ class SupervisedJob:
         self._cause: EndCause = "exit"
 
     def began(self, pid: int, output: int, timeout_at_s: float) -> None:
-        """Attach the job's process, output pipe and timeout."""
+        """Record that the job has started, with its process, output pipe and timeout."""
         self.pid, self.output, self._timeout_at_s = pid, output, timeout_at_s
         os.set_blocking(output, False)
 
@@ -56,7 +56,7 @@ class SupervisedJob:
         self._spool.write(f"[decube: {message}]\n".encode())
 
     def read(self) -> int | None:
-        """Spool available output, and return its size: 0 at EOF, None if the read would block."""
+        """Copy the job's output to its log; return the size, 0 at EOF, None if it would block."""
         try:
             data = os.read(self.output, READ_BYTES)
         except BlockingIOError:
@@ -87,7 +87,7 @@ class SupervisedJob:
             self._kill_at_s = now_s + _KILL_AGAIN_S
 
     def progress(self) -> AttemptResult:
-        """Return the incomplete result, with the current size of the log."""
+        """Return the result so far of a running job, with the current size of its log."""
         self.result["log_bytes"] = self._spool.size
         return self.result
 
@@ -114,7 +114,7 @@ class SupervisedJob:
             self.output = -1
 
     def finish(self, status: os.waitid_result | None) -> None:
-        """Drain the output and complete the result. `status` is None if no process was started."""
+        """Read the job's last output and fill in its result. `status` is None if it never ran."""
         pieces_left = _PIPE_BYTES_MAX // READ_BYTES
         while self.output >= 0 and pieces_left and self.read():
             pieces_left -= 1

@@ -44,14 +44,14 @@ def main() -> None:
         uid, gid, *groups = map(int, ids)
         user = JobUser(uid, gid, tuple(groups))
     slots = AttemptSlots(Path(directory), None if user is None else user[:2])
-    _finish_vanished(slots)
+    _kill_orphaned_jobs(slots)
     listener = socket.socket(fileno=int(descriptor))
     listener.set_inheritable(False)
     ProcessSupervisor(listener, ProcessTable(slots, user)).run()
     slots.close()
 
 
-def _finish_vanished(slots: AttemptSlots) -> None:
+def _kill_orphaned_jobs(slots: AttemptSlots) -> None:
     """Kill the jobs that a killed supervisor left behind, and record their end."""
     stored = [(slot, slot.read()) for slot in slots.all]
     vanished = [
@@ -66,7 +66,7 @@ def _finish_vanished(slots: AttemptSlots) -> None:
 
 
 class ProcessSupervisor:
-    """The event loop that supervises one executor's jobs. It exits without executor and jobs."""
+    """Supervises the job processes of one executor, and exits once no executor or job is left."""
 
     def __init__(self, listener: socket.socket, jobs: ProcessTable) -> None:
         become_subreaper()
@@ -89,51 +89,51 @@ class ProcessSupervisor:
 
     def run(self) -> None:
         """Run until no executor is connected and no child process is left."""
-        self._accept()
+        self._accept_executor()
         while self._connection is not None or self._jobs.running or self._has_children:
-            for descriptor, _ in self._poll.poll(self._wait_s()):
-                self._handle(descriptor)
+            for descriptor, _ in self._poll.poll(self._poll_timeout_seconds()):
+                self._handle_ready_descriptor(descriptor)
             now_s = boot_s()
             self._jobs.enforce_deadlines(now_s)
             if now_s >= self._sweep_at_s:
-                self._sweep(now_s)
-            self._send()
+                self._kill_orphaned_processes(now_s)
+            self._send_events()
 
-    def _wait_s(self) -> float:
+    def _poll_timeout_seconds(self) -> float:
         if not self._jobs.running and not self._has_children:
             return -1 if self._connection is not None else 0
         next_s = min(self._sweep_at_s, self._jobs.due_s)
         return min(max(0.0, next_s - boot_s()), _WAIT_S_MAX)
 
-    def _handle(self, descriptor: int) -> None:
+    def _handle_ready_descriptor(self, descriptor: int) -> None:
         if (job := self._outputs.get(descriptor)) is not None:
             if job.read() == 0:
-                self._forget_output(job)
+                self._stop_polling_output(job)
                 job.close_output()
             self._jobs.changed.add(job.result["id"])
         elif descriptor == self._wakeup:
             while _drain_pipe(self._wakeup):
                 pass
-            self._reap()
+            self._reap_children()
         elif descriptor == self._listener.fileno():
-            self._accept()
+            self._accept_executor()
         elif self._connection is not None and descriptor == self._connection.fileno():
             messages = self._connection.receive()
             if messages is None:
-                self._disconnect()
+                self._disconnect_executor()
             for message in messages or ():
                 self._handle_command(message)
 
-    def _accept(self) -> None:
+    def _accept_executor(self) -> None:
         """Accept the connection of a new executor process, replacing the previous one."""
         accepted, _ = self._listener.accept()
         if self._connection is not None:
-            self._disconnect()
+            self._disconnect_executor()
         self._connection, self._is_sent = ExecutorConnection(accepted), True
         self._poll.register(accepted, select.EPOLLIN)
         self._connection.send([*self._jobs.replay_events(), {"event": "ready"}])
 
-    def _disconnect(self) -> None:
+    def _disconnect_executor(self) -> None:
         if self._connection is not None:
             self._poll.unregister(self._connection.fileno())
             self._connection.close()
@@ -154,7 +154,7 @@ class ProcessSupervisor:
         elif command == "forget":
             self._jobs.forget(message["id"])
 
-    def _reap(self) -> None:
+    def _reap_children(self) -> None:
         """Reap all exited children, and kill the rest of each job's process group."""
         while True:
             try:
@@ -169,23 +169,23 @@ class ProcessSupervisor:
             job = self._jobs.running.get(status.si_pid)
             if job is not None:
                 job.send_signal(signal.SIGKILL)
-                self._forget_output(job)
+                self._stop_polling_output(job)
             os.waitpid(status.si_pid, 0)
             self._jobs.reaped(status.si_pid, status)
             self._sweep_at_s = self._next_sweep_s
 
-    def _forget_output(self, job: SupervisedJob) -> None:
+    def _stop_polling_output(self, job: SupervisedJob) -> None:
         if self._outputs.pop(job.output, None) is not None:
             self._poll.unregister(job.output)
 
-    def _sweep(self, now_s: float) -> None:
-        """Kill the orphaned processes of ended jobs. Each exit triggers another sweep."""
+    def _kill_orphaned_processes(self, now_s: float) -> None:
+        """Kill the processes that ended jobs left behind. Repeated whenever one of them exits."""
         self._sweep_at_s = math.inf
         for pid in find_orphans(self._jobs.own_processes()):
-            _kill(pid)
+            _kill_process(pid)
         self._next_sweep_s = now_s + (boot_s() - now_s) * _SWEEP_FACTOR
 
-    def _send(self) -> None:
+    def _send_events(self) -> None:
         """Send pending events to the executor, unless it has not read the previous ones."""
         if self._connection is None:
             self._jobs.take_events()
@@ -208,7 +208,7 @@ def _drain_pipe(descriptor: int) -> bool:
         return False
 
 
-def _kill(pid: int) -> None:
+def _kill_process(pid: int) -> None:
     try:
         os.kill(pid, signal.SIGKILL)
     except OSError:  # it has ended, or has the rights of another user

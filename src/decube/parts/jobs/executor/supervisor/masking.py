@@ -30,23 +30,23 @@ class SecretMasker:
         self._masked_to = _NOT_MASKED
 
     def feed(self, data: bytes) -> bytes:
-        """Add a chunk, and return the masked bytes that later chunks can no longer affect."""
+        """Add a chunk of output, and return the bytes safe to log, with secrets replaced."""
         if not self._secrets:
             return data
         buffer = self._held + data
-        return self._mask_until(
+        return self._mask_secrets_until(
             buffer, min(self._partial_match_start(buffer, secret) for secret in self._secrets)
         )
 
     def finish(self) -> bytes:
-        """Return the bytes that were held back, at the end of the stream."""
-        return self._mask_until(self._held, len(self._held))
+        """Return the output that was held back as a possible secret, at the stream's end."""
+        return self._mask_secrets_until(self._held, len(self._held))
 
-    def _mask_until(self, buffer: bytes, end: int) -> bytes:
-        """Return `buffer` masked up to `end`, and hold back the rest."""
+    def _mask_secrets_until(self, buffer: bytes, end: int) -> bytes:
+        """Return the buffer up to `end` with secrets replaced by `***`, and keep the rest."""
         output: list[bytes] = []
         masked_to, done = self._masked_to, max(0, self._masked_to)
-        spans = sorted(span for secret in self._secrets for span in _spans(buffer, secret))
+        spans = sorted(span for secret in self._secrets for span in _secret_ranges(buffer, secret))
         for first, last in spans:
             if first >= end:
                 break
@@ -62,7 +62,7 @@ class SecretMasker:
 
     @staticmethod
     def _partial_match_start(buffer: bytes, secret: bytes) -> int:
-        """Return where a prefix of the secret begins at the buffer's end, or else its length."""
+        """Return where a partial secret may begin at the buffer's end, else the buffer's size."""
         start = buffer.find(secret[:1], max(0, len(buffer) - len(secret) + 1))
         while start >= 0:
             if secret.startswith(buffer[start:]):
@@ -71,7 +71,7 @@ class SecretMasker:
         return len(buffer)
 
 
-def _spans(buffer: bytes, secret: bytes) -> Iterator[tuple[int, int]]:
+def _secret_ranges(buffer: bytes, secret: bytes) -> Iterator[tuple[int, int]]:
     """Yield byte ranges that together cover every occurrence of a secret."""
     size = len(secret)
     start = buffer.find(secret)

@@ -30,7 +30,7 @@ _PR_SET_CHILD_SUBREAPER: Final = 36
 
 
 class ProcessTable(AttemptTable[SupervisedJob]):
-    """Starts jobs as processes and cleans up after them. `running` is keyed by the main pid."""
+    """Starts jobs as child processes, reaps them, and cleans up their files and cgroups."""
 
     def __init__(self, slots: AttemptSlots, user: JobUser | None) -> None:
         """Load the results that an earlier supervisor left, and clean its working directories."""
@@ -39,26 +39,26 @@ class ProcessTable(AttemptTable[SupervisedJob]):
         self._cleaners: dict[int, AttemptSlot] = {}
         self._cgroups = JobCgroups()
         for slot in slots.all:
-            self._clean(slot)
+            self._clean_working_directory(slot)
 
     def start(self, request: StartRequest, now_s: float) -> SupervisedJob | None:
         """Start a job and return it, or record its failure and return None."""
         job = self.begin(request, now_s)
         if job is None:
             return None
-        if not self._spawn(job, request, now_s):
+        if not self._spawn_job_process(job, request, now_s):
             job.finish(None)
-            self._finish(job)
+            self._finish_job(job)
             return None
         self.began(job.pid, job)
         return job
 
-    def _spawn(self, job: SupervisedJob, request: StartRequest, now_s: float) -> bool:
+    def _spawn_job_process(self, job: SupervisedJob, request: StartRequest, now_s: float) -> bool:
         """Start the process of a job; return False if its command cannot run."""
         directory, result = str(job.slot.work), job.result
         environment = request["environment"] | {"PWD": directory, ATTEMPT_VARIABLE: result["id"]}
         if request["memory_bytes"] or request["cpus"]:
-            self._apply_limits(job, request["memory_bytes"], request["cpus"])
+            self._apply_resource_limits(job, request["memory_bytes"], request["cpus"])
         cgroup = "" if job.cgroup is None else str(job.cgroup.path)
         output, job_output = os.pipe()
         try:
@@ -76,7 +76,7 @@ class ProcessTable(AttemptTable[SupervisedJob]):
         job.began(pid, output, now_s + (request["timeout_s"] or math.inf))
         return True
 
-    def _apply_limits(self, job: SupervisedJob, memory_bytes: int, cpus: float) -> None:
+    def _apply_resource_limits(self, job: SupervisedJob, memory_bytes: int, cpus: float) -> None:
         """Create a job's cgroup, or note in its log that its limits are not enforced."""
         own = {os.getpid(), os.getppid(), *self.own_processes()}
         try:
@@ -95,19 +95,19 @@ class ProcessTable(AttemptTable[SupervisedJob]):
         self._cgroups.clean()
         if (job := self.running.pop(pid, None)) is not None:
             job.finish(status)
-            self._finish(job)
+            self._finish_job(job)
         elif (slot := self._cleaners.pop(pid, None)) is not None:
             slot.check_work()
 
-    def _finish(self, job: SupervisedJob) -> None:
+    def _finish_job(self, job: SupervisedJob) -> None:
         result = job.result
         if job.cgroup is not None:
             result["reason"] = job.cgroup.oom_reason() or result["reason"]
             self._cgroups.end(job.cgroup)
         self.finished(job)
-        self._clean(job.slot)
+        self._clean_working_directory(job.slot)
 
-    def _clean(self, slot: AttemptSlot) -> None:
+    def _clean_working_directory(self, slot: AttemptSlot) -> None:
         if not slot.check_work():
             self._cleaners[spawn_cleaner(slot.work, self._user)] = slot
 
@@ -125,22 +125,22 @@ def find_orphans(own: Mapping[int, str]) -> list[int]:
     """
     own_pid = str(os.getpid())
     orphans = []
-    for pid, fields in _processes():
+    for pid, fields in _list_processes():
         state, parent, _, session = fields[:4]
         if parent != own_pid or state == "Z" or pid in own or int(session) in own:
             continue
-        attempt = _attempt_of(pid)
+        attempt = _attempt_key_of_process(pid)
         if not own or (attempt and attempt not in own.values()):
             orphans.append(pid)
     return orphans
 
 
 def find_attempt_processes(attempts: Collection[str]) -> list[int]:
-    """Return the pids of all processes that carry one of these attempt keys."""
-    return [pid for pid, _ in _processes() if _attempt_of(pid) in attempts]
+    """Return the pids of all processes whose environment marks them as part of these attempts."""
+    return [pid for pid, _ in _list_processes() if _attempt_key_of_process(pid) in attempts]
 
 
-def _processes() -> Iterator[tuple[int, list[str]]]:
+def _list_processes() -> Iterator[tuple[int, list[str]]]:
     """Yield each pid, with the fields of `/proc/PID/stat` that follow the command name."""
     for name in os.listdir("/proc"):  # noqa: PTH208 - there are many
         if name.isdigit():
@@ -149,7 +149,7 @@ def _processes() -> Iterator[tuple[int, list[str]]]:
                 yield int(name), stat.rpartition(b")")[2].decode().split()
 
 
-def _attempt_of(pid: int) -> str:
+def _attempt_key_of_process(pid: int) -> str:
     """Return the attempt key in a process's environment, or "" if it is absent or unreadable."""
     start = f"{ATTEMPT_VARIABLE}=".encode()
     for variable in _read_proc_file(f"/proc/{pid}/environ").split(b"\0"):

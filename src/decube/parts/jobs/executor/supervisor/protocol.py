@@ -36,7 +36,7 @@ READ_BYTES: Final = 1 << 16
 
 
 class StartRequest(TypedDict):
-    """The command to start a job. `secrets` are the bytes to mask, as Latin-1; 0 means no limit.
+    """The executor's command to the supervisor to start a job. A limit of 0 means none.
 
     The runtime `process` ignores `image`.
     """

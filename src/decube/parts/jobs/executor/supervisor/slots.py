@@ -33,9 +33,9 @@ class AttemptSlot:
         self.attempt = ""
         self._result = directory / "attempts" / f"{number}.result"
         self._owner = owner
-        self._ensure_work()
+        self._ensure_working_directory()
 
-    def _ensure_work(self) -> None:
+    def _ensure_working_directory(self) -> None:
         with contextlib.suppress(FileExistsError):
             self.work.mkdir(mode=0o700)
         if self._owner is not None:
@@ -44,7 +44,7 @@ class AttemptSlot:
     def write(self, result: AttemptResult) -> None:
         """Write the attempt's result file. Raises `OSError`."""
         self.attempt = result["id"]
-        self._write(json.dumps(result))
+        self._write_result_file(json.dumps(result))
 
     def read(self) -> AttemptResult | None:
         """Read the attempt's result file, or return None if the slot is free."""
@@ -58,10 +58,10 @@ class AttemptSlot:
         return result
 
     def release(self) -> None:
-        """Empty the slot's files for reuse."""
+        """Empty the result file and the log file, so that another job can reuse them."""
         self.attempt = ""
         with contextlib.suppress(OSError):
-            self._write("")
+            self._write_result_file("")
             os.truncate(self.log, 0)
 
     def check_work(self) -> bool:
@@ -69,13 +69,13 @@ class AttemptSlot:
         try:
             self.is_clean = not os.listdir(self.work)  # noqa: PTH208 - hot path
         except FileNotFoundError:
-            self._ensure_work()
+            self._ensure_working_directory()
             self.is_clean = True
         except OSError:
             self.is_clean = False
         return self.is_clean
 
-    def _write(self, line: str) -> None:
+    def _write_result_file(self, line: str) -> None:
         file = os.open(self._result, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             os.write(file, f"{line}\n".encode())
@@ -91,7 +91,7 @@ class AttemptSlot:
 
 
 class AttemptSlots:
-    """The pool of attempt slots in an executor's data directory."""
+    """The pool of reusable result files, log files and working directories for jobs."""
 
     def __init__(self, directory: Path, owner: tuple[int, int] | None) -> None:
         """Create the directories, and find existing slots. Raises `OSError`."""
@@ -107,7 +107,7 @@ class AttemptSlots:
         ]
 
     def take(self) -> AttemptSlot:
-        """Return a free, clean slot, creating one if necessary. Raises `OSError`."""
+        """Return an unused set of job files, creating one if necessary. Raises `OSError`."""
         for slot in self.all:
             if not slot.attempt and slot.is_clean:
                 return slot
@@ -117,14 +117,14 @@ class AttemptSlots:
         return slot
 
     def close(self) -> None:
-        """Delete the files of all free slots."""
+        """Delete the result files, log files and working directories that no job uses."""
         for slot in self.all:
             if not slot.attempt:
                 slot.delete()
 
 
 class DiskBudget:
-    """The disk space that remains for all log spools of an executor."""
+    """The disk space that remains for the log files of all jobs of an executor."""
 
     def __init__(self, size_bytes: int) -> None:
         self.left = size_bytes
@@ -149,19 +149,19 @@ class LogSpool:
             return
         room = self._bytes_max - len(self._note) - self.size
         if self._budget.left < len(data):
-            self._truncate(
+            self._write_truncated_end(
                 data, 0, b"\n[decube: the log ends here: the executor's disk space is used]\n"
             )
         elif len(data) > room:
-            self._truncate(data, room, self._note)
+            self._write_truncated_end(data, room, self._note)
         else:
-            self._append(data)
+            self._append_to_file(data)
 
-    def _truncate(self, data: bytes, room: int, note: bytes) -> None:
-        self._append(data[:room] + note)
+    def _write_truncated_end(self, data: bytes, room: int, note: bytes) -> None:
+        self._append_to_file(data[:room] + note)
         self.is_full = True
 
-    def _append(self, data: bytes) -> None:
+    def _append_to_file(self, data: bytes) -> None:
         try:
             written = os.write(self._file, data)
         except OSError:  # the disk is full: the job continues without a log

@@ -115,7 +115,7 @@ def _exec_in_child(
     try:
         os.setsid()
         if options.cgroup:
-            _write(f"{options.cgroup}/cgroup.procs", b"0")
+            _write_file(f"{options.cgroup}/cgroup.procs", b"0")
         os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
         os.dup2(options.output, 1)
         os.dup2(options.output, 2)
@@ -131,7 +131,7 @@ def _exec_in_child(
         os._exit(127)
 
 
-def _write(path: str, data: bytes) -> None:
+def _write_file(path: str, data: bytes) -> None:
     file = os.open(path, os.O_WRONLY)
     os.write(file, data)
     os.close(file)

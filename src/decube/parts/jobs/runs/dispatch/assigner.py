@@ -31,12 +31,12 @@ _BLOCKED_RETRY_DELAY: Final = timedelta(seconds=30)
 """The delay before retrying a run that lacks a prerequisite, such as an encryption key."""
 
 
-def _unchanged(run: Run) -> Run:
+def _leave_run_unchanged(run: Run) -> Run:
     return run
 
 
 class RunAssigner:
-    """Writes assignments to the store, and builds the messages for the executor.
+    """Assigns pending runs to executors in the store, and builds their start and stop messages.
 
     `environment` builds a run's environment variables. `server` is this server's `node.id`.
     """
@@ -58,11 +58,11 @@ class RunAssigner:
         self._sent_at: dict[str, float] = {}
 
     async def assign(self, executor: Executor, claims: Sequence[RunClaim]) -> list[Assignment]:
-        """Assign claimed runs to an executor. Raises `Conflict` if its session has expired."""
+        """Assign dequeued runs to an executor. Raises `Conflict` if its session has expired."""
         environments: dict[str, dict[str, str]] = {}
         results: Sequence[Run | DecubeError | None] = [None] * len(claims)
         try:
-            updates = await self._plan_updates(executor, claims, environments)
+            updates = await self._plan_run_updates(executor, claims, environments)
             results = await self._storage.update_all(updates, ExecutorSessions.is_open(executor))
         except ConditionFailed as error:
             raise session_over(executor.metadata.name) from error
@@ -71,18 +71,18 @@ class RunAssigner:
                 if not isinstance(result, Run) or result.status.state != "ASSIGNED":
                     self._queue.release(claim, is_blocked=isinstance(result, SlotTaken))
         return [
-            self._assignment(run, environments[run.metadata.name])
+            self._build_assignment(run, environments[run.metadata.name])
             for run in results
             if isinstance(run, Run) and run.metadata.name in environments
         ]
 
-    async def _plan_updates(
+    async def _plan_run_updates(
         self,
         executor: Executor,
         claims: Sequence[RunClaim],
         environments: dict[str, dict[str, str]],
     ) -> list[tuple[RunUpdate, KeyValue | None]]:
-        """Return the update for each claimed run, and fill in `environments` by run id."""
+        """Return the store update that assigns each run, and collect each run's environment."""
         now, status = self._clock.now(), executor.status
         updates = []
         for claim in claims:
@@ -108,7 +108,7 @@ class RunAssigner:
             updates.append((RunUpdate(claim.run_id, transition), row))
         return updates
 
-    def _assignment(self, run: Run, environment: dict[str, str]) -> Assignment:
+    def _build_assignment(self, run: Run, environment: dict[str, str]) -> Assignment:
         self._sent_at[run.metadata.name] = self._clock.monotonic_s()
         return Assignment(
             run=run.metadata.name,
@@ -120,31 +120,31 @@ class RunAssigner:
         )
 
     async def unacknowledged(self, session: str) -> list[Assignment]:
-        """Return a session's unacknowledged assignments that are due to be resent."""
+        """Return the run assignments that an executor has not confirmed and that need resending."""
         due = [
-            RunUpdate(run_id_of(entry), _unchanged)
+            RunUpdate(run_id_of(entry), _leave_run_unchanged)
             for entry in self._runs.select("session", session)
-            if entry.view.status.state == "ASSIGNED" and self._is_due(entry)
+            if entry.view.status.state == "ASSIGNED" and self._is_resend_due(entry)
         ]
         # The cache may be stale: the executor may have reported to another server.
         current = await self._storage.update_all([(update, None) for update in due]) if due else []
         return [
-            self._assignment(run, await self._environment(run))
+            self._build_assignment(run, await self._environment(run))
             for run in current
             if isinstance(run, Run)
             and (run.status.state, run.status.session) == ("ASSIGNED", session)
         ]
 
     def stops(self, session: str) -> Iterator[Stop]:
-        """Yield a stop for each cancelled run of a session, unless it was sent recently."""
+        """Yield a stop request for each cancelled run of an executor, unless sent recently."""
         for entry in self._runs.select("session", session):
             status = entry.view.status
-            if status.cancelled_by and self._is_due(entry, "stop"):
+            if status.cancelled_by and self._is_resend_due(entry, "stop"):
                 run_id = run_id_of(entry)
                 self._sent_at[f"{run_id} stop"] = self._clock.monotonic_s()
                 yield Stop(run_id, status.attempt, "cancelled")
 
-    def _is_due(self, entry: Entry[RunSummary], message: str = "") -> bool:
+    def _is_resend_due(self, entry: Entry[RunSummary], message: str = "") -> bool:
         """Return whether the assignment or the stop of a run was not sent recently."""
         sent_at = self._sent_at.get(f"{run_id_of(entry)} {message}".strip(), -_RESEND_INTERVAL_S)
         return self._clock.monotonic_s() - sent_at >= _RESEND_INTERVAL_S

@@ -69,15 +69,15 @@ _CACHE_SYNC_S_MAX: Final = 5.0
 _log = structlog.get_logger("decube.jobs")
 
 
-def _stale_flags(results: Sequence[Run | DecubeError]) -> list[bool]:
-    """Return for each update whether its attempt is stale. Raises `Unavailable` if unknown."""
+def _which_attempts_are_stale(results: Sequence[Run | DecubeError]) -> list[bool]:
+    """Return for each run update whether its attempt was superseded. Raises `Unavailable`."""
     for result in results:
         if isinstance(result, Unavailable):
             raise result
     return [isinstance(result, DecubeError) for result in results]
 
 
-async def _always_authorized() -> None:
+async def _skip_reauthorization() -> None:
     """Skip the re-authorization of a long poll."""
 
 
@@ -171,16 +171,16 @@ class Dispatcher:
         executor = await self.sessions.open(name, registration)
         session = executor.status.session
         await self.reconciler.reconcile(executor, registration)
-        stop = await self._resume(name, session, registration.resumed)
+        stop = await self._resume_attempts(name, session, registration.resumed)
         if executor.status.is_resuming:
             await self.sessions.resumed(executor)
         lease_s = executor.status.lease_seconds
         return Session(session, lease_s, stop, takes_reports=True)
 
-    async def _resume(
+    async def _resume_attempts(
         self, name: str, session: str, resumed: Sequence[AttemptId]
     ) -> tuple[AttemptId, ...]:
-        """Move attempts to a new session, and return the stale ones, which must be stopped."""
+        """Move an executor's attempts to its new session, and return those that it must stop."""
         latest: dict[str, int] = {}
         for attempt in resumed:
             latest[attempt.run] = max(attempt.attempt, latest.get(attempt.run, 0))
@@ -194,7 +194,7 @@ class Dispatcher:
         results = await self._storage.update_all(
             [(RunUpdate(run, resume_latest), None) for run in latest]
         )
-        is_stale = dict(zip(latest, _stale_flags(results), strict=True))
+        is_stale = dict(zip(latest, _which_attempts_are_stale(results), strict=True))
         return tuple(
             attempt
             for attempt in resumed
@@ -205,7 +205,7 @@ class Dispatcher:
         self,
         name: str,
         request: WorkRequest,
-        recheck: Callable[[], Awaitable[None]] = _always_authorized,
+        recheck: Callable[[], Awaitable[None]] = _skip_reauthorization,
     ) -> Work:
         """Serve an executor's long poll: wait for attempts to start or to stop, and return them.
 
@@ -261,7 +261,7 @@ class Dispatcher:
         )
 
     async def _store_reports(self, session: str, reports: Sequence[Report]) -> list[bool]:
-        """Apply status reports, and return for each whether it is stale."""
+        """Store status reports on runs; return for each whether its attempt was superseded."""
         now = self._clock.now()
         updates = [
             (
@@ -276,7 +276,7 @@ class Dispatcher:
             for report in reports
         ]
         results = await self._storage.update_all(updates)
-        return _stale_flags(results)
+        return _which_attempts_are_stale(results)
 
     async def end(self, name: str, session: str) -> None:
         """Close the session of an executor that shuts down. Raises `Conflict` if it expired."""
@@ -290,7 +290,7 @@ class Dispatcher:
         await self._update_runs(list(self.runs.select("blocked", job)), unblock)
 
     async def handle_lost_executors(self) -> None:
-        """Apply `on_lost` to the runs of executors whose sessions expired. Leader only."""
+        """Requeue, fail or keep the runs of executors whose sessions expired. Leader only."""
         sessions = self.queue.sessions()
         self._lost_at_s = {key: self._lost_at_s[key] for key in self._lost_at_s.keys() & sessions}
         for session in sessions:

@@ -39,44 +39,44 @@ class LongPolls:
 
     @property
     def has_idle(self) -> bool:
-        """Whether any poll with free capacity is waiting."""
+        """Whether any executor with free capacity is waiting in a long poll."""
         return bool(self._idle)
 
     def join(self, poll: LongPoll) -> None:
-        """Add a poll, and end the previous poll of its session."""
+        """Register an executor's long poll, and end that executor's previous one."""
         if (previous := self._newest.get(poll.session)) is not None:
             previous.is_replaced = True
             previous.woken.set()
         self._newest[poll.session] = poll
 
     def mark_idle(self, poll: LongPoll) -> None:
-        """Make a poll wakeable. The caller must check the queue afterwards, to miss no run."""
+        """Mark a long poll as waiting for runs. Check the queue afterwards, to miss no run."""
         poll.woken.clear()
         self._woken.discard(poll)
         if poll.free:
             self._idle[poll] = None
 
     def leave(self, poll: LongPoll) -> None:
-        """Remove a poll that has ended."""
+        """Unregister an executor's long poll that has ended."""
         self._idle.pop(poll, None)
         self._woken.discard(poll)
         if not poll.is_replaced:
             self._newest.pop(poll.session, None)
 
     def share_of(self, poll: LongPoll, runs: int) -> int:
-        """Return a poll's fair share of the queued runs, among all polls that were woken."""
+        """Return how many queued runs one executor may take, so that all woken ones get a share."""
         others = len(self._woken) - (poll in self._woken)
         return -(-runs // (others + 1))
 
     def wake(self, labels: Iterable[tuple[str, str]], *, is_short: bool = False) -> None:
-        """Wake one poll whose executor has the labels that a run requires."""
+        """Wake the long poll of one executor that has the labels that a run requires."""
         if is_short and self._latest is not None:
             poll, capacity = self._latest
-            if capacity and poll in self._woken and _has_labels(poll, labels):
+            if capacity and poll in self._woken and _executor_has_labels(poll, labels):
                 self._latest = poll, capacity - 1
                 return
         for poll in self._idle:
-            if _has_labels(poll, labels):
+            if _executor_has_labels(poll, labels):
                 del self._idle[poll]
                 self._woken.add(poll)
                 poll.woken.set()
@@ -84,10 +84,10 @@ class LongPolls:
                 return
 
     def wake_session(self, session: str) -> None:
-        """Wake the poll of a session, because one of its runs must be stopped."""
+        """Wake an executor's long poll, because one of its runs must be stopped."""
         if (poll := self._newest.get(session)) is not None:
             poll.woken.set()
 
 
-def _has_labels(poll: LongPoll, labels: Iterable[tuple[str, str]]) -> bool:
+def _executor_has_labels(poll: LongPoll, labels: Iterable[tuple[str, str]]) -> bool:
     return all(poll.labels.get(name) == value for name, value in labels)

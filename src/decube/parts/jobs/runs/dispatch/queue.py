@@ -43,14 +43,14 @@ _USERS_KEPT_MAX: Final = 10_000
 
 
 class RunClaim(NamedTuple):
-    """A run that this server has dequeued to assign it, and the slots reserved for it."""
+    """A run dequeued for assignment to an executor, with its reserved concurrency quota."""
 
     run_id: str
     slots: tuple[str, ...]
 
 
 class RunQueue:
-    """The pending runs of the whole cluster, as this server sees them. `run` keeps it current."""
+    """The in-memory scheduling queue of the cluster's pending runs, kept current by a watch."""
 
     def __init__(self, runs: Cache[RunSummary], clock: Clock) -> None:
         self.runs = runs
@@ -72,23 +72,23 @@ class RunQueue:
         return len(self._pending)
 
     def take(self, poll: LongPoll, count: int) -> list[RunClaim]:
-        """Claim up to `count` runs for a long poll. `release` the claims that are not assigned."""
+        """Dequeue up to `count` runs for an executor. `release` those that are not assigned."""
         claims = []
         count = min(count, self._polls.share_of(poll, len(self._pending)))
-        for run_id, position in self._pending.take(poll.labels, count, self._has_room):
-            slots = tuple(self._free_slot(*limit) for limit in position.constraints.limits)
+        for run_id, position in self._pending.take(poll.labels, count, self._has_free_slots):
+            slots = tuple(self._find_free_slot(*limit) for limit in position.constraints.limits)
             self._reserved.update(dict.fromkeys(slots, run_id))
             claims.append(RunClaim(run_id, slots))
         return claims
 
     def reserve(self, run_id: str, limits: Mapping[str, int]) -> tuple[str, ...]:
-        """Reserve free concurrency slots for a run that is not queued. `release` frees them."""
-        slots = tuple(filter(None, (self._free_slot(*limit) for limit in limits.items())))
+        """Reserve room under a run's concurrency limits, bypassing the queue, until `release`."""
+        slots = tuple(filter(None, (self._find_free_slot(*limit) for limit in limits.items())))
         self._reserved.update(dict.fromkeys(slots, run_id))
         return slots
 
     def release(self, claim: RunClaim, *, is_blocked: bool = False) -> None:
-        """Free the slots of a claim, and requeue its run if that is still pending.
+        """Free a dequeued run's concurrency quota, and requeue it if it is still pending.
 
         With `is_blocked`, another server took a slot first, and the run is requeued after a short
         delay.
@@ -98,12 +98,12 @@ class RunQueue:
                 del self._reserved[slot]
         entry = self.runs.get(run_key(claim.run_id))
         if entry is not None and is_blocked:
-            self._delay(rfc3339_micro(self._clock.now() + _SLOT_CONFLICT_DELAY), claim.run_id)
+            self._delay_run(rfc3339_micro(self._clock.now() + _SLOT_CONFLICT_DELAY), claim.run_id)
         elif entry is not None:
-            self._add(entry)
+            self._enqueue_if_pending(entry)
 
     def is_full(self, limit: str, size: int) -> bool:
-        """Return whether all slots of a concurrency limit are taken."""
+        """Return whether a concurrency limit is reached, so that no further run may start."""
         return self._taken[limit] >= size
 
     async def wait_until_finished(self, run_id: str) -> None:
@@ -121,55 +121,55 @@ class RunQueue:
         self._polls.join(poll)
 
     def mark_idle(self, poll: LongPoll) -> None:
-        """Make a long poll wakeable. The caller must `take` afterwards, to miss no run."""
+        """Mark a long poll as waiting for runs. Call `take` afterwards, to miss no run."""
         self._polls.mark_idle(poll)
 
     def leave(self, poll: LongPoll) -> None:
-        """Unregister a long poll, and pass on a wake-up that it may have consumed."""
+        """Unregister a long poll, and wake another executor for runs that it did not take."""
         self._polls.leave(poll)
         self.wake_for_queued_runs()
 
     def wake_for_queued_runs(self) -> None:
-        """Wake one matching executor for each lane of runs that has free concurrency slots."""
+        """Wake one matching executor per group of queued runs that concurrency limits allow."""
         if not self._polls.has_idle:
             return
         for constraints in self._pending.constraints():
-            if self._has_room(constraints):
+            if self._has_free_slots(constraints):
                 self._polls.wake(constraints.labels)
 
     async def run(self) -> None:
         """Apply the events of the run cache, and end backoff delays, until cancelled."""
         async with asyncio.TaskGroup() as tasks:
-            tasks.create_task(self._watch())
-            tasks.create_task(self._end_delays())
+            tasks.create_task(self._watch_runs())
+            tasks.create_task(self._requeue_delayed_runs())
 
-    async def _watch(self) -> None:
+    async def _watch_runs(self) -> None:
         while True:
             await self.runs.wait_until_loaded()
-            self._rebuild()
+            self._rebuild_queue()
             try:
                 async for changes in self.runs.watch(self.runs.revision):
                     for change in changes:
-                        self._apply(change.before, change.after)
+                        self._apply_change(change.before, change.after)
             except Compacted:
                 continue
 
-    def _rebuild(self) -> None:
+    def _rebuild_queue(self) -> None:
         self._pending, self._delayed, self._slots = FairQueue(), [], set()
         self._reserved.clear()
         self._taken.clear()
         self._sessions.clear()
         for entry in sorted(self.runs.entries(), key=lambda entry: entry.row.key):
-            self._apply(None, entry)
+            self._apply_change(None, entry)
         for run_id in [
             run_id for run_id in self._finish_events if self.runs.get(run_key(run_id)) is None
         ]:
             self._finish_events.pop(run_id).set()
 
-    def _apply(self, old: Entry[RunSummary] | None, new: Entry[RunSummary] | None) -> None:
+    def _apply_change(self, old: Entry[RunSummary] | None, new: Entry[RunSummary] | None) -> None:
         freed = old.view.status.slots if old is not None else ()
         self._slots.difference_update(freed)
-        self._taken.subtract(map(_limit_of, freed))
+        self._taken.subtract(map(_concurrency_limit_of_slot, freed))
         for entry, delta in ((old, -1), (new, 1)):
             if entry is not None and entry.view.status.state in ("ASSIGNED", "RUNNING"):
                 self._sessions[entry.view.status.session] += delta
@@ -180,24 +180,24 @@ class RunQueue:
                 if finished := self._finish_events.pop(run_id_of(old), None):
                     finished.set()
         else:
-            self._taken.update(map(_limit_of, new.view.status.slots))
+            self._taken.update(map(_concurrency_limit_of_slot, new.view.status.slots))
             for slot in new.view.status.slots:
                 self._slots.add(slot)
                 self._reserved.pop(slot, None)
-            self._add(new)
+            self._enqueue_if_pending(new)
             if new.view.status.cancelled_by:
                 self._polls.wake_session(new.view.status.session)
         if freed:
             self.wake_for_queued_runs()
 
-    def _add(self, entry: Entry[RunSummary]) -> None:
+    def _enqueue_if_pending(self, entry: Entry[RunSummary]) -> None:
         """Queue a pending run, or delay it until its `not_before`; dequeue any other."""
         run_id, spec, status = run_id_of(entry), entry.view.spec, entry.view.status
         if status.state != "PENDING" or status.is_in_doubt:
             self._pending.remove(run_id)
             return
         if status.not_before and status.not_before > rfc3339_micro(self._clock.now()):
-            self._delay(status.not_before, run_id)
+            self._delay_run(status.not_before, run_id)
             return
         labels = tuple(sorted(spec.task.requires.items()))
         constraints = RunConstraints(labels, tuple(sorted(spec.limits.items())))
@@ -206,26 +206,26 @@ class RunQueue:
         self._polls.wake(labels, is_short=spec.job in self._short_jobs)
 
     def _record_duration(self, run: RunSummary) -> None:
-        """Record whether the latest run of a job was short."""
+        """Record whether the latest run of a job finished quickly."""
         if run.status.assigned_at > rfc3339_micro(self._clock.now() - _SHORT_RUN):
             self._short_jobs.add(run.spec.job)
         else:
             self._short_jobs.discard(run.spec.job)
 
-    def _delay(self, until: str, run_id: str) -> None:
+    def _delay_run(self, until: str, run_id: str) -> None:
         heapq.heappush(self._delayed, (until, run_id))
         self._delay_changed.set()
 
-    def _has_room(self, constraints: RunConstraints) -> bool:
-        return all(self._free_slot(*limit) for limit in constraints.limits)
+    def _has_free_slots(self, constraints: RunConstraints) -> bool:
+        return all(self._find_free_slot(*limit) for limit in constraints.limits)
 
-    def _free_slot(self, limit: str, size: int) -> str:
+    def _find_free_slot(self, limit: str, size: int) -> str:
         """Return the name of a free slot of a concurrency limit, or "" if it is full."""
         names = (f"{limit}/{index}" for index in range(size))
         taken = (self._slots, self._reserved)
         return next((name for name in names if not any(name in slots for slots in taken)), "")
 
-    async def _end_delays(self) -> None:
+    async def _requeue_delayed_runs(self) -> None:
         """Requeue delayed runs when their time has come."""
         while True:
             self._delay_changed.clear()
@@ -234,14 +234,14 @@ class RunQueue:
                 _, run_id = heapq.heappop(self._delayed)
                 entry = self.runs.get(run_key(run_id))
                 if entry is not None:
-                    self._add(entry)
+                    self._enqueue_if_pending(entry)
             pause_s = None
             if self._delayed:
                 pause_s = (datetime.fromisoformat(self._delayed[0][0]) - now).total_seconds()
             await wait_at_most(self._delay_changed.wait(), pause_s)
 
 
-def _limit_of(slot: str) -> str:
+def _concurrency_limit_of_slot(slot: str) -> str:
     return slot.rpartition("/")[0]
 
 
@@ -256,7 +256,7 @@ def run_id_of(entry: Entry[RunSummary]) -> str:
 
 
 def cached_row(runs: Cache[RunSummary], run_id: str) -> KeyValue | None:
-    """Return the cached row of an unfinished run, or None."""
+    """Return the cached key-value pair of an unfinished run, or None."""
     entry = runs.get(run_key(run_id))
     return None if entry is None else entry.row
 
@@ -269,15 +269,15 @@ class RunConstraints(NamedTuple):
 
 
 class QueuePosition(NamedTuple):
-    """The lane, priority and user under which a run is queued."""
+    """The constraints, priority and user under which a run is queued."""
 
     constraints: RunConstraints
     priority: int
     user: str
 
 
-class _Lane:
-    """The runs with equal constraints: a FIFO queue per priority and user, and a heap of these."""
+class _SubQueue:
+    """The queued runs with equal labels and limits: one FIFO queue per priority and user."""
 
     def __init__(self) -> None:
         self.queues: dict[tuple[int, str], OrderedDict[str, None]] = {}
@@ -289,7 +289,7 @@ class FairQueue:
 
     def __init__(self) -> None:
         self._positions: dict[str, QueuePosition] = {}
-        self._lanes: dict[RunConstraints, _Lane] = {}
+        self._lanes: dict[RunConstraints, _SubQueue] = {}
         self._virtual_times: dict[str, float] = {}
         self._floor = 0.0
 
@@ -303,7 +303,7 @@ class FairQueue:
                 return
             self.remove(run_id)
         self._positions[run_id] = position
-        lane = self._lanes.setdefault(position.constraints, _Lane())
+        lane = self._lanes.setdefault(position.constraints, _SubQueue())
         queue_key = (-position.priority, position.user)
         queue = lane.queues.get(queue_key)
         if queue is None:
@@ -341,9 +341,9 @@ class FairQueue:
             if all(labels.get(name) == value for name, value in constraints.labels)
         ]
         while count > 0:
-            best: tuple[tuple[int, float, str], RunConstraints, _Lane] | None = None
+            best: tuple[tuple[int, float, str], RunConstraints, _SubQueue] | None = None
             for constraints, lane in lanes:
-                head = self._head(lane)
+                head = self._next_run_sort_key(lane)
                 if head is None or (best is not None and head >= best[0]):
                     continue
                 if not constraints.limits or has_room(constraints):
@@ -357,10 +357,10 @@ class FairQueue:
             self._virtual_times[user] = virtual_time + 1
             count -= 1
             yield run_id, QueuePosition(constraints, -priority, user)
-        self._prune()
+        self._prune_idle_entries()
 
-    def _head(self, lane: _Lane) -> tuple[int, float, str] | None:
-        """Return the heap key of a lane's next run: negated priority, virtual time, and user."""
+    def _next_run_sort_key(self, lane: _SubQueue) -> tuple[int, float, str] | None:
+        """Return the sort key of a sub-queue's next run: priority, fair-queueing time and user."""
         heap = lane.heap
         while heap:
             priority, virtual_time, user = heap[0]
@@ -375,11 +375,11 @@ class FairQueue:
         return None
 
     def _virtual_time(self, user: str) -> float:
-        """Return a user's virtual time: the runs served so far, but at least the global floor."""
+        """Return a user's fair-queueing time: the runs served so far, at least a global minimum."""
         return max(self._virtual_times.get(user, 0.0), self._floor)
 
-    def _prune(self) -> None:
-        """Drop empty lanes, and the virtual times that no longer affect the order."""
+    def _prune_idle_entries(self) -> None:
+        """Drop empty sub-queues, and per-user counters that no longer affect the order."""
         for constraints in [
             constraints for constraints, lane in self._lanes.items() if not lane.heap
         ]:
@@ -439,7 +439,7 @@ def decode_summary(row: KeyValue) -> RunSummary:
 
 
 def schedules_of(summary: RunSummary) -> Iterator[str]:
-    """Index a run by its schedule. A pending run in doubt is left out, so it blocks no launch."""
+    """Index a run by its schedule, except a pending run that a store rollback left uncertain."""
     if summary.spec.schedule and not (
         summary.status.is_in_doubt and summary.status.state == "PENDING"
     ):
@@ -447,7 +447,7 @@ def schedules_of(summary: RunSummary) -> Iterator[str]:
 
 
 def blocked_jobs_of(summary: RunSummary) -> Iterator[str]:
-    """Index a blocked run by its job."""
+    """Index a run by its job's name if it waits for a prerequisite, such as a secret."""
     if summary.status.is_blocked:
         yield summary.spec.job
 

@@ -44,12 +44,12 @@ _log = structlog.get_logger("decube.jobs")
 
 
 async def no_limits(_job: str) -> dict[str, int]:
-    """Return no concurrency limits; the default of `RollbackReconciler.limits_of`."""
+    """Return an empty set of concurrency limits for any job; used as a default."""
     return {}
 
 
 class RollbackReconciler:
-    """Resolves runs in doubt from executor registrations. `limits_of` looks up a job's limits."""
+    """Repairs runs left uncertain by a store rollback, from what reconnecting executors report."""
 
     def __init__(self, storage: RunStorage, queue: RunQueue, clock: Clock, server: str) -> None:
         self.limits_of: LimitsOf = no_limits
@@ -59,7 +59,7 @@ class RollbackReconciler:
         self._server = server
 
     async def reconcile(self, executor: Executor, registration: Registration) -> None:
-        """Resolve the runs in doubt that a registering executor knows. Raises store errors."""
+        """Repair the runs left uncertain by a store rollback that a reconnecting executor knows."""
         if not registration.resumed and not registration.results:
             return
         rows = (await self._storage.store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
@@ -81,11 +81,11 @@ class RollbackReconciler:
             ]
         )
         for attempt in sorted(registration.resumed, key=lambda attempt: -attempt.attempt):
-            run = await self._find_or_recreate(attempt, registration, timeline)
+            run = await self._find_or_recreate_run(attempt, registration, timeline)
             if run is not None and can_be_adopted(run, attempt.attempt):
-                await self._adopt(run, attempt, executor)
+                await self._adopt_attempt(run, attempt, executor)
 
-    async def _find_or_recreate(
+    async def _find_or_recreate_run(
         self, attempt: AttemptId, registration: Registration, timeline: Timeline
     ) -> Run | None:
         """Return the run of an attempt, recreating its record if the rollback lost it."""
@@ -107,8 +107,8 @@ class RollbackReconciler:
         await self._storage.create(run)
         return run
 
-    async def _adopt(self, run: Run, attempt: AttemptId, executor: Executor) -> None:
-        """Adopt a running attempt. It takes concurrency slots if they are free, but runs anyway."""
+    async def _adopt_attempt(self, run: Run, attempt: AttemptId, executor: Executor) -> None:
+        """Record that an executor still runs an attempt, even beyond its concurrency limits."""
         slots = run.status.slots or self._queue.reserve(attempt.run, run.spec.limits)
         transition = partial(
             adopt,

@@ -103,7 +103,7 @@ class ExecutorSessions:
         self._objects = Objects(store, EXECUTORS, unreadable, clock=clock, ids=ids)
         codec = Codec(EXECUTORS, unreadable)
         self.cache: Cache[Executor] = Cache(
-            store, EXECUTORS.scope(), view=codec.decode, indexes={"session": _session_index}
+            store, EXECUTORS.scope(), view=codec.decode, indexes={"session": _index_by_session}
         )
         self._renewed_at: dict[str, float] = {}
 
@@ -115,7 +115,7 @@ class ExecutorSessions:
         """
         granted_s = self._clock.monotonic_s()
         lease = await self._store.lease_grant(
-            self.lease_s + math.ceil(_renewal_interval_s(self.lease_s))
+            self.lease_s + math.ceil(_lease_renewal_interval_s(self.lease_s))
         )
         metadata = ObjectMeta(name=EXECUTORS.check_name(name), labels=registration.labels)
         spec = ExecutorSpec(
@@ -131,7 +131,7 @@ class ExecutorSessions:
         try:
             executor = await self._objects.create(desired, companions=companions)
         except AlreadyExists:
-            executor = await self._take_over(desired, companions)
+            executor = await self._take_over_session(desired, companions)
         except BaseException:
             await self._store.lease_revoke(lease.id)
             raise
@@ -139,7 +139,7 @@ class ExecutorSessions:
         _log.info("an executor is connected", executor=name, capacity=registration.capacity)
         return executor
 
-    async def _take_over(self, desired: Executor, companions: Companions) -> Executor:
+    async def _take_over_session(self, desired: Executor, companions: Companions) -> Executor:
         """Replace the session of an executor's previous process, if it has the same instance id."""
         old_lease = LeaseId(0)
 
@@ -165,7 +165,7 @@ class ExecutorSessions:
         return executor
 
     async def resumed(self, executor: Executor) -> None:
-        """Clear `is_resuming`, so that runs left in the executor's old sessions count as lost."""
+        """Mark an executor as reconnected, so that runs left in its old sessions count as lost."""
         session = executor.status.session
 
         def change(current: Executor) -> Executor:
@@ -177,7 +177,7 @@ class ExecutorSessions:
             await self._objects.update("", executor.metadata.name, change)
 
     async def is_lost(self, name: str, session: str) -> bool:
-        """Return whether a session has ended and is not being resumed, according to the store."""
+        """Return whether an executor's session has ended and the executor is not reconnecting."""
         try:
             executor = await self._objects.get("", name)
         except (NotFound, Corrupt):
@@ -193,7 +193,7 @@ class ExecutorSessions:
         if executor.metadata.name != name:
             raise session_over(name)
         now = self._clock.monotonic_s()
-        interval_s = _renewal_interval_s(executor.status.lease_seconds)
+        interval_s = _lease_renewal_interval_s(executor.status.lease_seconds)
         if now - self._renewed_at.get(session, -math.inf) >= interval_s:
             try:
                 await self._store.lease_keep_alive(LeaseId(executor.metadata.store_lease))
@@ -237,12 +237,12 @@ class ExecutorSessions:
         return executor
 
 
-def _renewal_interval_s(lease_s: int) -> float:
+def _lease_renewal_interval_s(lease_s: int) -> float:
     """Return the minimum interval between renewals of a session's store lease."""
     return lease_s / _RENEWALS_PER_LEASE
 
 
-def _session_index(executor: Executor) -> Iterator[str]:
+def _index_by_session(executor: Executor) -> Iterator[str]:
     yield executor.status.session
 
 
