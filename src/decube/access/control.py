@@ -54,7 +54,7 @@ _WATCH_RETRIES: Final = BackoffPolicy(max_s=_RECHECK_S)
 
 
 class AccessControl:
-    """The `Guard` of a server. `open` it before its listeners, then run its task.
+    """A server's authentication and authorization. Call `open` before listening, then `run`.
 
     `own` is the server's local copy of the store, which has the state. On a standby without data,
     access control is off, but a protected primary rejects what that standby forwards. While
@@ -77,7 +77,7 @@ class AccessControl:
         self._settings = settings
         self._make_audit_log = open_audit_log
         self.is_standby = is_standby
-        self._watcher = _StateWatcher(own, self._apply)
+        self._watcher = _AccessStateWatcher(own, self._apply)
         self._is_kept = False
         self._changed = asyncio.Event()
         self.state = AccessState()
@@ -92,11 +92,11 @@ class AccessControl:
         Raises what the store raises, and `Invalid` for wrong settings, also while it is off.
         """
         if self._settings.authentication_file:
-            self._configuration()
+            self._read_authentication_config()
         await self._watcher.read()
 
     def problem(self) -> str:
-        """Return what an administrator must repair, or ""."""
+        """Describe a problem of access control that an administrator must repair, or ""."""
         return DAMAGE if self.state is DAMAGED else ""
 
     def keep(self) -> None:
@@ -113,7 +113,7 @@ class AccessControl:
         `Invalid` for wrong settings of this server, and changes nothing then.
         """
         if is_on:
-            self._configuration()
+            self._read_authentication_config()
             self._open_audit_log(is_access_controlled=True)
         state = AccessState(is_on=is_on, since=rfc3339(_CLOCK.now()), by=by)
         is_standby = self.is_standby()
@@ -148,7 +148,7 @@ class AccessControl:
         self._watcher.pause()
 
     def resume(self) -> None:
-        """Continue after `pause`."""
+        """Accept requests and follow the on/off state again, after `pause`."""
         self._watcher.resume()
 
     async def wait_until_known(self, revision: Revision) -> None:
@@ -179,7 +179,7 @@ class AccessControl:
             _log.warning("access control is off: everybody may do everything", by=state.by)
         self._changed.set()
 
-    def _configuration(self) -> AuthenticationConfiguration | None:
+    def _read_authentication_config(self) -> AuthenticationConfiguration | None:
         """Read the `AuthenticationConfiguration` file, if there is one. Raises `Invalid`."""
         # Only a server with access control needs these modules.
         from decube.access.authentication.issuers.configuration import (  # noqa: PLC0415
@@ -197,7 +197,7 @@ class AccessControl:
         self.authenticator = Authenticator(
             self._store,
             self._unreadable,
-            self._configuration(),
+            self._read_authentication_config(),
             staleness_s_max=self._settings.max_staleness.seconds,
             trusts_all_tokens=lambda: self.is_on or self._settings.insecure_open_routes,
         )
@@ -285,7 +285,7 @@ class AccessControl:
             await asyncio.to_thread(self.audit.close)
 
 
-class _StateWatcher:
+class _AccessStateWatcher:
     """Watches the stored `AccessState`, and passes each change to `apply`."""
 
     def __init__(self, own: Store, apply: Callable[[AccessState], None]) -> None:
@@ -298,15 +298,15 @@ class _StateWatcher:
 
     @property
     def is_paused(self) -> bool:
-        """Whether changes are ignored."""
+        """Whether changes of the stored on/off state are ignored, during a restore."""
         return not self._resumed.is_set()
 
     def pause(self) -> None:
-        """Ignore changes, while a snapshot replaces the data."""
+        """Ignore changes of the on/off state, while a snapshot replaces the data."""
         self._resumed.clear()
 
     def resume(self) -> None:
-        """Continue after `pause`."""
+        """Follow changes of the on/off state again, after `pause`."""
         self._resumed.set()
 
     async def read(self) -> None:
@@ -315,7 +315,7 @@ class _StateWatcher:
         self.use(state, revision)
 
     def use(self, state: AccessState, revision: Revision) -> None:
-        """Apply a state that was read or written at a revision."""
+        """Apply an on/off state of access control that was read or written at a revision."""
         self._seen, self._is_on = revision, state.is_on
         self._apply(state)
 
@@ -324,7 +324,7 @@ class _StateWatcher:
         backoff = Backoff(_WATCH_RETRIES)
         while True:
             try:
-                state, revision = await self._next()
+                state, revision = await self._wait_for_next_state()
             except Closed:
                 return
             except DecubeError as error:
@@ -335,10 +335,10 @@ class _StateWatcher:
                 # An etcd member can return a state from before this server's own change.
                 is_stale, self._seen = revision < self._seen, revision
                 if not is_stale:
-                    self._try_use(state, revision)
+                    self._try_apply_state(state, revision)
 
-    async def _next(self) -> tuple[AccessState, Revision]:
-        """Return the state after its next change, or after the recheck interval."""
+    async def _wait_for_next_state(self) -> tuple[AccessState, Revision]:
+        """Return the on/off state after its next change, or after the recheck interval."""
         request = WatchRequest(range=KeyRange(KEY), start_revision=Revision(self._seen + 1))
         with suppress(TimeoutError, Compacted):
             async with asyncio.timeout(_RECHECK_S), self._own.watch(request) as batches:
@@ -351,8 +351,8 @@ class _StateWatcher:
             state, revision = await read_state(self._own)
         return state, revision
 
-    def _try_use(self, state: AccessState, revision: Revision) -> None:
-        """Apply a state. If this server's settings are invalid, the next recheck retries."""
+    def _try_apply_state(self, state: AccessState, revision: Revision) -> None:
+        """Apply an on/off state. If this server's settings are invalid, retry at the recheck."""
         try:
             self.use(state, revision)
         except DecubeError as error:

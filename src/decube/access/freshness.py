@@ -77,7 +77,7 @@ class FreshnessChecker:
         self._next: asyncio.Future[None] | None = None
 
     async def compare(self) -> None:
-        """Wait for a comparison that starts after this call. Concurrent requests share it.
+        """Wait for a new comparison of the caches with the store. Concurrent calls share it.
 
         If the store does not respond, the last result stands.
         """
@@ -114,7 +114,7 @@ class FreshnessChecker:
         await self._is_confirmed.wait()
 
     async def run(self) -> None:
-        """Compare periodically, until cancelled or until the store is closed."""
+        """Compare the caches with the store periodically, until cancelled or the store closes."""
         for cache in self._caches:
             await cache.wait_until_loaded()
         backoff = Backoff(_RETRIES, clock=self._clock)
@@ -122,7 +122,7 @@ class FreshnessChecker:
             self._requested.clear()
             waiting, self._next = self._next, None
             try:
-                await self._confirm()
+                await self._confirm_caches_current()
             except Closed:
                 return
             except DecubeError as error:
@@ -137,12 +137,12 @@ class FreshnessChecker:
                 await backoff.pause()
             else:
                 backoff.reset()
-                await self._pause()
+                await self._wait_for_next_comparison()
 
-    async def _confirm(self) -> None:
-        """Compare once, and keep the result for `check`."""
+    async def _confirm_caches_current(self) -> None:
+        """Compare the caches with the store once, and keep the result for `check`."""
         started_s = self._clock.monotonic_s()
-        is_current = await self._becomes_current()
+        is_current = await self._caches_catch_up()
         if is_current == self._is_behind:
             _log.warning("the copy of tokens and roles changed", is_current=is_current)
         self._is_behind = not is_current
@@ -150,8 +150,8 @@ class FreshnessChecker:
             self._valid_until_s = started_s + self._staleness_s_max
             self._is_confirmed.set()
 
-    async def _pause(self) -> None:
-        """Wait until the next comparison is due, or a request asks for it.
+    async def _wait_for_next_comparison(self) -> None:
+        """Wait until the caches are due to be compared with the store, or a request asks.
 
         All instances of a server are due at the same instant, so that it wakes up only once.
         """
@@ -168,9 +168,9 @@ class FreshnessChecker:
             for wakeup in wakeups:
                 wakeup.cancel()
 
-    async def _becomes_current(self) -> bool:
+    async def _caches_catch_up(self) -> bool:
         """Return whether the caches are current, or catch up within a short time."""
-        is_current, revision = await self._compare()
+        is_current, revision = await self._compare_with_store()
         if is_current:
             return True
         with suppress(TimeoutError):
@@ -178,11 +178,11 @@ class FreshnessChecker:
                 for cache in self._caches:
                     await cache.wait_until(revision)
                 return True
-        return (await self._compare())[0]
+        return (await self._compare_with_store())[0]
 
-    async def _compare(self) -> tuple[bool, Revision]:
+    async def _compare_with_store(self) -> tuple[bool, Revision]:
         """Return whether the caches have all changes, and the revision of the store."""
-        if self._is_quiet and (await self._revision()) == self._last:
+        if self._is_quiet and (await self._read_store_revision()) == self._last:
             return True, self._last
         cached_counts = [cache.row_count for cache in self._caches]
         result = await self._store.txn(
@@ -208,7 +208,7 @@ class FreshnessChecker:
         self._last = result.revision
         return is_current, result.revision
 
-    async def _revision(self) -> Revision:
+    async def _read_store_revision(self) -> Revision:
         """Return the store's revision, with a cheap read inside the cached key range."""
         key = KeyRange(self._caches[0].keys.key)
         return (await self._store.range(RangeRequest(range=key, count_only=True))).revision

@@ -63,8 +63,8 @@ class OpenGuard:
     audit = None
 
     def authenticate(self, credentials: RequestCredentials) -> User:
-        """Never called, because `is_on` is false."""
+        """Never called, because requests are not authenticated while access control is off."""
         raise NotImplementedError
 
     def check(self, user: User, action: Attributes) -> None:
-        """Allow everything."""
+        """Allow every request, because access control is off."""

@@ -84,18 +84,18 @@ _HINT: Final = (
 
 
 def is_open(permission: Permission) -> bool:
-    """Return whether guarded mode ignores the requests that need a permission."""
+    """Return whether anonymous clients always have a permission while access control is off."""
     resource = (permission.group, permission.resource)
     return resource in _OPEN_RESOURCES or permission in _OPEN_PERMISSIONS
 
 
 def is_guarded(permission: Permission) -> bool:
-    """Return whether guarded mode denies a permission to anonymous clients."""
+    """Return whether a permission requires authentication even while access control is off."""
     return not is_open(permission) and (permission.group, permission.resource) not in _IDENTIFIED
 
 
 class GuardedMode:
-    """Authenticates and authorizes guarded requests while access control is off.
+    """Requires authentication for sensitive routes even while access control is off.
 
     `own` is the server's own copy of the data. `store` differs on a standby, where it asks the
     primary.
@@ -117,7 +117,7 @@ class GuardedMode:
         self.owner = owner
 
     async def is_active(self) -> bool:
-        """Return whether guarded mode applies now. Raises `Unavailable` if the store fails."""
+        """Return whether sensitive routes need authentication now. Raises `Unavailable`."""
         if self._is_disabled:
             return False
         if self._has_orchestrator:
@@ -134,7 +134,7 @@ class GuardedMode:
             raise
 
     async def admit(self, credentials: RequestCredentials, action: Attributes) -> User:
-        """Authenticate a guarded request; return the anonymous user if none is needed.
+        """Authenticate a request to a sensitive route; return the anonymous user if not needed.
 
         Raises `Unauthenticated`, and `Unavailable` if that cannot be decided now. Pass the result
         to `check`.
@@ -145,7 +145,7 @@ class GuardedMode:
         if not is_guarded(action.permission):
             with suppress(DecubeError):
                 if has_credentials and await self.is_active():
-                    return await self._authenticate(credentials)
+                    return await self._authenticate_request(credentials)
             return ANONYMOUS
         if not await self.is_active():
             return ANONYMOUS
@@ -153,11 +153,11 @@ class GuardedMode:
             self._control.check_always(ANONYMOUS, action)
             return ANONYMOUS
         if not has_credentials:
-            raise self._rejection(action, "the request has no token")
+            raise self._rejection_error(action, "the request has no token")
         try:
-            return await self._authenticate(credentials)
+            return await self._authenticate_request(credentials)
         except (Unauthenticated, Exhausted) as error:
-            raise self._rejection(action, error.message) from error
+            raise self._rejection_error(action, error.message) from error
 
     def check(self, user: User, action: Attributes) -> None:
         """Raise `Denied` if the roles of an admitted user do not allow a request."""
@@ -172,14 +172,14 @@ class GuardedMode:
             raise
 
     async def _is_active_on_primary(self) -> bool:
-        """Ask the primary, because the local copy may lag. False if there is no primary."""
+        """Ask the primary whether authentication is required; False if there is no primary."""
         try:
             async with asyncio.timeout(_READ_S_MAX):
                 return await has_rows(self._store, *_TRUSTED_KEYS, serializable=False)
         except (TimeoutError, NotLeader):
             return False
 
-    async def _authenticate(self, credentials: RequestCredentials) -> User:
+    async def _authenticate_request(self, credentials: RequestCredentials) -> User:
         # A server that has only jobs needs no tokens and roles until now.
         self._control.keep()
         with suppress(TimeoutError):
@@ -192,7 +192,7 @@ class GuardedMode:
             error.details = {**error.details, "accepts": _ACCEPTS}
             raise
 
-    def _rejection(self, action: Attributes, reason: str) -> Unauthenticated:
+    def _rejection_error(self, action: Attributes, reason: str) -> Unauthenticated:
         return Unauthenticated(
             f"on a server with Kubernetes objects or jobs, only its owner or an administrator may "
             f"{action}: {reason}",
@@ -203,5 +203,5 @@ class GuardedMode:
 
 
 async def has_namespaces(store: Store) -> bool:
-    """Return whether the orchestrator has ever used a store."""
+    """Return whether a store has Namespace objects, so the Kubernetes API has used it."""
     return await has_rows(store, _NAMESPACE_KEYS, serializable=False)

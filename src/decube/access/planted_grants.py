@@ -50,21 +50,21 @@ async def remove_planted_grants(store: Store) -> None:
             continue
         key = KeyRange(CLUSTER_ROLES.key(Namespace(""), role.metadata.name))
         for row in (await store.range(RangeRequest(range=key))).kvs:
-            stored = _decoded(CLUSTER_ROLES, row)
+            stored = _decode_or_none(CLUSTER_ROLES, row)
             if stored and (stored.rules != role.rules or stored.aggregation_rule):
                 await store.txn(Txn(success=(Delete(key),)))  # the authorizer creates it again
                 _log.warning("a role of all users is reset", role=role.metadata.name)
 
 
 async def _remove_subjects(store: Store, kind: Kind[Any], row: KeyValue) -> None:
-    binding: AnyBinding | None = _decoded(kind, row)
+    binding: AnyBinding | None = _decode_or_none(kind, row)
     if binding is None:
         return
     subjects = binding.subjects or ()
-    removed = [subject.name for subject in subjects if _is_planted(binding, subject)]
+    removed = [subject.name for subject in subjects if _grants_to_everybody(binding, subject)]
     if not removed:
         return
-    kept = [subject for subject in subjects if not _is_planted(binding, subject)]
+    kept = [subject for subject in subjects if not _grants_to_everybody(binding, subject)]
     changed = msgspec.json.encode({**msgspec.json.decode(row.value), "subjects": kept})
     await store.txn(Txn(success=(Put(row.key, changed) if kept else Delete(KeyRange(row.key)),)))
     _log.warning(
@@ -76,13 +76,13 @@ async def _remove_subjects(store: Store, kind: Kind[Any], row: KeyValue) -> None
     )
 
 
-def _is_planted(binding: AnyBinding, subject: Subject) -> bool:
+def _grants_to_everybody(binding: AnyBinding, subject: Subject) -> bool:
     is_broad = subject.name.startswith(_EVERYBODY)
     return is_broad and (binding.role_ref, subject.key()) not in _BUILT_IN_GRANTS
 
 
-def _decoded(kind: Kind[Any], row: KeyValue) -> Any:  # noqa: ANN401 - an object of the kind
-    """Return the object in a row; None for an unreadable one, which grants nothing."""
+def _decode_or_none(kind: Kind[Any], row: KeyValue) -> Any:  # noqa: ANN401 - an object of the kind
+    """Decode a stored RBAC object; None for an unreadable one, which grants nothing."""
     try:
         return msgspec.json.decode(row.value, type=kind.type)
     except (msgspec.DecodeError, UnicodeDecodeError):

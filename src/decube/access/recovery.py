@@ -26,8 +26,8 @@ _TOKENS: Final = TOKENS.root.encode()
 PREFIXES: Final = (KEY, _TOKENS, SIGNING_KEYS_PREFIX, RBAC)
 
 
-def plan_access(rollback: Rollback, plan: RecoveryPlan) -> None:
-    """Plan to remove all restored access that was revoked after the snapshot."""
+def plan_revocations(rollback: Rollback, plan: RecoveryPlan) -> None:
+    """Plan to delete restored tokens, roles and bindings that were revoked after the snapshot."""
     restored, later = rollback.restored, rollback.later
     if later is None or (KEY in restored and KEY not in later and not rollback.is_complete):
         return  # no command deletes this key: that store was emptied, which revokes nothing
@@ -42,7 +42,7 @@ def plan_access(rollback: Rollback, plan: RecoveryPlan) -> None:
                     )
     writes |= dict.fromkeys(rows_with_prefix(SIGNING_KEYS_PREFIX, restored).keys() - later.keys())
     for key, value in rows_with_prefix(RBAC, restored).items():
-        if (narrowed := _narrowed(value, later.get(key))) != value:
+        if (narrowed := _intersect_versions(value, later.get(key))) != value:
             writes[key] = narrowed
             kind, name = describe(key)
             text = "was deleted since" if narrowed is None else "has lost subjects or rules since"
@@ -62,12 +62,12 @@ def describe(key: bytes) -> tuple[str, str]:
     return resource.removesuffix("s"), name
 
 
-def _narrowed(value: bytes, later: bytes | None) -> bytes | None:
+def _intersect_versions(value: bytes, later: bytes | None) -> bytes | None:
     """Intersect a role or binding with its later version. None means that nothing is left."""
     if later is None or later == value:
         return later
     try:
-        restored, newer = _read(value), _read(later)
+        restored, newer = _decode_rbac_object(value), _decode_rbac_object(later)
     except (msgspec.DecodeError, UnicodeDecodeError):
         return None  # an unreadable version allows nothing
     if restored.get("roleRef") != newer.get("roleRef"):
@@ -75,18 +75,18 @@ def _narrowed(value: bytes, later: bytes | None) -> bytes | None:
     narrowed: dict[str, Any] = dict(restored)
     for field in ("subjects", "rules"):
         if restored.get(field):
-            narrowed[field] = _common(field, restored[field], newer.get(field) or [])
+            narrowed[field] = _shared_grants(field, restored[field], newer.get(field) or [])
     return value if narrowed == restored else msgspec.json.encode(narrowed)
 
 
-def _read(value: bytes) -> dict[str, Any]:
+def _decode_rbac_object(value: bytes) -> dict[str, Any]:
     """Return a role or binding whose rules and subjects are valid. Raises `DecodeError`."""
     for kind in (ClusterRole, ClusterRoleBinding):
         msgspec.json.decode(value, type=kind)
     return decode_object(value)
 
 
-def _common(field: str, entries: list[Any], later: list[Any]) -> list[Any]:
+def _shared_grants(field: str, entries: list[Any], later: list[Any]) -> list[Any]:
     """Return the subjects that both versions have, or the rules that both allow."""
     if field == "subjects":
         return [subject for subject in entries if subject in later]

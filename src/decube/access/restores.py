@@ -77,14 +77,14 @@ class AccessPreserver:
                     yield chunk
                 # The store replaces its data after the last chunk.
                 self._control.pause()
-                saved.append(await self._save())
+                saved.append(await self._save_access_keys())
 
             try:
                 return await restore(until_installed())
             finally:
                 # Also after a failure or a cancellation: the data may have been replaced.
                 if saved:
-                    work = self._put_back(saved[0])
+                    work = self._restore_access_keys(saved[0])
                     self._finishing = asyncio.create_task(work, name="keep-access")
                     await asyncio.shield(self._finishing)
                 else:
@@ -92,8 +92,8 @@ class AccessPreserver:
 
         return run
 
-    async def _save(self) -> _Rows:
-        rows = await _read_rows(self._store)
+    async def _save_access_keys(self) -> _Rows:
+        rows = await _read_access_keys(self._store)
         content = msgspec.json.encode(list(rows.items()))
         try:
             await asyncio.to_thread(_write, self._file, content)
@@ -101,12 +101,12 @@ class AccessPreserver:
             raise Unavailable(f"cannot write {self._file}: {system_reason(error)}") from error
         return rows
 
-    async def _put_back(self, saved: _Rows) -> None:
-        """Write the saved rows back, retrying forever. The server rejects requests until then."""
+    async def _restore_access_keys(self, saved: _Rows) -> None:
+        """Write the saved tokens and roles back, retrying forever. Requests fail until then."""
         backoff = Backoff(_RETRIES)
         while True:
             try:
-                await _write_back(saved, self._store, self._write)
+                await _write_access_keys(saved, self._store, self._write)
                 await self._control.wait_until_known((await self._store.status()).revision)
             except Closed:
                 return  # the next start continues
@@ -137,24 +137,24 @@ async def finish_restore(store: EmbeddedStore, directory: Path) -> None:
             hint="it has the tokens and roles from before a restore; without it, those of the "
             "snapshot are valid",
         ) from error
-    await _write_back(dict(saved), store, partial(store.txn, beyond_quota=True))
+    await _write_access_keys(dict(saved), store, partial(store.txn, beyond_quota=True))
     file.unlink()
 
 
-async def _read_rows(store: Store) -> _Rows:
+async def _read_access_keys(store: Store) -> _Rows:
     results = [await store.range(RangeRequest(range=keys)) for keys in _RANGES]
     return {row.key: row.value for result in results for row in result.kvs}
 
 
-async def _write_back(saved: _Rows, store: Store, write: Write) -> None:
-    """Make the stored rows equal to the saved ones, with new server secrets."""
+async def _write_access_keys(saved: _Rows, store: Store, write: Write) -> None:
+    """Replace the stored tokens and roles by the saved ones, with new server secrets."""
     state = decode_state(saved.get(KEY))
     has_objects = KUBERNETES_SECRET_KEY in saved or await has_key(store, KUBERNETES_SECRET_KEY)
     first = Put(KEY, saved[KEY]) if KEY in saved else Delete(KeyRange(KEY))
     has_jobs = await has_key(store, JOBS_SECRET_KEY)
     secrets = new_secrets(state, has_objects=has_objects, has_jobs=has_jobs)
     await write(Txn(success=(first, *secrets)))
-    stored = await _read_rows(store)
+    stored = await _read_access_keys(store)
     operations: list[Operation] = [
         Delete(KeyRange(key)) for key in stored.keys() - saved.keys() - SERVER_SECRETS
     ]

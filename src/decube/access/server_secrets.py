@@ -55,7 +55,7 @@ async def has_key(store: Store, key: bytes) -> bool:
     return bool((await store.range(request)).kvs)
 
 
-async def _has_any(store: Store, *prefixes: bytes) -> bool:
+async def _has_keys_below(store: Store, *prefixes: bytes) -> bool:
     return await has_rows(store, *map(KeyRange.prefix, prefixes), serializable=True)
 
 
@@ -90,15 +90,15 @@ class ServerSecrets:
 
     async def renew(self) -> None:
         """Replace all secrets. Store errors propagate."""
-        await self._reconcile(renew=True)
-        await self._reconcile_jobs(renew=True)
+        await self._reconcile_server_secret(renew=True)
+        await self._reconcile_jobs_secret(renew=True)
 
     async def watch_state(self) -> None:
         """Create or delete the server secret whenever access control is turned on or off.
 
         Runs until cancelled or until the store is closed.
         """
-        await self._watch(KeyRange(KEY), self._reconcile, lambda _: True)
+        await self._watch(KeyRange(KEY), self._reconcile_server_secret, lambda _: True)
 
     async def watch_jobs(self) -> None:
         """Maintain the secret that lets standbys access jobs, while the store has jobs.
@@ -109,7 +109,7 @@ class ServerSecrets:
         def may_change(batch: WatchBatch) -> bool:
             return not self._has_jobs or any(event.deleted for event in batch.events)
 
-        await self._watch(_JOB_EVENTS, self._reconcile_jobs, may_change)
+        await self._watch(_JOB_EVENTS, self._reconcile_jobs_secret, may_change)
 
     async def _watch(
         self,
@@ -134,7 +134,7 @@ class ServerSecrets:
                 # Also while a snapshot replaces the data. Other parts report a broken store.
                 await backoff.pause()
 
-    async def _reconcile_jobs(self, *, renew: bool = False) -> None:
+    async def _reconcile_jobs_secret(self, *, renew: bool = False) -> None:
         """Create or delete the jobs secret, depending on whether the store has jobs."""
         self._has_jobs = False
         if self._is_standby():
@@ -142,19 +142,19 @@ class ServerSecrets:
         has_secret = await has_key(self._store, JOBS_SECRET_KEY)
         # Finished runs alone begin nothing, or a migration that copies them would lock itself out.
         finished = (FINISHED_RUNS_PREFIX,) if has_secret or renew else ()
-        has_jobs = await _has_any(self._store, *JOB_PREFIXES, *finished)
+        has_jobs = await _has_keys_below(self._store, *JOB_PREFIXES, *finished)
         if has_jobs and (renew or not has_secret):
             await self._write(Txn(success=(new_secret(JOBS_SECRET_KEY),)))
         elif has_secret and not has_jobs:
             await self._write(Txn(success=(Delete(KeyRange(JOBS_SECRET_KEY)),)))
         self._has_jobs = has_jobs
 
-    async def _reconcile(self, *, renew: bool = False) -> None:
+    async def _reconcile_server_secret(self, *, renew: bool = False) -> None:
         """Create or delete the server secret, depending on whether access control is on."""
         while not self._is_standby():
             state, revision = await read_state(self._store)
             has_secret = await has_key(self._store, SECRET_KEY)
-            has_objects = renew and await _has_any(
+            has_objects = renew and await _has_keys_below(
                 self._store, KUBERNETES_SECRET_KEY, NAMESPACES_PREFIX
             )
             if has_secret == state.is_on and not (renew and (has_secret or has_objects)):

@@ -57,7 +57,7 @@ DAMAGE: Final = (
 
 
 def decode_state(value: bytes | None) -> AccessState:
-    """Decode the stored `AccessState`. A missing row means off, and a damaged one on."""
+    """Decode whether access control is on. A missing key means off, and a corrupt value on."""
     try:
         return AccessState() if value is None else msgspec.json.decode(value, type=AccessState)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
@@ -65,7 +65,7 @@ def decode_state(value: bytes | None) -> AccessState:
 
 
 async def read_state(store: Store) -> tuple[AccessState, Revision]:
-    """Read the `AccessState`, with the store's revision."""
+    """Read whether access control is on, and the store's revision."""
     result = await store.range(READ)
     return decode_state(result.kvs[0].value if result.kvs else None), result.revision
 
@@ -73,7 +73,7 @@ async def read_state(store: Store) -> tuple[AccessState, Revision]:
 async def write_state(
     store: Store, state: AccessState, secrets: tuple[Operation, ...] = ()
 ) -> Revision:
-    """Write the `AccessState`, and return the revision of the change.
+    """Store whether access control is on, and return the revision of the change.
 
     The primary writes its `secrets` at the same time. For other writers it does so afterwards.
     """
@@ -84,7 +84,7 @@ async def write_state(
 def new_secrets(
     state: AccessState, *, has_objects: bool = False, has_jobs: bool = False
 ) -> tuple[Operation, ...]:
-    """Return the operations with which the primary writes the secrets for a state.
+    """Return the store operations that set the server-to-server secrets for an on/off state.
 
     `has_objects` also replaces the secret for Kubernetes objects, `has_jobs` the secret for jobs.
     """

@@ -45,7 +45,7 @@ _RESERVED: Final = frozenset({ANONYMOUS.name, AUTHENTICATED, UNAUTHENTICATED})
 NAME_LENGTH_MAX: Final = 1024
 
 
-def name_error(text: str) -> str:
+def user_name_error(text: str) -> str:
     """Return why a user or group name is invalid; "" if it is valid."""
     if not text:
         return "is empty"

@@ -47,25 +47,25 @@ class WebSession(NamedTuple):
     expires_in_s: int
 
 
-class _Entry(NamedTuple):
+class _SessionEntry(NamedTuple):
     credential: Credential
     expires_at_s: float
     renew: Callable[[], Awaitable[Credential]] | None = None
 
 
 class WebSessions:
-    """All codes and sessions of a server."""
+    """The browser sessions of a server, and the one-time codes that open them."""
 
     def __init__(self, clock: Clock, ids: Ids) -> None:
         self._clock = clock
         self._ids = ids
-        self._codes: dict[str, _Entry] = {}
-        self._sessions: dict[str, _Entry] = {}
+        self._codes: dict[str, _SessionEntry] = {}
+        self._sessions: dict[str, _SessionEntry] = {}
         self._failures = 0
 
     def new_code(self, credential: Credential) -> str:
         """Return a code that opens one session. Raises `Exhausted`."""
-        self._drop_expired(self._codes)
+        self._drop_expired_entries(self._codes)
         if len(self._codes) >= _CODES_MAX:
             raise Exhausted("too many codes for the web page are open: try again in two minutes")
         secret = int.from_bytes(self._ids.token().encode())
@@ -74,7 +74,7 @@ class WebSessions:
             secret, index = divmod(secret, len(_ALPHABET))
             letters.append(_ALPHABET[index])
         code = "".join(letters)
-        self._codes[code] = _Entry(credential, self._clock.monotonic_s() + CODE_S_MAX)
+        self._codes[code] = _SessionEntry(credential, self._clock.monotonic_s() + CODE_S_MAX)
         return f"{code[:4]}-{code[4:]}"
 
     def open(self, code: str) -> WebSession:
@@ -82,13 +82,13 @@ class WebSessions:
 
         After too many wrong codes, all codes are dropped, so that none can be guessed.
         """
-        self._drop_expired(self._codes)
+        self._drop_expired_entries(self._codes)
         entered = code.upper().replace("-", "").replace(" ", "")
         entry = next(
             (
                 self._codes.pop(candidate)
                 for candidate in list(self._codes)
-                if _is_equal(candidate, entered)
+                if _codes_match(candidate, entered)
             ),
             None,
         )
@@ -108,12 +108,12 @@ class WebSessions:
         self, credential: Credential, renew: Callable[[], Awaitable[Credential]] | None = None
     ) -> WebSession:
         """Create a session. `renew`, if given, refreshes its credential on each use."""
-        self._drop_expired(self._sessions)
+        self._drop_expired_entries(self._sessions)
         if len(self._sessions) >= _SESSIONS_MAX:
             self._sessions.pop(next(iter(self._sessions)))
-        token = _token_in(SESSION_START) + self._ids.token()
+        token = _parse_bearer_token(SESSION_START) + self._ids.token()
         expires_at_s = self._clock.monotonic_s() + SESSION_S_MAX
-        self._sessions[token] = _Entry(credential, expires_at_s, renew)
+        self._sessions[token] = _SessionEntry(credential, expires_at_s, renew)
         return WebSession(token, SESSION_S_MAX)
 
     async def find(self, authorization: bytes) -> Credential:
@@ -121,7 +121,7 @@ class WebSessions:
 
         Raises `Unavailable` if a credential cannot be renewed now.
         """
-        entry = self._sessions.get(_token_in(authorization))
+        entry = self._sessions.get(_parse_bearer_token(authorization))
         if entry is None or entry.expires_at_s <= self._clock.monotonic_s():
             raise Unauthenticated("the session of this page has ended", hint="sign in again")
         if entry.renew is None:
@@ -134,17 +134,17 @@ class WebSessions:
 
     def close(self, authorization: bytes) -> None:
         """End a session."""
-        self._sessions.pop(_token_in(authorization), None)
+        self._sessions.pop(_parse_bearer_token(authorization), None)
 
-    def _drop_expired(self, entries: dict[str, _Entry]) -> None:
+    def _drop_expired_entries(self, entries: dict[str, _SessionEntry]) -> None:
         now_s = self._clock.monotonic_s()
         for name in [name for name, entry in entries.items() if entry.expires_at_s <= now_s]:
             del entries[name]
 
 
-def _is_equal(code: str, entered: str) -> bool:
+def _codes_match(code: str, entered: str) -> bool:
     return hmac.compare_digest(code.encode(), entered.encode(errors="replace"))
 
 
-def _token_in(authorization: bytes) -> str:
+def _parse_bearer_token(authorization: bytes) -> str:
     return authorization.decode("latin-1").removeprefix("Bearer ")

@@ -50,12 +50,12 @@ class FailoverList:
         return self._servers
 
     def prefer(self, server: ServerAddress) -> None:
-        """Move a server to the front."""
+        """Make a server the first one that the client tries."""
         if self._servers[0] != server:
             self._servers = tuple(dict.fromkeys((server, *self._servers)))
 
     def put_last(self, unhealthy: ServerAddress) -> None:
-        """Move a server to the back."""
+        """Make a server the last one that the client tries."""
         self._servers = (*(server for server in self._servers if server != unhealthy), unhealthy)
 
     def replace(self, servers: Iterable[ServerAddress]) -> None:

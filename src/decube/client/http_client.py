@@ -76,16 +76,16 @@ class HttpClient:
 
     async def send(self, request: Request, *, token: str, timeout_s: float) -> Response:
         """Send a request, and return the response whatever its status. Raises `Unavailable`."""
-        message = self._encode(request, token)
+        message = self._encode_request(request, token)
         try:
             with self._translate_errors():
                 async with asyncio.timeout(timeout_s):
                     response = await self._send_on_any_connection(message)
         except Unavailable:
-            self._fail_over()
+            self._switch_to_next_server()
             raise
         if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
-            self._fail_over()
+            self._switch_to_next_server()
         elif response.status == HTTPStatus.UNAUTHORIZED:
             # A connection keeps the certificate of its handshake, even after that has expired.
             self.close()
@@ -95,7 +95,7 @@ class HttpClient:
     async def stream(
         self, path: str, *, token: str, idle_timeout_s: float, accept: str = "*/*"
     ) -> AsyncGenerator[tuple[Response, AsyncIterator[list[bytes]]]]:
-        """GET a path like `stream_bytes`, but yield the body as batches of non-empty lines."""
+        """GET a streaming response, and yield its body as batches of non-empty lines."""
         request = Request("GET", path, accept=accept)
         opened = self.stream_bytes(request, token=token, idle_timeout_s=idle_timeout_s)
         async with opened as (response, chunks):
@@ -111,12 +111,12 @@ class HttpClient:
         breaks or is idle for too long.
         """
         with self._translate_errors():
-            connection = await self._connect(_StreamingConnection())
+            connection = await self._open_connection(_StreamingConnection())
             try:
                 async with asyncio.timeout(idle_timeout_s):
-                    response = await connection.exchange(self._encode(request, token))
+                    response = await connection.exchange(self._encode_request(request, token))
                 if response.status == HTTPStatus.SERVICE_UNAVAILABLE:
-                    self._fail_over()
+                    self._switch_to_next_server()
                 yield response, self._read_chunks(connection, idle_timeout_s)
             finally:
                 connection.close()
@@ -126,7 +126,7 @@ class HttpClient:
         while self._idle:
             self._idle.pop().close()
 
-    def _encode(self, request: Request, token: str) -> bytes:
+    def _encode_request(self, request: Request, token: str) -> bytes:
         headers = [
             *self._headers,
             ("accept", request.accept),
@@ -141,12 +141,12 @@ class HttpClient:
     async def _send_on_any_connection(self, message: bytes) -> Response:
         while self._idle:
             try:
-                return await self._exchange(self._idle.pop(), message)
+                return await self._send_and_receive(self._idle.pop(), message)
             except OSError:
                 continue
-        return await self._exchange(await self._connect(_Connection()), message)
+        return await self._send_and_receive(await self._open_connection(_Connection()), message)
 
-    async def _exchange(self, connection: _Connection, message: bytes) -> Response:
+    async def _send_and_receive(self, connection: _Connection, message: bytes) -> Response:
         try:
             response = await connection.exchange(message)
         except BaseException:
@@ -169,7 +169,7 @@ class HttpClient:
                     return
                 yield chunk
 
-    def _fail_over(self) -> None:
+    def _switch_to_next_server(self) -> None:
         """Move the current server to the end of the failover list."""
         if (failover := self._destination.failover) is not None:
             failover.put_last(failover.all()[0])
@@ -190,25 +190,25 @@ class HttpClient:
         except httptools.HttpParserError as error:
             raise unexpected_response("something that is not HTTP") from error
 
-    async def _connect(self, connection: ConnectionT) -> ConnectionT:
+    async def _open_connection(self, connection: ConnectionT) -> ConnectionT:
         destination, timeout_s = self._destination, self._destination.connect_timeout_s
         if (failover := destination.failover) is None:
             port = destination.port or (_HTTPS_PORT if destination.context else _HTTP_PORT)
-            await self._connect_to(ServerAddress(destination.host, port), connection, timeout_s)
+            await self._connect_server(ServerAddress(destination.host, port), connection, timeout_s)
             return connection
         *preferred, last = failover.all()
         for server in preferred:
             try:
-                await self._connect_to(server, connection, timeout_s / 3)
+                await self._connect_server(server, connection, timeout_s / 3)
             except OSError:  # also a timeout
                 continue
             failover.prefer(server)
             return connection
-        await self._connect_to(last, connection, timeout_s)
+        await self._connect_server(last, connection, timeout_s)
         failover.prefer(last)
         return connection
 
-    async def _connect_to(
+    async def _connect_server(
         self, server: ServerAddress, connection: _Connection, timeout_s: float
     ) -> None:
         loop, destination = asyncio.get_running_loop(), self._destination
@@ -322,10 +322,10 @@ class _Connection(asyncio.Protocol):
         try:
             self._parser.feed_data(data)
         except httptools.HttpParserError as error:
-            self._fail(error)
+            self._fail_request(error)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        self._fail(exc or ConnectionResetError("the connection was closed"))
+        self._fail_request(exc or ConnectionResetError("the connection was closed"))
 
     def on_body(self, body: bytes) -> None:
         self._body.append(body)
@@ -334,13 +334,13 @@ class _Connection(asyncio.Protocol):
         response = Response(self._parser.get_status_code(), b"".join(self._body))
         self._body.clear()
         self.is_reusable = self._parser.should_keep_alive()
-        self._resolve(response)
+        self._resolve_response(response)
 
-    def _resolve(self, response: Response) -> None:
+    def _resolve_response(self, response: Response) -> None:
         if self._response is not None and not self._response.done():
             self._response.set_result(response)
 
-    def _fail(self, error: Exception) -> None:
+    def _fail_request(self, error: Exception) -> None:
         if self._response is not None and not self._response.done():
             self._response.set_exception(error)
 
@@ -372,7 +372,7 @@ class _StreamingConnection(_Connection):
 
     def on_headers_complete(self) -> None:
         if (status := self._parser.get_status_code()) < _ERROR_STATUS_MIN:
-            self._resolve(Response(status, b""))
+            self._resolve_response(Response(status, b""))
 
     def on_body(self, body: bytes) -> None:
         if self._parser.get_status_code() >= _ERROR_STATUS_MIN:
@@ -389,7 +389,7 @@ class _StreamingConnection(_Connection):
         self._is_readable.set()
         super().on_message_complete()
 
-    def _fail(self, error: Exception) -> None:
+    def _fail_request(self, error: Exception) -> None:
         self._error = error
         self._is_readable.set()
-        super()._fail(error)
+        super()._fail_request(error)

@@ -115,7 +115,7 @@ class RestClient:
         body: object = None,
     ) -> Any:  # noqa: ANN401 - decoded JSON
         """Send a request, and return the decoded response. Raises the error that it reports."""
-        with self._open(method, path, query, body, self.timeout_s) as response:
+        with self._open_response(method, path, query, body, self.timeout_s) as response:
             return decode_response(self._read_body(response), response.status)
 
     def use_local_token(self) -> bool:
@@ -127,7 +127,7 @@ class RestClient:
 
     def health(self, query: Mapping[str, str]) -> Any:  # noqa: ANN401 - decoded JSON
         """Return the response of `/health`, without raising if the server is unhealthy."""
-        with self._exchange("GET", "/health", query, None) as (response, _):
+        with self._send_and_receive("GET", "/health", query, None) as (response, _):
             content = self._read_body(response)
             if response.status not in _HEALTH_STATUSES:
                 raise error_from_response(response.status, content)
@@ -137,17 +137,17 @@ class RestClient:
     def stream(
         self, path: str, query: Mapping[str, str], *, idle_timeout_s: float
     ) -> Iterator[Iterator[Any]]:
-        """Open a stream of JSON lines.
+        """Send a request, and yield the JSON lines of its streaming response.
 
         It ends or raises `Unavailable` when the server stops, or is idle for `idle_timeout_s`.
         """
-        with self._open("GET", path, query, None, idle_timeout_s) as response:
-            yield self._json_lines(response)
+        with self._open_response("GET", path, query, None, idle_timeout_s) as response:
+            yield self._decode_json_lines(response)
 
     def upload(self, path: str, upload: Upload) -> Any:  # noqa: ANN401 - decoded JSON
         """Stream a request body with PUT, and return the decoded response."""
         self.use_local_token()  # the bytes cannot be sent twice
-        with self._open("PUT", path, None, upload, self.timeout_s) as response:
+        with self._open_response("PUT", path, None, upload, self.timeout_s) as response:
             return decode_response(self._read_body(response), response.status)
 
     @contextlib.contextmanager
@@ -156,7 +156,7 @@ class RestClient:
 
         Raises `Unavailable` if bytes are missing.
         """
-        with self._open("GET", path, None, None, self.timeout_s) as response:
+        with self._open_response("GET", path, None, None, self.timeout_s) as response:
             length = response.headers.get("Content-Length")
             if length is None and not response.chunked:
                 raise Unavailable(
@@ -174,7 +174,7 @@ class RestClient:
 
         The chunks also end after the idle timeout. Raises `Unavailable` if the connection breaks.
         """
-        with self._open("GET", path, query, None, idle_timeout_s) as response:
+        with self._open_response("GET", path, query, None, idle_timeout_s) as response:
             yield response.headers, self._stream_chunks(response)
 
     def _stream_chunks(self, response: http.client.HTTPResponse) -> Iterator[bytes]:
@@ -211,7 +211,7 @@ class RestClient:
     def _truncated_error(self, reason: str) -> Unavailable:
         return Unavailable(f"the response of {self.address} ended early: {reason}")
 
-    def _json_lines(self, response: http.client.HTTPResponse) -> Iterator[Any]:
+    def _decode_json_lines(self, response: http.client.HTTPResponse) -> Iterator[Any]:
         try:
             for line in response:
                 if line.strip():
@@ -222,7 +222,7 @@ class RestClient:
             ) from error
 
     @contextlib.contextmanager
-    def _open(
+    def _open_response(
         self,
         method: str,
         path: str,
@@ -231,7 +231,7 @@ class RestClient:
         read_timeout_s: float,
     ) -> Iterator[http.client.HTTPResponse]:
         """Send a request, and yield a successful response. Raises the error in any other."""
-        with self._exchange(method, path, query, body) as (response, sock):
+        with self._send_and_receive(method, path, query, body) as (response, sock):
             if response.status < _ERROR_STATUS_MIN:
                 sock.settimeout(read_timeout_s)
                 yield response
@@ -241,11 +241,11 @@ class RestClient:
             _requires_local_token(error) and self.use_local_token()
         ):
             raise error
-        with self._open(method, path, query, body, read_timeout_s) as response:
+        with self._open_response(method, path, query, body, read_timeout_s) as response:
             yield response
 
     @contextlib.contextmanager
-    def _exchange(
+    def _send_and_receive(
         self, method: str, path: str, query: Mapping[str, str] | None, body: object
     ) -> Iterator[tuple[http.client.HTTPResponse, socket.socket]]:
         """Send a request, and yield the response, whatever its status, and its socket."""
@@ -265,7 +265,7 @@ class RestClient:
             except OSError as error:
                 raise self._unreachable_error(error) from error
             try:
-                self._send(connection, method, target, body)
+                self._send_request(connection, method, target, body)
                 response = connection.getresponse()
             except ssl.SSLError as error:
                 # In TLS 1.3 a server rejects a client certificate after the handshake.
@@ -300,7 +300,7 @@ class RestClient:
             hint=f"check the result before you repeat it; {_WAIT_LONGER}",
         )
 
-    def _send(
+    def _send_request(
         self, connection: http.client.HTTPConnection, method: str, target: str, body: object
     ) -> None:
         """Send a request; `body` is a JSON value, None for no body, or an `Upload`."""

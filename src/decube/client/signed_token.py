@@ -99,10 +99,10 @@ class SignedToken:
             # After many failed authentications from its IP, a client gets `Exhausted`.
             if isinstance(error, Exhausted) and error.details.get("reason") != "credentials":
                 raise
-        return request(self._replace_rejected(token))
+        return request(self._replace_rejected_token(token))
 
     def get(self) -> str:
-        """Return the token. It can be "" while access control is off.
+        """Return a valid token, renewing it if due. It can be "" while access control is off.
 
         Raises `Unauthenticated` if the long-lived credential is rejected, and `Unavailable` if the
         server cannot be reached, but neither while the last token is valid.
@@ -116,24 +116,24 @@ class SignedToken:
             return cached.token or ""
         try:
             if self._cached is cached or self._cached.token is None:
-                return self._renew()
+                return self._renew_token()
             return self._cached.token
         finally:
             self._lock.release()
 
-    def _replace_rejected(self, rejected: str) -> str:
+    def _replace_rejected_token(self, rejected: str) -> str:
         """Replace a token that the server rejected, unless another thread has done so."""
         with self._lock:
             if self._cached.token in (None, rejected):
                 self._cached = _NO_TOKEN
-                return self._renew()
+                return self._renew_token()
             return self._cached.token or ""
 
-    def _renew(self) -> str:
+    def _renew_token(self) -> str:
         """Exchange the credential for a new token. On an error, keep a still valid token."""
         now_s = self._clock.monotonic_s()
         try:
-            self._cached = self._exchange(now_s)
+            self._cached = self._exchange_credential(now_s)
         except DecubeError as error:
             if self._cached.token is None or now_s >= self._cached.expires_at_s:
                 self._cached = _NO_TOKEN
@@ -145,7 +145,7 @@ class SignedToken:
             self._backoff.reset()
         return self._cached.token or ""
 
-    def _exchange(self, now_s: float) -> _CachedToken:
+    def _exchange_credential(self, now_s: float) -> _CachedToken:
         client = self._connect()
         try:
             created = client.call("POST", SIGNED_TOKENS, body={"expires_in_seconds": self._ttl_s})
@@ -153,14 +153,14 @@ class SignedToken:
             if error.details.get("reason") != "access_off":
                 raise
             return _CachedToken(
-                local_token(client) or client.token, now_s + _with_jitter(_RECHECK_S), math.inf
+                local_token(client) or client.token, now_s + _add_jitter(_RECHECK_S), math.inf
             )
         lifetime_s = float(created["info"]["expires_in_seconds"])
         return _CachedToken(
-            created["token"], now_s + _with_jitter(lifetime_s * _RENEW_AFTER), now_s + lifetime_s
+            created["token"], now_s + _add_jitter(lifetime_s * _RENEW_AFTER), now_s + lifetime_s
         )
 
 
-def _with_jitter(duration_s: float) -> float:
+def _add_jitter(duration_s: float) -> float:
     policy = BackoffPolicy(initial_s=duration_s, max_s=duration_s, jitter=_JITTER)
     return Backoff(policy).next_delay_s()

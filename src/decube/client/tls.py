@@ -35,16 +35,16 @@ class ClientTls:
             )
         for field, path in (("cacert", self.cacert), ("cert", self.cert), ("key", self.key_file)):
             if path:
-                _check_pem(field, path)
+                _validate_pem_file(field, path)
         try:
             context = client_context(self.cacert)
         except (OSError, ssl.SSLError) as error:
-            raise _unusable("cacert", self.cacert, error) from error
+            raise _unusable_file_error("cacert", self.cacert, error) from error
         if self.cert and self.key_file:
             try:
                 load_pair(context, self.cert, self.key_file)
             except (OSError, ssl.SSLError) as error:
-                raise _unusable("cert", self.cert, error) from error
+                raise _unusable_file_error("cert", self.cert, error) from error
         return context
 
 
@@ -75,14 +75,14 @@ def handshake_error(address: str, error: ssl.SSLError) -> DecubeError:
     return Unavailable(f"TLS with {address} failed: {reason}")
 
 
-def _check_pem(field: str, path: Path) -> None:
+def _validate_pem_file(field: str, path: Path) -> None:
     """Raise `Invalid` with a clear message for a file that OpenSSL would reject obscurely."""
     from decube.kit.crypto.pem import read_pem  # noqa: PLC0415 - only with TLS
 
     try:
         content = read_pem(path)
     except OSError as error:
-        raise _unusable(field, path, error) from error
+        raise _unusable_file_error(field, path, error) from error
     expected = "private key" if field == "key" else "certificate"
     if b"-----BEGIN" not in content:
         reason = f"it is not a {expected} in PEM format"
@@ -95,7 +95,7 @@ def _check_pem(field: str, path: Path) -> None:
     raise Invalid(f"--{field} {path} cannot be used: {reason}", field=field)
 
 
-def _unusable(field: str, path: Path | None, error: OSError) -> Invalid:
+def _unusable_file_error(field: str, path: Path | None, error: OSError) -> Invalid:
     if isinstance(error, ssl.SSLError):
         reason = (error.reason or str(error)).lower().replace("_", " ")
     else:

@@ -37,11 +37,11 @@ def with_token(client: RestClient, token_file: Path | None = None) -> RestClient
         client.token = validate_token(given, TOKEN_VARIABLE)
     else:
         client.token = _read_tokens().get(client.address, "")
-        client.find_local_token = _local_token
+        client.find_local_token = _read_local_token
     return client
 
 
-def _local_token(client: RestClient) -> str:
+def _read_local_token(client: RestClient) -> str:
     # Most commands never need these modules.
     from decube.client.local_token import local_token  # noqa: PLC0415
 

@@ -201,7 +201,7 @@ class ContainerRuntime:
 
     async def with_status(self, instance: ContainerInstance) -> ContainerInstance:
         """Return a listed container with the timestamps and exit code of its `ContainerStatus`."""
-        status = await self._status_of(instance.id)
+        status = await self._get_container_status(instance.id)
         return replace(
             instance,
             state=_STATES.get(status.state, "unknown"),
@@ -215,12 +215,12 @@ class ContainerRuntime:
 
     async def exit_of(self, container_id: str) -> ContainerExit | None:
         """Return how a container exited, None if it has not. After an exit its log is complete."""
-        status = await self._status_of(container_id)
+        status = await self._get_container_status(container_id)
         if status.state != pb.CONTAINER_EXITED:
             return None
         return ContainerExit(status.exit_code, status.reason == "OOMKilled", status.message)
 
-    async def _status_of(self, container_id: str) -> pb.ContainerStatus:
+    async def _get_container_status(self, container_id: str) -> pb.ContainerStatus:
         request = pb.ContainerStatusRequest(container_id=container_id)
         response = await response_of(self._runtime.ContainerStatus(request, timeout=CALL_S_MAX))
         return response.status
@@ -313,11 +313,11 @@ class ImageClient:
         """Return an image by name or id, None if it is not present."""
         request = pb.ImageStatusRequest(image=pb.ImageSpec(image=name))
         response = await response_of(self._stub.ImageStatus(request, timeout=CALL_S_MAX))
-        return _image(response.image) if response.HasField("image") else None
+        return _image_from_cri(response.image) if response.HasField("image") else None
 
     async def pull(self, name: str, auth: RegistryAuth | None = None) -> None:
         """Pull an image. Without `auth`, the runtime uses its configured credentials."""
-        credentials = None if auth is None else _auth_config(auth)
+        credentials = None if auth is None else _to_cri_auth_config(auth)
         request = pb.PullImageRequest(image=pb.ImageSpec(image=name), auth=credentials)
         await response_of(self._stub.PullImage(request, timeout=PULL_S_MAX))
 
@@ -326,7 +326,7 @@ class ImageClient:
         response = await response_of(
             self._stub.ListImages(pb.ListImagesRequest(), timeout=CALL_S_MAX)
         )
-        return [_image(image) for image in response.images]
+        return [_image_from_cri(image) for image in response.images]
 
     async def remove(self, image_id: str) -> None:
         """Remove an image with all its tags. Idempotent."""
@@ -341,7 +341,7 @@ class ImageClient:
         return Path(filesystems[0].fs_id.mountpoint if filesystems else "/")
 
 
-def _auth_config(auth: RegistryAuth) -> pb.AuthConfig:
+def _to_cri_auth_config(auth: RegistryAuth) -> pb.AuthConfig:
     return pb.AuthConfig(
         username=auth.username,
         password=auth.password,
@@ -351,7 +351,7 @@ def _auth_config(auth: RegistryAuth) -> pb.AuthConfig:
     )
 
 
-def _image(image: pb.Image) -> Image:
+def _image_from_cri(image: pb.Image) -> Image:
     user = image.username or (str(image.uid.value) if image.HasField("uid") else "")
     return Image(
         id=image.id,

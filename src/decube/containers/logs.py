@@ -46,13 +46,13 @@ class LogFile:
     def read(self) -> bytes:
         """Return the next output of the container, b"" if there is none now. Raises `OSError`."""
         while True:
-            data = self._read()
+            data = self._read_from_file()
             *lines, self._partial = (self._partial + data).split(b"\n")
-            output = b"".join(map(_output_of, lines))
+            output = b"".join(map(_parse_log_line, lines))
             if output or not data:
                 return output
 
-    def _read(self) -> bytes:
+    def _read_from_file(self) -> bytes:
         if self._file is None:
             try:
                 flags = os.O_RDWR if self._punches_holes else os.O_RDONLY
@@ -74,7 +74,7 @@ class LogFile:
             self._file = None
 
 
-def _output_of(line: bytes) -> bytes:
+def _parse_log_line(line: bytes) -> bytes:
     """Return the container's output in one log line."""
     _, _, tag, text = line.split(b" ", 3)
     return text if tag.startswith(b"P") else text + b"\n"
@@ -111,7 +111,7 @@ class LogWatcher:
         """Create the inotify instance. Raises `OSError`."""
         self._file = _check_errno(_LIBC.inotify_init1(os.O_NONBLOCK | os.O_CLOEXEC))
         self._watched: dict[int, LogWatch] = {}
-        asyncio.get_running_loop().add_reader(self._file, self._read_events)
+        asyncio.get_running_loop().add_reader(self._file, self._read_inotify_events)
 
     def watch(self, directory: Path) -> LogWatch:
         """Watch a directory until `forget`. Raises `OSError`."""
@@ -121,11 +121,11 @@ class LogWatcher:
         return watch
 
     def forget(self, watch: LogWatch) -> None:
-        """Remove a watch."""
+        """Remove the inotify watch of a log directory."""
         self._watched.pop(watch.descriptor, None)
         _LIBC.inotify_rm_watch(self._file, watch.descriptor)
 
-    def _read_events(self) -> None:
+    def _read_inotify_events(self) -> None:
         data = b""
         with suppress(BlockingIOError):
             data = os.read(self._file, _EVENT_BUFFER_BYTES)

@@ -76,7 +76,7 @@ class ManagedContainerd:
             has_overlay=supports_overlayfs(_ROOT_DIRECTORY),
         )
         self._config_file.write_text(config)
-        process = await asyncio.to_thread(self._launch)
+        process = await asyncio.to_thread(self._launch_containerd)
         await self._wait_until_ready(process)
         await import_pause_image(self._socket_path, PAUSE_IMAGE)
         _log.info("containerd has started, as no service does it", settings=str(self._config_file))
@@ -84,7 +84,7 @@ class ManagedContainerd:
 
     def is_own(self) -> bool:
         """Return whether DeCube started the containerd that listens on the socket."""
-        return bool(self._own_pid())
+        return bool(self._managed_containerd_pid())
 
     async def supervise(self, clock: Clock) -> None:
         """Restart containerd whenever it exits, and truncate its log, until cancelled."""
@@ -100,7 +100,7 @@ class ManagedContainerd:
 
     async def stop(self) -> None:
         """Stop containerd if DeCube started it. Containers keep running. Raises `Unavailable`."""
-        if not (pid := self._own_pid()):
+        if not (pid := self._managed_containerd_pid()):
             return
         clock = SystemClock()
         deadline_s = clock.monotonic_s() + _START_S_MAX
@@ -112,7 +112,7 @@ class ManagedContainerd:
             await clock.sleep(_POLL_INTERVAL_S)
         self._config_file.unlink(missing_ok=True)
 
-    def _own_pid(self) -> int:
+    def _managed_containerd_pid(self) -> int:
         """Return the pid of containerd, 0 if it does not run or DeCube did not start it."""
         pid = _listener_pid(self._socket_path) or 0
         with suppress(OSError):
@@ -120,7 +120,7 @@ class ManagedContainerd:
                 return pid
         return 0
 
-    def _launch(self) -> subprocess.Popen[bytes]:
+    def _launch_containerd(self) -> subprocess.Popen[bytes]:
         """Start the process with `Popen`: an asyncio subprocess would die with the event loop."""
         command = ["containerd", "--config", str(self._config_file), "--log-level", "warn"]
         self._log_file.unlink(missing_ok=True)

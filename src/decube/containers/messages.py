@@ -55,13 +55,13 @@ def sandbox_message(sandbox: SandboxConfig) -> pb.PodSandboxConfig:
     """Return the protobuf message for a sandbox."""
     security = sandbox.security
     context = pb.LinuxSandboxSecurityContext(
-        namespace_options=_namespace_options(sandbox),
-        run_as_user=_int64(security.user),
-        run_as_group=_int64(security.group) if security.user is not None else None,
+        namespace_options=_to_cri_namespaces(sandbox),
+        run_as_user=_to_cri_int64(security.user),
+        run_as_group=_to_cri_int64(security.group) if security.user is not None else None,
         supplemental_groups=security.supplemental_groups,
         privileged=security.is_privileged,
-        seccomp=_security_profile(security.seccomp),
-        selinux_options=_se_linux(security),
+        seccomp=_to_cri_profile(security.seccomp),
+        selinux_options=_to_cri_selinux(security),
     )
     dns = sandbox.dns
     return pb.PodSandboxConfig(
@@ -70,7 +70,7 @@ def sandbox_message(sandbox: SandboxConfig) -> pb.PodSandboxConfig:
         ),
         hostname="" if sandbox.uses_host_network else sandbox.hostname or sandbox.name,
         log_directory=str(sandbox.log_directory),
-        dns_config=None if dns is None else _dns_config(dns),
+        dns_config=None if dns is None else _to_cri_dns_config(dns),
         port_mappings=[
             pb.PortMapping(
                 protocol=pb.Protocol.Value(port.protocol),
@@ -108,8 +108,8 @@ def container_message(sandbox: SandboxConfig, container: ContainerConfig) -> pb.
         args=container.arguments,
         working_dir=container.working_directory,
         envs=variables,
-        mounts=[_mount(mount) for mount in container.mounts if not mount.is_device],
-        devices=[_device(mount) for mount in container.mounts if mount.is_device],
+        mounts=[_to_cri_mount(mount) for mount in container.mounts if not mount.is_device],
+        devices=[_to_cri_device(mount) for mount in container.mounts if mount.is_device],
         labels=container.labels,
         annotations=container.annotations,
         log_path=container.log_name,
@@ -117,12 +117,12 @@ def container_message(sandbox: SandboxConfig, container: ContainerConfig) -> pb.
         stdin_once=container.has_stdin_once,
         tty=container.has_tty,
         linux=pb.LinuxContainerConfig(
-            resources=resources, security_context=_security_context(sandbox, container)
+            resources=resources, security_context=_to_cri_security_context(sandbox, container)
         ),
     )
 
 
-def _security_context(
+def _to_cri_security_context(
     sandbox: SandboxConfig, container: ContainerConfig
 ) -> pb.LinuxContainerSecurityContext:
     security = container.security
@@ -135,26 +135,26 @@ def _security_context(
     return pb.LinuxContainerSecurityContext(
         capabilities=capabilities,
         privileged=security.is_privileged,
-        namespace_options=_namespace_options(sandbox, container.target_container_id),
-        run_as_user=_int64(security.user),
+        namespace_options=_to_cri_namespaces(sandbox, container.target_container_id),
+        run_as_user=_to_cri_int64(security.user),
         run_as_username=security.user_name,
-        run_as_group=_int64(security.group) if has_user else None,
+        run_as_group=_to_cri_int64(security.group) if has_user else None,
         readonly_rootfs=security.has_read_only_root,
         supplemental_groups=security.supplemental_groups,
         no_new_privs=not security.allows_privilege_escalation,
         masked_paths=_MASKED_PATHS if is_masked else (),
         readonly_paths=_READ_ONLY_PATHS if is_masked else (),
-        seccomp=_security_profile(security.seccomp),
-        apparmor=_security_profile(security.app_armor) if security.app_armor else None,
-        selinux_options=_se_linux(security),
+        seccomp=_to_cri_profile(security.seccomp),
+        apparmor=_to_cri_profile(security.app_armor) if security.app_armor else None,
+        selinux_options=_to_cri_selinux(security),
     )
 
 
-def _dns_config(dns: DnsConfig) -> pb.DNSConfig:
+def _to_cri_dns_config(dns: DnsConfig) -> pb.DNSConfig:
     return pb.DNSConfig(servers=dns.servers, searches=dns.searches, options=dns.options)
 
 
-def _namespace_options(sandbox: SandboxConfig, target_container_id: str = "") -> pb.NamespaceOption:
+def _to_cri_namespaces(sandbox: SandboxConfig, target_container_id: str = "") -> pb.NamespaceOption:
     # By default, each container has its own PID namespace.
     pid_mode = (
         pb.POD
@@ -171,7 +171,7 @@ def _namespace_options(sandbox: SandboxConfig, target_container_id: str = "") ->
     )
 
 
-def _security_profile(name: str) -> pb.SecurityProfile:
+def _to_cri_profile(name: str) -> pb.SecurityProfile:
     if name == "default":
         return pb.SecurityProfile()
     if name == "unconfined":
@@ -179,11 +179,11 @@ def _security_profile(name: str) -> pb.SecurityProfile:
     return pb.SecurityProfile(profile_type=pb.SecurityProfile.Localhost, localhost_ref=name)
 
 
-def _se_linux(security: SecurityOptions) -> pb.SELinuxOption | None:
+def _to_cri_selinux(security: SecurityOptions) -> pb.SELinuxOption | None:
     return pb.SELinuxOption(**security.se_linux) if security.se_linux else None
 
 
-def _mount(mount: Mount) -> pb.Mount:
+def _to_cri_mount(mount: Mount) -> pb.Mount:
     return pb.Mount(
         container_path=mount.path,
         host_path=mount.source,
@@ -192,10 +192,10 @@ def _mount(mount: Mount) -> pb.Mount:
     )
 
 
-def _device(mount: Mount) -> pb.Device:
+def _to_cri_device(mount: Mount) -> pb.Device:
     permissions = "mr" if mount.is_read_only else "mrw"
     return pb.Device(container_path=mount.path, host_path=mount.source, permissions=permissions)
 
 
-def _int64(value: int | None) -> pb.Int64Value | None:
+def _to_cri_int64(value: int | None) -> pb.Int64Value | None:
     return None if value is None else pb.Int64Value(value=value)

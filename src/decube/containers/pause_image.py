@@ -39,7 +39,7 @@ async def import_pause_image(socket: Path, name: str) -> bool:
     """Import the built-in pause image under `name`, and return whether that succeeded."""
     if (architecture := ARCHITECTURES.get(platform.machine())) is None:
         return False
-    layer = tar_archive({"pause": _pause_program(architecture)})
+    layer = tar_archive({"pause": _build_pause_elf(architecture)})
     try:
         await import_image(socket, image_archive(name, layer, architecture, ["/pause"]))
     except DecubeError as error:
@@ -48,15 +48,15 @@ async def import_pause_image(socket: Path, name: str) -> bool:
     return True
 
 
-class _Program(NamedTuple):
-    """The pause program for one CPU architecture. `code` ends with the `SIG_IGN` byte."""
+class _PauseProgram(NamedTuple):
+    """The machine code of the pause container's program for one CPU architecture."""
 
     elf_machine: int
     code: bytes
 
 
 _PROGRAMS: Final = {
-    "amd64": _Program(
+    "amd64": _PauseProgram(
         62,
         bytes.fromhex(
             "b80d000000 bf11000000 488d351a000000 31d2 41ba08000000 0f05"  # mov lea xor mov syscall
@@ -64,7 +64,7 @@ _PROGRAMS: Final = {
             "01"
         ),
     ),
-    "arm64": _Program(
+    "arm64": _PauseProgram(
         183,
         bytes.fromhex(
             "c81080d2 200280d2 61010010 020080d2 030180d2 010000d4"  # mov mov adr mov mov svc
@@ -75,7 +75,7 @@ _PROGRAMS: Final = {
 }
 
 
-def _pause_program(architecture: str) -> bytes:
+def _build_pause_elf(architecture: str) -> bytes:
     """Return the pause program as an ELF file for `amd64` or `arm64`. Raises `KeyError`."""
     program = _PROGRAMS[architecture]
     start = _ELF_HEADER.size + _PROGRAM_HEADER.size

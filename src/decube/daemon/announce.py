@@ -72,14 +72,14 @@ def log_stopping() -> None:
 
 
 def first_command(info: NodeInfo, settings: Settings) -> str:
-    """Return a command to try. With TLS it has placeholders for the client's files."""
+    """Return an example command for the startup message, with placeholders for TLS files."""
     if info.address:
-        return f"curl{_client_files(settings, 'rest')} {with_scheme(info.address)}/health"
-    files = _client_files(settings, "etcd")
+        return f"curl{_client_tls_flags(settings, 'rest')} {with_scheme(info.address)}/health"
+    files = _client_tls_flags(settings, "etcd")
     return f"etcdctl{files} --endpoints={info.etcd_address} endpoint status"
 
 
-def _client_files(settings: Settings, name: ListenerName) -> str:
+def _client_tls_flags(settings: Settings, name: ListenerName) -> str:
     """Return the TLS options of a client, which are the same for curl and etcdctl."""
     tls = tls_of(settings, name)
     if tls is None:

@@ -50,7 +50,7 @@ from decube.parts.pods.part import PodsPart
 from decube.parts.pods.real_pods import RealPods
 from decube.parts.pods.service import PODS
 from decube.parts.replication.part import ReplicationPart
-from decube.parts.snapshots.dependencies import ServerRole, any_role
+from decube.parts.snapshots.dependencies import ServerRole, allow_restore
 from decube.parts.snapshots.part import SnapshotsPart
 from decube.parts.web.live import LiveUpdates
 from decube.parts.web.part import WebPart
@@ -120,7 +120,7 @@ async def open_application(
         is_standby=backend.is_standby,
     )
     kept_access = AccessPreserver(store, backend.write_anyway or store.txn, access, data_directory)
-    await _open_access(access, node, backend)
+    await _open_access_control(access, node, backend)
     keys = await open_keyring(node, backend, data_directory)
     mode = GuardedMode(
         access, store, backend.own, settings, OwnerToken(*ensure_token(data_directory))
@@ -133,12 +133,12 @@ async def open_application(
     )
     real_pods = RealPods(access, is_open=settings.access.insecure_open_routes)
     parts: tuple[Part, ...] = (
-        *_core_parts(node, backend, dependencies, real_pods),
+        *_create_core_parts(node, backend, dependencies, real_pods),
         AccessPart(store, unreadable, access, settings.store.backend, backend.exposure, mode=mode),
         LocalAccessPart(access, mode.owner),
     )
     if settings.jobs.enabled:
-        parts += await _jobs_parts(node, dependencies)
+        parts += await _create_jobs_parts(node, dependencies)
     orchestrator = None
     if settings.orchestrator.enabled:
         orchestrator = await _create_orchestrator(node, dependencies)
@@ -189,11 +189,11 @@ async def web_parts(
         external_changes={"clusters": clusters.changes},
         polled_values={"replication": lambda: _replication_summary(node)},
     )
-    sign_ins = await _create_sign_ins(settings.access.authentication_file, web.access, sessions)
+    sign_ins = await _create_oidc_sign_in(settings.access.authentication_file, web.access, sessions)
     return EtcdClustersPart(clusters), WebPart(live, sessions, web.access, sign_ins)
 
 
-async def _open_access(access: AccessControl, node: NodeState, backend: Backend) -> None:
+async def _open_access_control(access: AccessControl, node: NodeState, backend: Backend) -> None:
     await access.open()
     node.part_problems.append(access.problem)
     if not access.is_on and not backend.is_standby():
@@ -214,7 +214,7 @@ class _PartDependencies(NamedTuple):
     recovery: ServerRecovery
 
 
-def _core_parts(
+def _create_core_parts(
     node: NodeState, backend: Backend, dependencies: _PartDependencies, real_pods: RealPods
 ) -> tuple[Part, ...]:
     store, unreadable, data_directory, metrics, access, guard, keyring, recovery = dependencies
@@ -236,7 +236,7 @@ def _core_parts(
             restore=backend.restore and keys.around(access.around(backend.restore)),
             keys=keys,
             recovery=recovery,
-            check_role=replication.check_restores if replication is not None else any_role,
+            check_role=replication.check_restores if replication is not None else allow_restore,
             is_leader=lambda: node.leadership.is_leader,
         ),
     )
@@ -295,7 +295,7 @@ def _store_tasks(
     return tasks
 
 
-async def _jobs_parts(node: NodeState, dependencies: _PartDependencies) -> tuple[Part, ...]:
+async def _create_jobs_parts(node: NodeState, dependencies: _PartDependencies) -> tuple[Part, ...]:
     await asyncio.to_thread(importlib.import_module, "decube.parts.jobs.part")
     from decube.parts.jobs.part import JobsNeeds, jobs_parts  # noqa: PLC0415 - preloaded
 
@@ -365,7 +365,7 @@ def _replication_summary(node: NodeState) -> object:
     return replace(state, peers=peers, primary=None, copied_at=0)
 
 
-async def _create_sign_ins(
+async def _create_oidc_sign_in(
     file: str, access: AccessControl, sessions: WebSessions
 ) -> SignIns | None:
     """Return the OIDC sign-in, or None without `access.authentication_file`."""

@@ -51,7 +51,7 @@ async def run_server(
     async with AsyncExitStack() as resources:
         listeners = Listeners(settings, node, certificates, directory.path)
         opened = asyncio.Event()
-        importing = asyncio.create_task(_import_after(opened), name="import-application")
+        importing = asyncio.create_task(_import_in_thread(opened), name="import-application")
         resources.callback(importing.cancel)
         backend = await open_backend(directory, listeners, node, resources)
         opened.set()
@@ -96,8 +96,8 @@ def _validate_snapshot_settings(snapshots: SnapshotSettings, data_directory: Pat
     open_configured_location(snapshots, data_directory)
 
 
-async def _import_after(opened: asyncio.Event) -> None:
-    """Import the application in a thread.
+async def _import_in_thread(opened: asyncio.Event) -> None:
+    """Import the application's modules in a thread, once the store is open or after a delay.
 
     A small store opens in milliseconds, and imports would only compete with it; a large store
     recovers for a while without the interpreter.

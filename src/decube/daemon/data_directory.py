@@ -47,8 +47,8 @@ _HINT_OWNER: Final = (
 _FILE_SYSTEM_NAMES: Final = frozenset({"lost+found", ".snapshot", ".snapshots", ".zfs"})
 
 
-def choose(configured: str, environment: Mapping[str, str]) -> Path:
-    """Return the configured directory, or the first default that is writable."""
+def choose_path(configured: str, environment: Mapping[str, str]) -> Path:
+    """Return the configured data directory, or the first default one that is writable."""
     if configured:
         return Path(configured).expanduser().absolute()
     if _is_writable(SYSTEM_DIRECTORY):
@@ -83,14 +83,14 @@ class DataDirectory:
         try:
             self.path.mkdir(mode=_PRIVATE, parents=True, exist_ok=True)
             self._created = missing
-            self._lock = _acquire_lock(self.path)
+            self._lock = _lock_directory(self.path)
         except OSError as error:
-            self._remove_created()
+            self._remove_created_directories()
             raise directory_failure(self.path, error) from error
         except StartFailure as failure:
             # Another server that started at the same time can use the new directory now.
             if failure.exit_code != ExitCode.DATA_DIRECTORY_IN_USE:
-                self._remove_created()
+                self._remove_created_directories()
             raise
         return self
 
@@ -104,12 +104,12 @@ class DataDirectory:
         if self._lock is not None:
             (self.path / NODE_FILE).unlink(missing_ok=True)
             if error is not None:
-                self._remove_created()
+                self._remove_created_directories()
             os.close(self._lock)
             self._lock = None
 
     def publish(self, node_info: Mapping[str, object]) -> None:
-        """Write `node.json` atomically."""
+        """Atomically write `node.json`, which describes the running server."""
         path = self.path / NODE_FILE
         partial = path.with_suffix(".partial")
         try:
@@ -118,7 +118,7 @@ class DataDirectory:
         except OSError as error:
             raise directory_failure(self.path, error) from error
 
-    def _remove_created(self) -> None:
+    def _remove_created_directories(self) -> None:
         """Remove the directories that this start created, if there is nothing in them."""
         with contextlib.suppress(OSError):
             if self._created and [entry.name for entry in self.path.iterdir()] == [LOCK_FILE]:
@@ -127,7 +127,7 @@ class DataDirectory:
                 path.rmdir()
 
 
-def _acquire_lock(directory: Path) -> int:
+def _lock_directory(directory: Path) -> int:
     """Lock the directory and return the file descriptor. Raises `OSError`, `StartFailure`."""
     path = directory / LOCK_FILE
     while True:
@@ -146,7 +146,7 @@ def _acquire_lock(directory: Path) -> int:
         except OSError as error:
             os.close(lock)
             if error.errno in _NO_LOCKS:
-                raise _no_locks_failure(directory, error) from error
+                raise _locks_unsupported_error(directory, error) from error
             raise
         os.close(lock)
 
@@ -160,7 +160,7 @@ def in_use_failure(path: Path | str, pid: object) -> StartFailure:
     )
 
 
-def _no_locks_failure(path: Path, error: OSError) -> StartFailure:
+def _locks_unsupported_error(path: Path, error: OSError) -> StartFailure:
     return StartFailure(
         f"cannot lock the data directory {path}: its file system has no lock service "
         f"({system_reason(error)})",

@@ -44,7 +44,7 @@ _log = structlog.get_logger("decube.keyring")
 
 
 async def open_keyring(node: NodeState, backend: Backend, data_directory: Path) -> ServerKeyring:
-    """Unlock the keyring, and make health and promotions depend on it."""
+    """Unlock the store's encryption keys; health checks and promotions then depend on them."""
     keyring = ServerKeyring(node.settings, backend, data_directory)
     await keyring.open()
     node.keyring_problem = keyring.problem
@@ -54,7 +54,7 @@ async def open_keyring(node: NodeState, backend: Backend, data_directory: Path) 
 
 
 class ServerKeyring:
-    """Unlocks the keyring at startup, and refreshes it while the server runs."""
+    """Unlocks the store's encryption keys at startup, and refreshes them while running."""
 
     def __init__(self, settings: Settings, backend: Backend, data_directory: Path) -> None:
         self._settings = settings
@@ -69,7 +69,7 @@ class ServerKeyring:
             # Until then, every client of the etcd port could write such keys.
             with_first_identity=(Delete(KeyRange.prefix(SIGNING_KEYS_PREFIX)),),
         )
-        self.keyring = Keyring(backend.own, self._write, self._sources, options)
+        self.keyring = Keyring(backend.own, self._write_keyring, self._sources, options)
 
     def problem(self) -> str:
         """Return why this server's secret does not match the store, or ""."""
@@ -85,10 +85,10 @@ class ServerKeyring:
                 await self._check_snapshot_location()
             await self.keyring.apply()
         except SecretMissing as error:
-            raise _start_failure(error) from error
+            raise _to_start_failure(error) from error
         except Exhausted as error:
             # A full store must start, so that space can be freed. `run` tries again.
-            self._report_problem(error)
+            self._report_keyring_problem(error)
         except Invalid as error:
             if error.field != "orchestrator.secret_key_file":
                 raise
@@ -111,7 +111,7 @@ class ServerKeyring:
                 after = Revision((await local_store.status()).revision + 1)
                 request = WatchRequest(range=KeyRange(rows.KEY), start_revision=after)
                 async with local_store.watch(request) as batches:
-                    await self._refresh()
+                    await self._refresh_keyring()
                     await self._wait_for_change(asyncio.ensure_future(anext(batches, None)))
             except Closed:
                 return
@@ -131,15 +131,15 @@ class ServerKeyring:
         finally:
             await cancel_and_wait(event)
 
-    async def _refresh(self) -> None:
+    async def _refresh_keyring(self) -> None:
         try:
             await self.keyring.refresh()
         except SecretMissing as error:
             if self._backend.is_standby() and not self.keyring.stored:
-                raise _start_failure(error) from error
-            self._report_problem(error)
+                raise _to_start_failure(error) from error
+            self._report_keyring_problem(error)
         except (Invalid, Exhausted) as error:
-            self._report_problem(error)
+            self._report_keyring_problem(error)
         else:
             self._problem = ""
         if self.keyring.has_other_identity:
@@ -149,13 +149,13 @@ class ServerKeyring:
                 hint="start the server again: it then uses the CA of the store",
             )
 
-    def _report_problem(self, error: DecubeError) -> None:
+    def _report_keyring_problem(self, error: DecubeError) -> None:
         problem = f"the keyring is not usable: {error.message}"
         if problem != self._problem:
             _log.error(problem, hint=error.details.get("hint"))
         self._problem = problem
 
-    async def _write(self, request: Txn) -> TxnResult:
+    async def _write_keyring(self, request: Txn) -> TxnResult:
         backend = self._backend
         if backend.write_anyway is None or backend.is_standby():
             return await backend.store.txn(request)
@@ -236,5 +236,5 @@ class ServerKeyring:
         return ""
 
 
-def _start_failure(error: SecretMissing) -> StartFailure:
+def _to_start_failure(error: SecretMissing) -> StartFailure:
     return StartFailure(error.message, ExitCode.SECRET_MISSING, hint=error.hint)

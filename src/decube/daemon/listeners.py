@@ -90,7 +90,7 @@ class Listeners:
             replication_options,
         )
 
-        with self._translate_errors("peer"):
+        with self._translate_listen_errors("peer"):
             resolved = await resolve_free_address(self._configured["peer"].address)
             core = await store.replicate(replication_options(self._settings, resolved))
         self._drains["peer"] = core.stop
@@ -99,7 +99,7 @@ class Listeners:
 
     async def open_etcd(self, serve: Callable[[EtcdListenerOptions], Awaitable[Port]]) -> Port:
         """Open etcd's API with `serve`, and return the port. Raises `StartFailure`."""
-        with self._translate_errors("etcd"):
+        with self._translate_listen_errors("etcd"):
             resolved = await resolve_free_address(self._configured["etcd"].address)
             options = self._etcd_options(resolved)
             try:
@@ -151,11 +151,11 @@ class Listeners:
             ),
             bcrypt_cost=etcd.bcrypt_cost,
             tls=core_tls(self._settings, "etcd"),
-            is_guarded=self._is_guarded(),
+            is_guarded=self._protects_reserved_keys(),
             owner=OwnerToken(file=self._owner_file, token=self._owner_token),
         )
 
-    def _is_guarded(self) -> bool | None:
+    def _protects_reserved_keys(self) -> bool | None:
         """Return whether the etcd port protects `/decube/`; None if the stored data decides."""
         if self._settings.access.insecure_open_routes:
             return False
@@ -201,7 +201,7 @@ class Listeners:
                 web_sessions=web_sessions,
             )
         )
-        with self._translate_errors("rest"):
+        with self._translate_listen_errors("rest"):
             bound = await server.start()
         self._node.rest_address = self._node.advertise("rest", bound)
         self._drains["rest"] = server.stop
@@ -237,14 +237,14 @@ class Listeners:
         )
         # In a thread, because it imports the calls of all parts.
         server = await asyncio.to_thread(GrpcServer, dependencies)
-        with self._translate_errors("grpc"):
+        with self._translate_listen_errors("grpc"):
             bound = await server.start()
         self._node.grpc_address = self._node.advertise("grpc", bound)
         self._drains["grpc"] = server.stop
 
     async def open_kubernetes(self, orchestrator: Orchestrator) -> None:
         """Serve the Kubernetes API. Raises `StartFailure`."""
-        with self._translate_errors("kubernetes"):
+        with self._translate_listen_errors("kubernetes"):
             await orchestrator.open()
         self._drains["kubernetes"] = orchestrator.drain
 
@@ -256,7 +256,7 @@ class Listeners:
             for name, drain in drains.items():
                 tasks.create_task(drain(timeout_s), name=f"drain-{name}")
 
-    def _translate_errors(self, name: ListenerName) -> AbstractContextManager[None]:
+    def _translate_listen_errors(self, name: ListenerName) -> AbstractContextManager[None]:
         """Turn errors from opening a listener in the block into `StartFailure`."""
         return translate_listen_errors(name, self._configured[name])
 
@@ -268,7 +268,7 @@ async def resolve_free_address(address: Address) -> Address:
     """
     resolved = address
     if not address.is_ip:
-        resolved = await asyncio.get_running_loop().run_in_executor(None, _resolve, address)
+        resolved = await asyncio.get_running_loop().run_in_executor(None, _resolve_address, address)
     _probe_bind(resolved)
     return resolved
 
@@ -277,7 +277,7 @@ def check_listeners(settings: Settings) -> None:
     """Verify that every configured address can be bound. Raises `StartFailure`."""
     for name, configured in configured_addresses(settings).items():
         with translate_listen_errors(name, configured):
-            _probe_bind(_resolve(configured.address))
+            _probe_bind(_resolve_address(configured.address))
 
 
 @contextlib.contextmanager
@@ -286,16 +286,16 @@ def translate_listen_errors(name: ListenerName, configured: ConfiguredAddress) -
     try:
         yield
     except OSError as error:
-        raise _cannot_listen(name, configured, error) from error
+        raise _listen_error(name, configured, error) from error
     except Unavailable as error:
         # The core reports this if another process takes the address after the check.
         if error.details.get("reason") != "address_in_use":
             raise
         taken = OSError(errno.EADDRINUSE, error.message)
-        raise _cannot_listen(name, configured, taken) from error
+        raise _listen_error(name, configured, taken) from error
 
 
-def _cannot_listen(
+def _listen_error(
     name: ListenerName, configured: ConfiguredAddress, error: OSError
 ) -> StartFailure:
     """Return the error for a listener that cannot open, with the setting of its address."""
@@ -321,7 +321,7 @@ def _cannot_listen(
     return StartFailure(f"{prefix}: {reason}", ExitCode.CANNOT_LISTEN, hint=hint)
 
 
-def _resolve(address: Address) -> Address:
+def _resolve_address(address: Address) -> Address:
     """Return an address with its host as an IP address. Raises `OSError`."""
     if address.is_ip:
         return address

@@ -32,7 +32,7 @@ def run(loaded: LoadedSettings) -> int:
 
         loaded = with_member_identity(loaded, find_local_member(loaded.settings))
     share_one_heap()
-    path = data_directory.choose(loaded.settings.node.data_dir, os.environ)
+    path = data_directory.choose_path(loaded.settings.node.data_dir, os.environ)
     if not path.exists():
         # A first start that fails for a port must not leave a store that a later one would open.
         check_listeners(loaded.settings)

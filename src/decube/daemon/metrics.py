@@ -90,11 +90,11 @@ class _NodeCollector(Collector):
         self._node = node
 
     def describe(self) -> Iterator[Metric]:
-        """Return nothing, because the metrics depend on the settings."""
+        """Declare no metrics to Prometheus in advance, because they depend on the settings."""
         return iter(())
 
     def collect(self) -> Iterator[Metric]:
-        """Yield the current values."""
+        """Yield the metrics of the server's identity, leadership and lost log lines."""
         info = self._node.node_info()
         labels = {"node_id": info.node_id, "version": info.version, "role": info.role}
         yield InfoMetricFamily("decube_node", "Name, version and role of the server", value=labels)
@@ -114,11 +114,11 @@ class _StoreCollector(Collector):
         self._statistics = statistics
 
     def describe(self) -> Iterator[Metric]:
-        """Return nothing, because the engine decides which statistics it has."""
+        """Declare no metrics to Prometheus in advance, because the storage engine picks them."""
         return iter(())
 
     def collect(self) -> Iterator[Metric]:
-        """Read the statistics; there are none after the store was closed."""
+        """Yield the storage engine's statistics as metrics; none after the store was closed."""
         try:
             statistics = self._statistics()
         except DecubeError:
@@ -141,13 +141,13 @@ class HostMetrics(Collector):
         self._cpu_percent = 0.0
 
     def describe(self) -> Iterator[Metric]:
-        """Return nothing, because the metrics depend on the machine."""
+        """Declare no metrics to Prometheus in advance, because they depend on the machine."""
         return iter(())
 
     def collect(self) -> Iterator[Metric]:
-        """Yield the current values. Omit unreadable ones, which a container may hide."""
+        """Yield CPU, memory and disk metrics. Omit those that a container hides."""
         yield _gauge("cpu_usage", "CPU of this process, in percent of its CPUs", self._cpu_usage())
-        if (used := _resident_bytes()) is not None:
+        if (used := _resident_memory_bytes()) is not None:
             yield _gauge("memory_usage", "Resident memory of this process in bytes", used)
         if (limit := memory_limit_bytes()) is not None:
             yield _gauge("memory_limit", "Memory that this process may use, in bytes", limit)
@@ -173,7 +173,7 @@ def _gauge(name: str, help_text: str, value: float) -> Metric:
     return GaugeMetricFamily(f"decube_{name}", help_text, value=value)
 
 
-def _resident_bytes() -> int | None:
+def _resident_memory_bytes() -> int | None:
     try:
         pages = int(_STATM.read_text().split()[1])
     except OSError:
@@ -186,12 +186,12 @@ def memory_limit_bytes(proc: Path = _PROC, groups: Path = _CGROUP_ROOT) -> int |
 
     Without a limit, return the machine's memory, or None if that is unreadable too.
     """
-    limits = [_read_limit(file) for file in _limit_files(proc, groups)]
-    limits.append(_machine_bytes(proc))
+    limits = [_read_memory_limit(file) for file in _cgroup_limit_files(proc, groups)]
+    limits.append(_machine_memory_bytes(proc))
     return min((limit for limit in limits if limit is not None), default=None)
 
 
-def _limit_files(proc: Path, groups: Path) -> Iterator[Path]:
+def _cgroup_limit_files(proc: Path, groups: Path) -> Iterator[Path]:
     try:
         lines = (proc / "self" / "cgroup").read_text().splitlines()
     except OSError:
@@ -210,7 +210,7 @@ def _limit_files(proc: Path, groups: Path) -> Iterator[Path]:
                 yield root / str(parent).lstrip("/") / name
 
 
-def _read_limit(file: Path) -> int | None:
+def _read_memory_limit(file: Path) -> int | None:
     """Return the number in a file; None without a file, and for `max`."""
     try:
         content = file.read_text().strip()
@@ -219,7 +219,7 @@ def _read_limit(file: Path) -> int | None:
     return int(content) if content.isdecimal() else None
 
 
-def _machine_bytes(proc: Path) -> int | None:
+def _machine_memory_bytes(proc: Path) -> int | None:
     try:
         first, *_ = (proc / "meminfo").read_text().splitlines()
     except OSError:

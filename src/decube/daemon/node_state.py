@@ -69,12 +69,12 @@ class HealthSource(Protocol):
         ...
 
     def alarm(self) -> str:
-        """Return the name of the alarm that is raised, "" for none."""
+        """Return the name of the store's active alarm, such as `NOSPACE`, or ""."""
         ...
 
 
 class NodeState:
-    """The server's `NodeInfoSource`. Components fill in its fields as they start."""
+    """The server's addresses, role and health. Components fill in its fields as they start."""
 
     def __init__(self, settings: Settings) -> None:
         self.settings = settings
@@ -134,7 +134,7 @@ class NodeState:
         return (self.health.stopped() if self.health is not None else "") or self.keyring_problem()
 
     def alarm(self) -> str:
-        """Return the name of the alarm that is raised, "" for none."""
+        """Return the name of the store's active alarm, such as `NOSPACE`, or ""."""
         return self.health.alarm() if self.health is not None else ""
 
     def degraded(self) -> str:

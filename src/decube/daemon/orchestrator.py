@@ -122,7 +122,7 @@ class Orchestrator:
         return supervised("kubernetes-controllers", self.part.lead)
 
     async def lead_on_shared_store(self, store: Store) -> None:
-        """Run the leader's work for one term of the leader election."""
+        """Run the controllers and the scheduler for one term of the leader election."""
         await self.leader_work(QuotaCheckedStore(store, lambda: bool(self._node.alarm())))
 
     def shared_store_tasks(self, store: Store) -> list[Task]:
@@ -143,7 +143,7 @@ class Orchestrator:
         return [*tasks, Task("kubernetes-deletions", run)]
 
     def work_on_primary(self, local_store: Store, is_standby: Callable[[], bool]) -> Task:
-        """Return the task that runs the leader's work while this server is the primary."""
+        """Return the task that runs controllers and scheduler while this server is primary."""
         run = functools.partial(run_on_primary, self.leader_work, local_store, is_standby)
         return Task("kubernetes-leader", run)
 
@@ -168,7 +168,7 @@ class Orchestrator:
 
 
 def supervised(name: str, work: Work) -> Work:
-    """Wrap work so that it is restarted after an error, within the same term."""
+    """Wrap a leader-only task so that it restarts after an error, within the same term."""
 
     async def run(store: Store) -> None:
         await run_supervised(Task(name, lambda: work(store)))
@@ -227,11 +227,11 @@ class EtcdHealth:
         return ""
 
     def alarm(self) -> str:
-        """Return the name of the raised alarm, or ""."""
+        """Return the name of the active etcd alarm, such as `NOSPACE`, or ""."""
         return "NOSPACE" if self._is_full else ""
 
     async def run(self) -> None:
-        """Poll until cancelled."""
+        """Poll etcd's alarms until cancelled."""
         while True:
             with suppress(DecubeError):
                 self._is_full = (await self._store.status()).is_full

@@ -54,14 +54,14 @@ async def run_until_signal(run: Run) -> None:
     }
     on_terminal = sys.stdout.isatty()
     handlers[signal.SIGHUP] = handlers[signal.SIGTERM] if on_terminal else reopen_logs
-    with _signal_handlers(handlers):
+    with _handle_signals(handlers):
         try:
             await node
         except asyncio.CancelledError:
             if not stop.is_set():
                 raise
         except BaseExceptionGroup as group:
-            raise _first_error(group) from group
+            raise _first_task_error(group) from group
 
 
 def notify(state: str) -> None:
@@ -93,7 +93,7 @@ async def ping_watchdog(interval_s: float, clock: Clock = _SYSTEM_CLOCK) -> NoRe
 
 
 @contextlib.contextmanager
-def _signal_handlers(handlers: Mapping[signal.Signals, Callable[[], None]]) -> Iterator[None]:
+def _handle_signals(handlers: Mapping[signal.Signals, Callable[[], None]]) -> Iterator[None]:
     loop = asyncio.get_running_loop()
     for signal_number, handler in handlers.items():
         loop.add_signal_handler(signal_number, handler)
@@ -105,7 +105,7 @@ def _signal_handlers(handlers: Mapping[signal.Signals, Callable[[], None]]) -> I
                 loop.remove_signal_handler(signal_number)
 
 
-def _first_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
+def _first_task_error(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """Return the error of the first task that failed. An unexpected one becomes `Internal`."""
     first = group.exceptions[0]
     while isinstance(first, BaseExceptionGroup):

@@ -21,7 +21,7 @@ from decube.kit.crypto import encryption
 from decube.kit.crypto.encryption import UnknownSecret, UnreadableValue
 from decube.kit.errors import Invalid
 from decube.kit.text import escaped
-from decube.objects.unknown_fields import keep_unknown
+from decube.objects.unknown_fields import keep_unknown_fields
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
@@ -83,7 +83,7 @@ class RowCodec(Generic[Row]):
         if old_json is not None:
             known = _ENCODER.encode(self._decoder.decode(old_json))
             if known != old_json:
-                merged = keep_unknown(*map(msgspec.json.decode, (old_json, known, text)))
+                merged = keep_unknown_fields(*map(msgspec.json.decode, (old_json, known, text)))
                 text = _ENCODER.encode(merged)
         return checked, text
 

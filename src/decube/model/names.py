@@ -48,7 +48,7 @@ def validate_namespace(text: str, field: str = "namespace") -> Namespace:
     if not text:
         raise Invalid(f"{field} is empty", field=field)
     if len(text) > LABEL_LENGTH_MAX or not LABEL_PATTERN.fullmatch(text):
-        raise _wrong_name(text, field, f"a DNS-1123 label: {LABEL_RULE}")
+        raise _invalid_name_error(text, field, f"a DNS-1123 label: {LABEL_RULE}")
     return Namespace(text)
 
 
@@ -57,7 +57,7 @@ def validate_subdomain(text: str, field: str) -> None:
     if not text:
         raise Invalid(f"{field} is empty", field=field)
     if len(text) > SUBDOMAIN_LENGTH_MAX or not SUBDOMAIN_PATTERN.fullmatch(text):
-        raise _wrong_name(text, field, f"a DNS-1123 subdomain: {SUBDOMAIN_RULE}")
+        raise _invalid_name_error(text, field, f"a DNS-1123 subdomain: {SUBDOMAIN_RULE}")
 
 
 def validate_path_segment(text: str, field: str = "name") -> Name:
@@ -66,11 +66,11 @@ def validate_path_segment(text: str, field: str = "name") -> Name:
         raise Invalid(f"{field} is empty", field=field)
     is_part = text not in (".", "..") and not {"/", "%"} & set(text) and text.isprintable()
     if not is_part or len(text) > SUBDOMAIN_LENGTH_MAX:
-        raise _wrong_name(text, field, f"a name of this kind: {PATH_NAME_RULE}")
+        raise _invalid_name_error(text, field, f"a name of this kind: {PATH_NAME_RULE}")
     return Name(text)
 
 
-def _wrong_name(text: str, field: str, rule: str) -> Invalid:
+def _invalid_name_error(text: str, field: str, rule: str) -> Invalid:
     if text != text.strip():
         return Invalid(
             f"{field} {quoted(text)} starts or ends with a space: remove it", field=field

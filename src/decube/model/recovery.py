@@ -23,7 +23,7 @@ TIMELINE_KEY: Final = b"/decube/timeline"
 
 
 class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
-    """The record at `TIMELINE_KEY`: when and why the store was last rolled back.
+    """The stored record of when and why the store was last rolled back.
 
     `cluster_id` is that of the etcd that has the data. Another id means that etcd was restored.
     """
@@ -34,7 +34,7 @@ class Timeline(msgspec.Struct, frozen=True, omit_defaults=True):
 
 
 def read_timeline(value: bytes) -> Timeline:
-    """Decode the `Timeline` record. A corrupt one counts as absent."""
+    """Decode the record of the store's last rollback. A corrupt one counts as absent."""
     try:
         return msgspec.json.decode(value, type=Timeline)
     except (msgspec.DecodeError, UnicodeDecodeError):
@@ -52,7 +52,7 @@ class Consequence(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Rollback:
-    """The rows that a store was rolled back to, and any newer data that is still known.
+    """The keys and values that a store was rolled back to, and any newer data still known.
 
     `later` has the same ranges from newer data, or is None. With `is_complete` nothing happened
     after `later`: it is the store that a restore in place replaces.
@@ -77,12 +77,12 @@ class RecoveryPlan:
     not_before_s: int = 0
 
     def report(self, kind: str, name: str, outcome: Outcome, message: str) -> None:
-        """Add a consequence."""
+        """Record the effect of the restore on one object, for the report to the user."""
         self.consequences.append(Consequence(kind, name, outcome, message))
 
 
 def rows_with_prefix(prefix: bytes, rows: Mapping[bytes, bytes] | None) -> Rows:
-    """Return the rows whose keys have a prefix."""
+    """Return the key-value pairs whose keys have a prefix."""
     return {key: value for key, value in (rows or {}).items() if key.startswith(prefix)}
 
 
@@ -92,7 +92,7 @@ def key_suffix(key: bytes, prefix: bytes) -> str:
 
 
 def decode_object(value: bytes) -> dict[str, Any]:
-    """Return the JSON object of a row; an empty one for a damaged row."""
+    """Decode a stored value as a JSON object; return an empty one if it is corrupt."""
     try:
         return msgspec.json.decode(value, type=dict[str, Any])
     except (msgspec.DecodeError, UnicodeDecodeError):

@@ -90,7 +90,7 @@ class Requirement(msgspec.Struct, frozen=True):
                 return f"{self.key}{self.operator.value}{self.values[0]}"
 
 
-class _Constraint:
+class _LabelConstraint:
     """All requirements of a selector on one label key, merged."""
 
     def __init__(self) -> None:
@@ -117,12 +117,12 @@ class _Constraint:
         )
 
 
-class _Index:
+class _SelectorIndex:
     """Matches a long selector in time proportional to the labels, not to the selector."""
 
     def __init__(self, requirements: tuple[Requirement, ...]) -> None:
         self._required: set[str] = set()
-        self._constraints: defaultdict[str, _Constraint] = defaultdict(_Constraint)
+        self._constraints: defaultdict[str, _LabelConstraint] = defaultdict(_LabelConstraint)
         for requirement in requirements:
             self._constraints[requirement.key].add(requirement)
             if requirement.operator not in (Operator.ABSENT, Operator.NOT_IN):
@@ -137,18 +137,18 @@ class _Index:
 
 
 class Selector(msgspec.Struct, frozen=True, dict=True):
-    """A list of requirements. Without any, it matches everything."""
+    """A label selector: a list of requirements. Without any, it matches everything."""
 
     requirements: tuple[Requirement, ...] = ()
 
     @classmethod
     def equal_to(cls, labels: Mapping[str, str]) -> Selector:
-        """Select objects that have all of these labels and values."""
+        """Return a selector for objects that have all of these labels and values."""
         return cls(tuple(Requirement(k, Operator.IN, (v,)) for k, v in sorted(labels.items())))
 
     @property
     def is_everything(self) -> bool:
-        """Whether it matches all labels."""
+        """Whether the selector is empty, and so matches every object."""
         return not self.requirements
 
     def matches(self, labels: Mapping[str, str]) -> bool:
@@ -158,9 +158,9 @@ class Selector(msgspec.Struct, frozen=True, dict=True):
         return all(requirement.matches(labels) for requirement in self.requirements)
 
     @cached_property
-    def _index(self) -> _Index | None:
+    def _index(self) -> _SelectorIndex | None:
         size = sum(1 + len(requirement.values) for requirement in self.requirements)
-        return _Index(self.requirements) if size > _SCANNED_MAX else None
+        return _SelectorIndex(self.requirements) if size > _SCANNED_MAX else None
 
     def __str__(self) -> str:
         return ",".join(map(str, self.requirements))
@@ -192,7 +192,7 @@ class LabelSelector(msgspec.Struct, frozen=True, rename="camel", omit_defaults=T
     match_expressions: tuple[LabelExpression, ...] = ()
 
     def selector(self, field: str = "labelSelector") -> Selector:
-        """Convert it to a `Selector`. Raises `Invalid`, with paths below `field`."""
+        """Convert this `LabelSelector` to a `Selector`. Raises `Invalid` for `field`."""
         requirements = list(Selector.equal_to(self.match_labels).requirements)
         for index, expression in enumerate(self.match_expressions):
             path = f"{field}.matchExpressions[{index}]"
@@ -222,120 +222,120 @@ def read_selector(value: object, field: str = "labelSelector") -> Selector:
 
 def parse_selector(text: str, field: str = "label_selector") -> Selector:
     """Parse a selector; "" selects everything. Raises `Invalid` with `position` and reason."""
-    return _Parser(text, field).selector()
+    return _SelectorParser(text, field).selector()
 
 
-class _Token(msgspec.Struct, frozen=True):
+class _SelectorToken(msgspec.Struct, frozen=True):
     """A symbol or a word with its position; `text` is "" at the end."""
 
     text: str
     position: int
 
     @property
-    def is_word(self) -> bool:
+    def is_identifier(self) -> bool:
         return bool(self.text) and self.text not in _SYMBOLS
 
 
-class _Parser:
+class _SelectorParser:
     """A recursive descent parser that accepts the same selectors as Kubernetes' `labels.Parse`."""
 
     def __init__(self, text: str, field: str) -> None:
         self._text = text
         self._field = field
-        self._tokens = [_Token(m[0], m.start()) for m in _TOKEN.finditer(text)]
-        self._tokens.append(_Token("", len(text)))
+        self._tokens = [_SelectorToken(m[0], m.start()) for m in _TOKEN.finditer(text)]
+        self._tokens.append(_SelectorToken("", len(text)))
         self._position = 0
 
     def selector(self) -> Selector:
         requirements: list[Requirement] = []
-        if not self._peek().text:
+        if not self._peek_token().text:
             return Selector()
         while True:
-            requirements.append(self._requirement())
-            token = self._next()
+            requirements.append(self._parse_requirement())
+            token = self._next_token()
             if not token.text:
                 return Selector(tuple(requirements))
             if token.text != ",":
-                raise self._unexpected(token, "',' or the end")
+                raise self._unexpected_token(token, "',' or the end")
             if len(requirements) == _REQUIREMENTS_MAX:
                 raise self._error(token, f"at most {_REQUIREMENTS_MAX} requirements are allowed")
 
-    def _requirement(self) -> Requirement:
-        if self._peek().text == "!":
-            self._next()
-            return Requirement(self._key(), Operator.ABSENT)
-        key = self._key()
-        if self._peek().text in ("", ","):
+    def _parse_requirement(self) -> Requirement:
+        if self._peek_token().text == "!":
+            self._next_token()
+            return Requirement(self._parse_label_key(), Operator.ABSENT)
+        key = self._parse_label_key()
+        if self._peek_token().text in ("", ","):
             return Requirement(key, Operator.EXISTS)
-        token = self._next()
+        token = self._next_token()
         match token.text:
             case "=" | "==":
-                return Requirement(key, Operator.IN, (self._exact_value(),))
+                return Requirement(key, Operator.IN, (self._parse_exact_value(),))
             case "!=":
-                return Requirement(key, Operator.NOT_IN, (self._exact_value(),))
+                return Requirement(key, Operator.NOT_IN, (self._parse_exact_value(),))
             case ">" | "<":
-                return Requirement(key, Operator(token.text), (self._integer(),))
+                return Requirement(key, Operator(token.text), (self._parse_integer(),))
             case "in" | "notin":
-                return Requirement(key, Operator(token.text), self._value_set())
-        raise self._unexpected(token, _OPERATORS)
+                return Requirement(key, Operator(token.text), self._parse_value_set())
+        raise self._unexpected_token(token, _OPERATORS)
 
-    def _key(self) -> str:
-        token = self._next()
-        if not token.is_word:
-            raise self._unexpected(token, "a label key")
+    def _parse_label_key(self) -> str:
+        token = self._next_token()
+        if not token.is_identifier:
+            raise self._unexpected_token(token, "a label key")
         if error := label_key_error(token.text):
             raise self._error(token, f"label key {quoted(token.text)} {error}")
         return token.text
 
-    def _exact_value(self) -> str:
-        if self._peek().text in ("", ","):
+    def _parse_exact_value(self) -> str:
+        if self._peek_token().text in ("", ","):
             return ""
-        return self._value()
+        return self._parse_label_value()
 
-    def _value(self) -> str:
-        token = self._next()
-        if not token.is_word:
-            raise self._unexpected(token, "a label value")
+    def _parse_label_value(self) -> str:
+        token = self._next_token()
+        if not token.is_identifier:
+            raise self._unexpected_token(token, "a label value")
         if error := label_value_error(token.text):
             raise self._error(token, f"{quoted(token.text)} {error}")
         return token.text
 
-    def _integer(self) -> str:
-        token = self._next()
+    def _parse_integer(self) -> str:
+        token = self._next_token()
         if (
             not _UNSIGNED.fullmatch(token.text)
             or not -_INT64_MAX - 1 <= int(token.text) <= _INT64_MAX
         ):
-            raise self._unexpected(token, "an integer of 64 bits")
+            raise self._unexpected_token(token, "an integer of 64 bits")
         return token.text
 
-    def _value_set(self) -> tuple[str, ...]:
-        opening = self._next()
+    def _parse_value_set(self) -> tuple[str, ...]:
+        opening = self._next_token()
         if opening.text != "(":
-            raise self._unexpected(opening, "'('")
+            raise self._unexpected_token(opening, "'('")
         values: set[str] = set()
         while True:
-            values.add(self._value() if self._peek().is_word else "")
-            token = self._next()
+            values.add(self._parse_label_value() if self._peek_token().is_identifier else "")
+            token = self._next_token()
             if token.text == ")":
                 return tuple(sorted(values))
             if token.text != ",":
-                raise self._unexpected(token, "',' or ')'")
+                raise self._unexpected_token(token, "',' or ')'")
 
-    def _peek(self) -> _Token:
+    def _peek_token(self) -> _SelectorToken:
         return self._tokens[self._position]
 
-    def _next(self) -> _Token:
+    def _next_token(self) -> _SelectorToken:
         token = self._tokens[self._position]
         if token.text:
             self._position += 1
         return token
 
-    def _unexpected(self, actual: _Token, expected: str) -> Invalid:
+    def _unexpected_token(self, actual: _SelectorToken, expected: str) -> Invalid:
         description = quoted(actual.text) if actual.text else "the end"
         return self._error(actual, f"found {description}, expected {expected}")
 
-    def _error(self, token: _Token, reason: str) -> Invalid:
+    def _error(self, token: _SelectorToken, reason: str) -> Invalid:
         return Invalid(
             f"{self._field} {quoted(self._text)}: at character {token.position + 1}: {reason}",
             field=self._field,

@@ -88,15 +88,15 @@ class Cache(Generic[V]):
         return self._history.revision
 
     def get(self, key: bytes) -> Entry[V] | None:
-        """Return one entry."""
+        """Return the cached entry for a store key, or None."""
         return self._entries.get(key)
 
     def entries(self) -> Iterator[Entry[V]]:
-        """Return all entries, in no order. Do not await while iterating."""
+        """Return all cached entries, in no order. Do not await while iterating."""
         return iter(self._entries)
 
     def select(self, index: str, value: str) -> Iterator[Entry[V]]:
-        """Return the entries with a value in an index. Do not await while iterating."""
+        """Return the cached entries with a value in an index. Do not await while iterating."""
         require(index in self._indexes, f"there is no index {index}")
         return self._entries.select(index, value)
 
@@ -106,7 +106,7 @@ class Cache(Generic[V]):
         return self._entries.values(index)
 
     def has(self, revision: Revision) -> bool:
-        """Return whether it is loaded and has all changes up to a revision."""
+        """Return whether the cache has synced and has all changes up to a revision."""
         return self._history.revision >= revision and self._loaded.is_set()
 
     async def wait_until_loaded(self) -> None:
@@ -127,7 +127,7 @@ class Cache(Generic[V]):
                     await self._history.wait_until(revision)
 
     def watch(self, seen: Revision) -> AsyncIterator[tuple[CacheEvent[V], ...]]:
-        """Return the changes after a revision, whole revisions together.
+        """Return a stream of the cache's changes after a revision, in batches of whole revisions.
 
         Iterating raises `Compacted` when the cache does not have them any more: read the entries
         again, and watch from `revision`.
@@ -135,18 +135,18 @@ class Cache(Generic[V]):
         return self._history.watch(seen)
 
     def changes_between(self, seen: Revision, until: Revision) -> list[CacheEvent[V]]:
-        """Return the changes after `seen` up to `until`, which it has. Raises `Compacted`."""
+        """Return the cached changes after revision `seen` up to `until`. Raises `Compacted`."""
         return self._history.between(seen, until)
 
     async def run(self) -> None:
-        """List, then watch, until cancelled or until the store is closed."""
+        """List, then watch the store to fill the cache, until cancelled or the store is closed."""
         backoff = Backoff(clock=self._clock)
         while True:
             try:
                 if not self._loaded.is_set():
-                    await self._load()
+                    await self._list_from_store()
                     self._loaded.set()
-                await self._follow(backoff)
+                await self._watch_store(backoff)
             except Closed:
                 return
             except Compacted:
@@ -157,8 +157,8 @@ class Cache(Generic[V]):
                 _log.warning("the cache cannot read the store", error=error.message)
             await backoff.pause()
 
-    async def _load(self) -> None:
-        """Read everything at one revision.
+    async def _list_from_store(self) -> None:
+        """Fill the cache by listing all its keys at one store revision.
 
         The reads are serializable, so that a standby serves them from the same copy as the watch.
         Its primary can have writes that are lost when the standby is promoted.
@@ -174,7 +174,7 @@ class Cache(Generic[V]):
             revision, more = revision or page.revision, page.more
             row_count += len(page.kvs)
             for row in page.kvs:
-                entry = self._entry(row, unreadable)
+                entry = self._decode_entry(row, unreadable)
                 if entry is None and self.keeps_last_readable:
                     entry = self._entries.get(row.key)
                 if entry is not None:
@@ -187,7 +187,7 @@ class Cache(Generic[V]):
         self.changes += 1
         self._history.restart(revision)
 
-    async def _follow(self, backoff: Backoff) -> None:
+    async def _watch_store(self, backoff: Backoff) -> None:
         start = Revision(self.revision + 1)
         request = WatchRequest(range=self.keys, start_revision=start, progress=True)
         async with self._store.watch(request) as batches:
@@ -195,17 +195,17 @@ class Cache(Generic[V]):
             try:
                 async for batch in batches:
                     backoff.reset()
-                    self._apply(batch)
+                    self._apply_events(batch)
             finally:
                 self._watch = None
 
-    def _apply(self, batch: WatchBatch) -> None:
+    def _apply_events(self, batch: WatchBatch) -> None:
         changes = []
         for event in batch.events:
             self.row_count += -1 if event.deleted else event.kv.version == 1
             old = self._entries.remove(event.kv.key)
             self.unreadable.pop(event.kv.key, None)
-            new = None if event.deleted else self._entry(event.kv, self.unreadable, old)
+            new = None if event.deleted else self._decode_entry(event.kv, self.unreadable, old)
             if new is None and not event.deleted and self.keeps_last_readable:
                 new = old
             if new is not None:
@@ -215,10 +215,10 @@ class Cache(Generic[V]):
         self.changes += bool(changes)
         self._history.append(changes, batch.revision)
 
-    def _entry(
+    def _decode_entry(
         self, row: KeyValue, unreadable: dict[bytes, str], old: Entry[V] | None = None
     ) -> Entry[V] | None:
-        """Return the entry for a row; None, after adding it to `unreadable`, if it has no view.
+        """Decode a stored key-value pair into a cache entry; None if it is unreadable.
 
         The history keeps both versions of an object. If their views are equal, they share one.
         """
@@ -240,5 +240,5 @@ class Cache(Generic[V]):
         return None
 
     def kept(self, row: KeyValue) -> KeyValue:
-        """Return the part of a row to cache. A cache that only needs views overrides this."""
+        """Return the part of a key-value pair to cache. Subclasses override it to save memory."""
         return row

@@ -21,7 +21,7 @@ V = TypeVar("V")
 
 
 class Entry(msgspec.Struct, Generic[V], frozen=True, gc=False):
-    """A cached object: its stored row, its decoded view, and its (index, value) pairs.
+    """A cached object: its stored key-value pair, its decoded form, and its index values.
 
     Entries are numerous and have no cycles, so the garbage collector does not track them.
     """
@@ -45,7 +45,7 @@ class Entries(Generic[V]):
         return iter(self._by_key.values())
 
     def get(self, key: bytes) -> Entry[V] | None:
-        """Return one entry."""
+        """Return the cached entry for a store key, or None."""
         return self._by_key.get(key)
 
     def select(self, index: str, value: str) -> Iterator[Entry[V]]:
@@ -57,14 +57,14 @@ class Entries(Generic[V]):
         return self._by_index.get(index, {}).keys()
 
     def add(self, entry: Entry[V]) -> None:
-        """Add an entry whose key is absent."""
+        """Add and index a cache entry whose key is not cached yet."""
         key = entry.row.key
         self._by_key[key] = entry
         for index, value in entry.indexed:
             self._by_index.setdefault(index, {}).setdefault(value, {})[key] = entry
 
     def remove(self, key: bytes) -> Entry[V] | None:
-        """Remove an entry and return it."""
+        """Remove a key's entry from the cache and its indexes, and return it."""
         entry = self._by_key.pop(key, None)
         for index, value in () if entry is None else entry.indexed:
             values = self._by_index[index]
@@ -112,15 +112,15 @@ class CacheHistory(Generic[V]):
         self._events.clear()
         self._bytes = 0
         self._start = revision
-        self._advance(revision)
+        self._advance_revision(revision)
         self._wake_watches()
 
     def append(self, events: Sequence[CacheEvent[V]], revision: Revision) -> None:
-        """Add all changes up to a revision."""
+        """Add the cache's events up to a revision to the history, and wake the watches."""
         self._events += events
         self._bytes += sum(event.size_bytes for event in events)
-        self._remove_oldest()
-        self._advance(revision)
+        self._evict_oldest_events()
+        self._advance_revision(revision)
         if events:
             self._wake_watches()
 
@@ -130,9 +130,9 @@ class CacheHistory(Generic[V]):
             await self._advanced.wait()
 
     async def watch(self, seen: Revision) -> AsyncIterator[tuple[CacheEvent[V], ...]]:
-        """Return the changes after `seen`, and then each new one."""
+        """Return a stream of the events after revision `seen`, including future ones."""
         while True:
-            self._check_present(seen)
+            self._check_not_compacted(seen)
             first = bisect_right(self._events, seen, key=attrgetter("revision"))
             if first < len(self._events):
                 events = tuple(self._events[first:])
@@ -143,23 +143,23 @@ class CacheHistory(Generic[V]):
                 await self._changed.wait()
 
     def between(self, seen: Revision, until: Revision) -> list[CacheEvent[V]]:
-        """Return the changes after `seen` up to `until`. Raises `Compacted` like `watch`."""
-        self._check_present(seen)
+        """Return the events after revision `seen` up to `until`. Raises `Compacted`."""
+        self._check_not_compacted(seen)
         first, last = (
             bisect_right(self._events, revision, key=attrgetter("revision"))
             for revision in (seen, until)
         )
         return self._events[first:last]
 
-    def _check_present(self, seen: Revision) -> None:
+    def _check_not_compacted(self, seen: Revision) -> None:
         if seen < self._start:
             raise Compacted(
                 f"the changes after revision {seen} are not in the cache any more",
                 compact_revision=self._start,
             )
 
-    def _remove_oldest(self) -> None:
-        """Remove whole revisions until the rest is within the limits."""
+    def _evict_oldest_events(self) -> None:
+        """Drop the events of the oldest revisions until the history is within its limits."""
         removed = 0
         while len(self._events) - removed > self._events_max or self._bytes > self._bytes_max:
             self._start = self._events[removed].revision
@@ -168,7 +168,7 @@ class CacheHistory(Generic[V]):
                 removed += 1
         del self._events[:removed]
 
-    def _advance(self, revision: Revision) -> None:
+    def _advance_revision(self, revision: Revision) -> None:
         self.revision = revision
         self._advanced.set()
         self._advanced = asyncio.Event()

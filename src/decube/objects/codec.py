@@ -1,4 +1,4 @@
-"""Converts between rows of the store and objects, and reports unreadable rows."""
+"""Converts between stored key-value pairs and objects, and reports unreadable values."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from decube.kit.errors import Corrupt
 from decube.kit.text import escaped
 from decube.model.metadata import NO_STORE_LEASE, NOT_STORED, ResourceVersion, StoreLease
 from decube.objects.kind import T
-from decube.objects.unknown_fields import keep_unknown
+from decube.objects.unknown_fields import keep_unknown_fields
 
 if TYPE_CHECKING:
     from decube.objects.kind import Kind
@@ -27,7 +27,7 @@ _log = structlog.get_logger("decube.registry")
 
 
 class Codec(Generic[T]):
-    """Reads and writes the rows of one kind; reports those it cannot read."""
+    """Encodes and decodes the stored objects of one kind; reports those it cannot decode."""
 
     def __init__(self, kind: Kind[T], unreadable: UnreadableRows) -> None:
         self._kind = kind
@@ -50,24 +50,24 @@ class Codec(Generic[T]):
         return self._head + _ENCODER.encode(msgspec.structs.replace(obj, metadata=metadata))[1:]
 
     def encode_change(self, row: KeyValue, before: T, after: T) -> bytes:
-        """Encode an update of a row from `before` to `after`, preserving unknown fields."""
+        """Encode the update of a stored object from `before` to `after`, keeping unknown fields."""
         value, known = self.encode(after), self.encode(before)
         if row.value == known:
             return value
         stored, known_fields, fields = (
             msgspec.json.decode(encoded) for encoded in (row.value, known, value)
         )
-        return _ENCODER.encode(keep_unknown(stored, known_fields, fields))
+        return _ENCODER.encode(keep_unknown_fields(stored, known_fields, fields))
 
     def decode(self, row: KeyValue) -> T:
-        """Read a row; raise `Corrupt`, and report the row, when it holds no such object."""
+        """Decode a stored object; report it and raise `Corrupt` if it is unreadable."""
         try:
             obj = self._decoder.decode(row.value)
         except (msgspec.DecodeError, UnicodeDecodeError) as error:
-            raise self._corrupt(row, str(error)) from error
+            raise self._corrupt_value_error(row, str(error)) from error
         namespace, name = self._kind.identity(row.key)
         if obj.metadata.name != name or obj.metadata.namespace != namespace:
-            raise self._corrupt(
+            raise self._corrupt_value_error(
                 row, f"it names itself {obj.metadata.namespace}/{obj.metadata.name}"
             )
         return stamped(
@@ -78,13 +78,13 @@ class Codec(Generic[T]):
         )
 
     def decode_or_report(self, row: KeyValue) -> T | None:
-        """Read a row; None, after reporting it, when it holds no such object."""
+        """Decode a stored object; report it and return None if it is unreadable."""
         try:
             return self.decode(row)
         except Corrupt:
             return None
 
-    def _corrupt(self, row: KeyValue, reason: str) -> Corrupt:
+    def _corrupt_value_error(self, row: KeyValue, reason: str) -> Corrupt:
         self._unreadable.report(self._kind.resource, row, reason)
         return Corrupt(
             f"stored {self._kind.title(*self._kind.identity(row.key))} is unreadable: {reason}; "
@@ -112,7 +112,7 @@ def stamped(
 
 
 class UnreadableRows:
-    """Counts and logs rows that cannot be decoded, such as those written past the API."""
+    """Counts and logs stored values that cannot be decoded, such as those written past the API."""
 
     def __init__(self, metrics: CollectorRegistry | None = None) -> None:
         self._counter = Counter(
@@ -124,7 +124,7 @@ class UnreadableRows:
         self._logged: OrderedDict[tuple[bytes, int], None] = OrderedDict()
 
     def report(self, resource: str, row: KeyValue, reason: str) -> None:
-        """Count the row, and log it unless this version of it was logged before."""
+        """Count an undecodable value, and log it unless this version was logged before."""
         self._counter.labels(resource).inc()
         version = (row.key, row.mod_revision)
         if version in self._logged:

@@ -24,7 +24,7 @@ TOKEN_LENGTH_MAX = 1024
 _CHECKSUM_BYTES = 8
 
 
-class _Payload(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
+class _ContinuePayload(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     v: int
     r: int
     k: str
@@ -46,28 +46,28 @@ def listing_digest(*parts: str) -> str:
     return digest.hexdigest()
 
 
-def write_token(position: ListCursor, listing: str) -> str:
+def encode_cursor(position: ListCursor, listing: str) -> str:
     """Encode a continue token for a position in a list."""
     payload = msgspec.json.encode(
-        _Payload(1, position.resource_version, position.last_key, listing)
+        _ContinuePayload(1, position.resource_version, position.last_key, listing)
     )
-    return base64.urlsafe_b64encode(_checksum(payload) + payload).decode().rstrip("=")
+    return base64.urlsafe_b64encode(_token_checksum(payload) + payload).decode().rstrip("=")
 
 
-def read_token(token: str, listing: str) -> ListCursor:
+def decode_cursor(token: str, listing: str) -> ListCursor:
     """Decode a continue token. Raises `Invalid` if it is corrupt or from another list."""
     if len(token) > TOKEN_LENGTH_MAX:
         raise Invalid(f"{FIELD} is not a token of this API: too long", field=FIELD)
     try:
         raw = base64.b64decode(token + "=" * (-len(token) % 4), altchars=b"-_", validate=True)
         checksum, payload = raw[:_CHECKSUM_BYTES], raw[_CHECKSUM_BYTES:]
-        if checksum != _checksum(payload):
+        if checksum != _token_checksum(payload):
             raise Invalid(
                 f"{FIELD} is not a token of this API, or damaged: "
                 "pass the one of the previous page unchanged",
                 field=FIELD,
             )
-        read = msgspec.json.decode(payload, type=_Payload)
+        read = msgspec.json.decode(payload, type=_ContinuePayload)
     except (binascii.Error, ValueError, msgspec.DecodeError) as error:
         raise Invalid(f"{FIELD} is not a token of this API", field=FIELD) from error
     if read.v != 1 or read.r < 0:
@@ -80,5 +80,5 @@ def read_token(token: str, listing: str) -> ListCursor:
     return ListCursor(ResourceVersion(read.r), read.k)
 
 
-def _checksum(payload: bytes) -> bytes:
+def _token_checksum(payload: bytes) -> bytes:
     return blake2b(payload, digest_size=_CHECKSUM_BYTES, person=b"decube-continue").digest()

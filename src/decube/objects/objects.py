@@ -56,7 +56,7 @@ _CONTENTION = BackoffPolicy(initial_s=0.001, max_s=0.05)
 
 
 class Companions(msgspec.Struct, frozen=True, kw_only=True):
-    """Extra compares and writes in the transaction that writes an object, and its key's lease.
+    """Extra conditions and writes for the transaction that writes an object, and its key's lease.
 
     Without `lease` the key keeps its lease. If a condition in `compares` fails, nothing is written.
     For example, an object that reserves a name for as long as its lease lives:
@@ -93,7 +93,7 @@ class Objects(Generic[T]):
         of `companions` does not hold.
         """
         self._kind.check(draft)
-        now = self._now()
+        now = self._current_timestamp()
         metadata = msgspec.structs.replace(
             draft.metadata,
             uid=Uid(self._ids.uid()),
@@ -106,15 +106,15 @@ class Objects(Generic[T]):
         item = msgspec.structs.replace(draft, metadata=metadata)
         key = self._kind.key(metadata.namespace, metadata.name)
         put = Put(key, self._codec.encode(item), companions.lease)
-        result = await self._swap(key, _ABSENT, put, companions)
+        result = await self._compare_and_swap(key, _ABSENT, put, companions)
         if result.succeeded:
             version = ResourceVersion(result.revision)
             lease = StoreLease(companions.lease)
             return stamped(item, version, create_version=version, store_lease=lease)
-        row = _row_in(result)
+        row = _key_value_in(result)
         title = self._kind.title(metadata.namespace, metadata.name)
         if row is None:
-            raise _companion_changed(title)
+            raise _companion_changed_error(title)
         raise AlreadyExists(f"{title} exists already", resource_version=str(row.mod_revision))
 
     def key(self, namespace: str, name: str) -> bytes:
@@ -123,19 +123,19 @@ class Objects(Generic[T]):
 
     async def get(self, namespace: str, name: str) -> T:
         """Read an object. Raises `NotFound`, `Invalid` (names) and `Corrupt`."""
-        row = await self._read(self.key(namespace, name))
+        row = await self._read_key_value(self.key(namespace, name))
         if row is None:
-            raise self._not_found(namespace, name)
+            raise self._not_found_error(namespace, name)
         return self._codec.decode(row)
 
     async def list(self, query: ListQuery) -> Page[T]:
-        """Read a page of objects; see `pagination`."""
+        """List a page of the objects that match a query."""
         return await self._lister.page(query)
 
     def watch(
         self, query: WatchQuery
     ) -> AbstractAsyncContextManager[AsyncIterator[ObjectEventBatch[T]]]:
-        """Open a watch; see `watch`."""
+        """Open a watch on the objects that match a query."""
         return self._watcher.open(query)
 
     async def update(
@@ -147,7 +147,7 @@ class Objects(Generic[T]):
         expected: ResourceVersion | None = None,
         companions: Companions = NO_COMPANIONS,
     ) -> T:
-        """Store the result of `change` on the current object.
+        """Read an object, apply the function `change`, and store the result.
 
         With `expected` the object must be at that version, and the conditions of `companions` must
         hold, else `Conflict`. Without it, `change` is applied again when another writer was faster,
@@ -155,13 +155,13 @@ class Objects(Generic[T]):
         that it got, nothing is written. Also raises `NotFound`, `Invalid` and `Corrupt`.
         """
         key = self.key(namespace, name)
-        row = await self._read(key)
+        row = await self._read_key_value(key)
         backoff = Backoff(_CONTENTION, clock=self._clock)
         for _ in range(ATTEMPTS_MAX):
             if row is None:
-                raise self._not_found(namespace, name)
-            if expected is not None and _version(row) != expected:
-                raise self._conflict(namespace, name, expected, row)
+                raise self._not_found_error(namespace, name)
+            if expected is not None and _resource_version(row) != expected:
+                raise self._conflict_error(namespace, name, expected, row)
             current = self._codec.decode(row)
             changed = change(current)
             if changed is current:
@@ -169,16 +169,16 @@ class Objects(Generic[T]):
             item = self._successor(current, changed)
             lease = companions.lease or row.lease
             write = self._write_of(row, current, item, lease)
-            result = await self._swap(row.key, row.mod_revision, write, companions)
+            result = await self._compare_and_swap(row.key, row.mod_revision, write, companions)
             if result.succeeded:
                 version = ResourceVersion(result.revision)
                 return stamped(item, version, store_lease=StoreLease(lease))
-            old_row, row = row, _row_in(result)
+            old_row, row = row, _key_value_in(result)
             if row is not None and row.mod_revision == old_row.mod_revision:
-                raise _companion_changed(self._kind.title(namespace, name))
+                raise _companion_changed_error(self._kind.title(namespace, name))
             if expected is None:
                 await backoff.pause()
-                row = await self._read(key)
+                row = await self._read_key_value(key)
         raise self._too_busy("update", namespace, name, row)
 
     async def prepare_update(
@@ -189,14 +189,14 @@ class Objects(Generic[T]):
         That write raises `Conflict` unless the object is still at the version `expected`. Raises
         like `update`.
         """
-        row = await self._read(self.key(namespace, name))
+        row = await self._read_key_value(self.key(namespace, name))
         if row is None:
-            raise self._not_found(namespace, name)
-        if _version(row) != expected:
-            raise self._conflict(namespace, name, expected, row)
+            raise self._not_found_error(namespace, name)
+        if _resource_version(row) != expected:
+            raise self._conflict_error(namespace, name, expected, row)
         current = self._codec.decode(row)
         write = self._write_of(row, current, self._successor(current, change(current)), row.lease)
-        return Companions(compares=(_unchanged(row.key, row.mod_revision),), writes=(write,))
+        return Companions(compares=(_compare_revision(row.key, row.mod_revision),), writes=(write,))
 
     async def delete(
         self,
@@ -212,40 +212,40 @@ class Objects(Generic[T]):
         no object can have (`Invalid` if there is no such row). With `expected` the object must be
         at that version, else `Conflict`. `check` raises if the object must stay.
         """
-        key = self._key_of_a_row(namespace, name)
-        row = await self._read(key)
+        key = self._unvalidated_key(namespace, name)
+        row = await self._read_key_value(key)
         if row is None:
             self.key(namespace, name)
         backoff = Backoff(_CONTENTION, clock=self._clock)
         for _ in range(ATTEMPTS_MAX):
             if row is None:
                 return False
-            if expected is not None and _version(row) != expected:
-                raise self._conflict(namespace, name, expected, row)
-            write = self._deletion_of(row, check)
+            if expected is not None and _resource_version(row) != expected:
+                raise self._conflict_error(namespace, name, expected, row)
+            write = self._deletion_op(row, check)
             if write is None:
                 return True
-            result = await self._swap(row.key, row.mod_revision, write)
+            result = await self._compare_and_swap(row.key, row.mod_revision, write)
             if result.succeeded:
                 return True
-            row = _row_in(result)
+            row = _key_value_in(result)
             if expected is None:
                 await backoff.pause()
-                row = await self._read(key)
+                row = await self._read_key_value(key)
         raise self._too_busy("delete", namespace, name, row)
 
-    def _key_of_a_row(self, namespace: str, name: str) -> bytes:
-        """Return the key of a row, even with an invalid name that bypassed the API."""
+    def _unvalidated_key(self, namespace: str, name: str) -> bytes:
+        """Return an object's store key, even for an invalid name that bypassed the API."""
         for text in (namespace, name):
             if not may_be_in_a_key(text):
                 return self.key(namespace, name)
         return self._kind.key(Namespace(namespace), Name(name))
 
-    async def _read(self, key: bytes) -> KeyValue | None:
+    async def _read_key_value(self, key: bytes) -> KeyValue | None:
         result = await self._store.range(RangeRequest(range=KeyRange(key)))
         return result.kvs[0] if result.kvs else None
 
-    async def _swap(
+    async def _compare_and_swap(
         self,
         key: bytes,
         mod_revision: int,
@@ -255,14 +255,14 @@ class Objects(Generic[T]):
         """Compare and swap: write if the key is at `mod_revision`, else read it."""
         return await self._store.txn(
             Txn(
-                compares=(_unchanged(key, mod_revision), *companions.compares),
+                compares=(_compare_revision(key, mod_revision), *companions.compares),
                 success=(write, *companions.writes),
                 failure=(RangeRequest(range=KeyRange(key)),),
             )
         )
 
     def _write_of(self, row: KeyValue, before: T, after: T, lease: LeaseId) -> Operation:
-        """Return the put of the next state, or the delete when no finalizer is left."""
+        """Return the put of an updated object, or its delete when its last finalizer is gone."""
         if after.metadata.deletion_timestamp and not after.metadata.finalizers:
             return Delete(KeyRange(row.key))
         return Put(row.key, self._codec.encode_change(row, before, after), lease)
@@ -279,7 +279,7 @@ class Objects(Generic[T]):
             uid=old.uid,
             generation=old.generation + (changed.spec != current.spec),
             creation_timestamp=old.creation_timestamp,
-            update_timestamp=self._now(),
+            update_timestamp=self._current_timestamp(),
             deletion_timestamp=old.deletion_timestamp,
             create_version=old.create_version,
         )
@@ -287,8 +287,8 @@ class Objects(Generic[T]):
         self._kind.check(item)
         return item
 
-    def _deletion_of(self, row: KeyValue, check: Callable[[T], None] | None) -> Operation | None:
-        """Return the write that deletes a row or marks it; None if it waits for its finalizers.
+    def _deletion_op(self, row: KeyValue, check: Callable[[T], None] | None) -> Operation | None:
+        """Return the write that deletes an object or marks it; None if already terminating.
 
         Another write would be a change for controllers, which may have requested the deletion.
         """
@@ -301,17 +301,17 @@ class Objects(Generic[T]):
         metadata = item.metadata
         if metadata.deletion_timestamp and metadata.finalizers:
             return None
-        metadata = msgspec.structs.replace(metadata, deletion_timestamp=self._now())
+        metadata = msgspec.structs.replace(metadata, deletion_timestamp=self._current_timestamp())
         marked = msgspec.structs.replace(item, metadata=metadata)
         return self._write_of(row, item, marked, row.lease)
 
-    def _now(self) -> str:
+    def _current_timestamp(self) -> str:
         return rfc3339(self._clock.now())
 
-    def _not_found(self, namespace: str, name: str) -> NotFound:
+    def _not_found_error(self, namespace: str, name: str) -> NotFound:
         return NotFound(f"{self._kind.title(namespace, name)} not found")
 
-    def _conflict(
+    def _conflict_error(
         self, namespace: str, name: str, expected: ResourceVersion, row: KeyValue
     ) -> Conflict:
         return Conflict(
@@ -328,20 +328,20 @@ class Objects(Generic[T]):
         )
 
 
-def _companion_changed(title: str) -> Conflict:
+def _companion_changed_error(title: str) -> Conflict:
     return Conflict(f"{title} was not written: a key that belongs to it has changed; read it again")
 
 
-def _version(row: KeyValue) -> ResourceVersion:
+def _resource_version(row: KeyValue) -> ResourceVersion:
     return ResourceVersion(row.mod_revision)
 
 
-def _unchanged(key: bytes, mod_revision: int) -> Compare:
+def _compare_revision(key: bytes, mod_revision: int) -> Compare:
     return Compare(KeyRange(key), CompareTarget.MOD_REVISION, CompareOperator.EQUAL, mod_revision)
 
 
-def _row_in(result: TxnResult) -> KeyValue | None:
-    """Return the row that a failed swap read."""
+def _key_value_in(result: TxnResult) -> KeyValue | None:
+    """Return the current key-value pair that a failed compare-and-swap read."""
     read = result.results[0]
     require(isinstance(read, RangeResult), "a failed swap returns a range")
     return read.kvs[0] if isinstance(read, RangeResult) and read.kvs else None

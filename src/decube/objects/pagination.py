@@ -1,4 +1,4 @@
-"""Lists: bounded pages of one revision.
+"""Paginated lists of objects. All pages of a list are read at the same revision.
 
 All pages of a list are read at the revision of the first page, which the token contains, so a
 client that follows them sees one state of the store. A page ends at `limit` objects, at
@@ -16,7 +16,7 @@ from decube.kit.errors import Compacted, Invalid
 from decube.model.metadata import ResourceVersion
 from decube.model.names import Namespace
 from decube.model.selector import EVERYTHING, Selector
-from decube.objects.continue_token import ListCursor, listing_digest, read_token, write_token
+from decube.objects.continue_token import ListCursor, decode_cursor, encode_cursor, listing_digest
 from decube.objects.kind import T
 from decube.store.types import LATEST, KeyRange, RangeRequest, Revision
 
@@ -42,7 +42,7 @@ _CHUNK_ROWS_MAX = 500
 
 
 class ListQuery(msgspec.Struct, frozen=True, kw_only=True):
-    """A list of one namespace, or of all with None. `limit` 0 means the default.
+    """The options of a list. `namespace` None means all; `limit` 0 means the default.
 
     `fields` are names of the kind's fields and the values that listed objects must have.
     """
@@ -83,17 +83,17 @@ class Lister(Generic[T]):
         listing = listing_digest(
             self._kind.resource, query.namespace or "*", str(query.selector), *filters
         )
-        position = read_token(query.continue_token, listing) if query.continue_token else None
+        position = decode_cursor(query.continue_token, listing) if query.continue_token else None
         builder: _PageBuilder[T] = _PageBuilder(prefix, position, page_limit(query.limit))
         while not builder.is_full:
-            result = await self._read(builder, query)
-            self._take(result, builder, query)
+            result = await self._read_chunk(builder, query)
+            self._add_to_page(result, builder, query)
             if not builder.more:
                 break
         token = ""
         if builder.more:
             last = builder.last_key[len(prefix) :].decode(errors="surrogateescape")
-            token = write_token(ListCursor(ResourceVersion(builder.revision), last), listing)
+            token = encode_cursor(ListCursor(ResourceVersion(builder.revision), last), listing)
         return Page(
             tuple(builder.items),
             ResourceVersion(builder.revision),
@@ -102,7 +102,7 @@ class Lister(Generic[T]):
             tuple(builder.unreadable_names),
         )
 
-    async def _read(self, builder: _PageBuilder[T], query: ListQuery) -> RangeResult:
+    async def _read_chunk(self, builder: _PageBuilder[T], query: ListQuery) -> RangeResult:
         try:
             return await self._store.range(
                 RangeRequest(
@@ -118,7 +118,7 @@ class Lister(Generic[T]):
                 compact_revision=error.compact_revision,
             ) from error
 
-    def _take(self, result: RangeResult, builder: _PageBuilder[T], query: ListQuery) -> None:
+    def _add_to_page(self, result: RangeResult, builder: _PageBuilder[T], query: ListQuery) -> None:
         if builder.revision == LATEST:
             builder.revision = result.revision
         taken = 0
@@ -140,7 +140,7 @@ class Lister(Generic[T]):
 
 
 class _PageBuilder(Generic[T]):
-    """Accumulates one page of a list, up to its limits of objects, bytes and rows."""
+    """Accumulates one page of a list, up to its limits of objects, bytes and scanned keys."""
 
     def __init__(self, prefix: bytes, position: ListCursor | None, limit: int) -> None:
         self._limit = limit
@@ -180,7 +180,7 @@ class _PageBuilder(Generic[T]):
         self.rest = KeyRange(key + b"\0", self.rest.end)
 
     def chunk_rows(self, query: ListQuery) -> int:
-        """Return how many rows to read next, estimated from the average row size so far."""
+        """Return how many keys to read next, estimated from the average value size so far."""
         takes_all = query.selector.is_everything and not query.fields
         rows_max = self._limit - len(self.items) if takes_all else _CHUNK_ROWS_MAX
         if not self._rows:

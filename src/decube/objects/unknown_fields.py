@@ -14,7 +14,7 @@ from __future__ import annotations
 from typing import Any
 
 
-def keep_unknown(stored: Any, before: Any, after: Any) -> Any:  # noqa: ANN401 - what JSON holds
+def keep_unknown_fields(stored: Any, before: Any, after: Any) -> Any:  # noqa: ANN401 - what JSON holds
     """Return `after` with the unknown fields of `stored`. Changed lists are replaced as a whole."""
     if before == after:
         return stored
@@ -26,7 +26,7 @@ def keep_unknown(stored: Any, before: Any, after: Any) -> Any:  # noqa: ANN401 -
             kept[name] = value
         elif isinstance(value, dict):
             # An object of which only defaults are left is omitted.
-            inner = keep_unknown(value, before.get(name, {}), after.get(name, {}))
+            inner = keep_unknown_fields(value, before.get(name, {}), after.get(name, {}))
             if inner or name in after:
                 kept[name] = inner
     return kept

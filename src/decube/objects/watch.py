@@ -89,11 +89,11 @@ class Watcher(Generic[T]):
         """
         page: Page[T] | None = None
         if query.resource_version is None:
-            page = await self._lister.page(_listing_of(query))
+            page = await self._lister.page(_to_list_query(query))
             seen = page.resource_version
         else:
             seen = query.resource_version
-            await self._check_reachable(seen)
+            await self._check_watchable_version(seen)
         request = WatchRequest(
             range=self._kind.scope(query.namespace),
             start_revision=Revision(seen + 1),
@@ -101,9 +101,9 @@ class Watcher(Generic[T]):
             progress=True,
         )
         async with self._store.watch(request) as batches:
-            yield self._changes(query, page, batches)
+            yield self._stream_changes(query, page, batches)
 
-    async def _changes(
+    async def _stream_changes(
         self, query: WatchQuery, page: Page[T] | None, batches: AsyncIterator[WatchBatch]
     ) -> AsyncIterator[ObjectEventBatch[T]]:
         while page is not None:
@@ -112,15 +112,15 @@ class Watcher(Generic[T]):
                 yield ObjectEventBatch(added, page.resource_version)
                 break
             yield ObjectEventBatch(added, None)
-            page = await self._lister.page(_listing_of(query, page.continue_token))
+            page = await self._lister.page(_to_list_query(query, page.continue_token))
         async for batch in batches:
-            events = (self._change(event, query.selector) for event in batch.events)
+            events = (self._to_object_event(event, query.selector) for event in batch.events)
             yield ObjectEventBatch(
                 tuple(change for change in events if change is not None),
                 ResourceVersion(batch.revision),
             )
 
-    async def _check_reachable(self, seen: ResourceVersion) -> None:
+    async def _check_watchable_version(self, seen: ResourceVersion) -> None:
         """Raise `Invalid` for a future version and `Compacted` for one without history."""
         prefix = self._kind.scope()
         try:
@@ -138,32 +138,32 @@ class Watcher(Generic[T]):
                 compact_revision=error.compact_revision,
             ) from error
 
-    def _change(self, event: Event, selector: Selector) -> ObjectEvent[T] | None:
-        old = None if event.previous is None else self._selected(event.previous, selector)
+    def _to_object_event(self, event: Event, selector: Selector) -> ObjectEvent[T] | None:
+        old = None if event.previous is None else self._decode_if_selected(event.previous, selector)
         if event.deleted:
             if event.previous is None:  # its history is compacted: its name is still known
-                return ObjectEvent(ObjectEventType.DELETED, self._metadata_only(event.kv))
-            return None if old is None else self._deleted(old, event.kv)
-        new = self._selected(event.kv, selector)
+                return ObjectEvent(ObjectEventType.DELETED, self._object_from_key(event.kv))
+            return None if old is None else self._deleted_event(old, event.kv)
+        new = self._decode_if_selected(event.kv, selector)
         if event.previous is None and event.kv.version > 1:
             # The previous version is compacted. A change too many is better than one too few.
             if new is None:
-                return ObjectEvent(ObjectEventType.DELETED, self._metadata_only(event.kv))
+                return ObjectEvent(ObjectEventType.DELETED, self._object_from_key(event.kv))
             return ObjectEvent(ObjectEventType.MODIFIED, new)
         if new is None:
-            return None if old is None else self._deleted(old, event.kv)
+            return None if old is None else self._deleted_event(old, event.kv)
         return ObjectEvent(ObjectEventType.ADDED if old is None else ObjectEventType.MODIFIED, new)
 
-    def _selected(self, row: KeyValue, selector: Selector) -> T | None:
+    def _decode_if_selected(self, row: KeyValue, selector: Selector) -> T | None:
         item = self._codec.decode_or_report(row)
         return item if item is not None and selector.matches(item.metadata.labels) else None
 
-    def _deleted(self, last: T, row: KeyValue) -> ObjectEvent[T]:
+    def _deleted_event(self, last: T, row: KeyValue) -> ObjectEvent[T]:
         return ObjectEvent(
             ObjectEventType.DELETED, stamped(last, ResourceVersion(row.mod_revision))
         )
 
-    def _metadata_only(self, row: KeyValue) -> T:
+    def _object_from_key(self, row: KeyValue) -> T:
         namespace, name = self._kind.identity(row.key)
         return stamped(
             self._kind.type(metadata=ObjectMeta(name=name, namespace=namespace)),
@@ -171,7 +171,7 @@ class Watcher(Generic[T]):
         )
 
 
-def _listing_of(query: WatchQuery, continue_token: str = "") -> ListQuery:
+def _to_list_query(query: WatchQuery, continue_token: str = "") -> ListQuery:
     return ListQuery(
         namespace=query.namespace,
         selector=query.selector,

@@ -59,7 +59,7 @@ class ServerCertificate:
     def __init__(self, tls: ListenerTls, now: datetime) -> None:
         """Read the files. Raises `Invalid`, which names the setting of the wrong file."""
         self.tls = tls
-        self._loaded_signature = self._signature()
+        self._loaded_signature = self._stat_certificate_files()
         self.material = load_certificate(tls, now)
         self._pending_signature: Signature | None = None
 
@@ -74,7 +74,7 @@ class ServerCertificate:
         A change counts when two calls see it, because the two files of a pair are written one after
         the other. Raises `Invalid` once for each invalid state of the files.
         """
-        signature = self._signature()
+        signature = self._stat_certificate_files()
         if signature == self._loaded_signature:
             self._pending_signature = None
             return False
@@ -86,59 +86,59 @@ class ServerCertificate:
 
     def reload(self, now: datetime) -> None:
         """Reload the files immediately, when both are known to be complete. Raises `Invalid`."""
-        self._loaded_signature = self._signature()
+        self._loaded_signature = self._stat_certificate_files()
         self.material = load_certificate(self.tls, now)
 
-    def _signature(self) -> Signature:
-        return tuple(file_signature(file.path) for file in _files(self.tls))
+    def _stat_certificate_files(self) -> Signature:
+        return tuple(file_signature(file.path) for file in _certificate_paths(self.tls))
 
 
 def load_certificate(tls: ListenerTls, now: datetime) -> LoadedCertificate:
     """Read and validate the certificate, key and CA files. Raises `Invalid`."""
-    certificate_pem, private_key_pem = _read(tls.certificate), _read(tls.private_key)
+    certificate_pem, private_key_pem = _read_pem(tls.certificate), _read_pem(tls.private_key)
     try:
         chain = read_certificates(certificate_pem)
     except ValueError as error:
-        raise _invalid(tls.certificate, str(error)) from error
+        raise _invalid_file_error(tls.certificate, str(error)) from error
     try:
         key = read_private_key(private_key_pem)
     except ValueError as error:
-        raise _invalid(tls.private_key, str(error)) from error
+        raise _invalid_file_error(tls.private_key, str(error)) from error
     if not key_matches(chain[0], key):
-        raise _invalid(
+        raise _invalid_file_error(
             tls.private_key, f"it is not the key of the certificate in {tls.certificate.path}"
         )
     chain_info = [certificate_info(certificate) for certificate in chain]
     for info in chain_info:
-        _validate_dates(tls.certificate, info, now)
+        _check_validity_period(tls.certificate, info, now)
     if not chain_info[0].allows_server_auth:
-        raise _invalid(
+        raise _invalid_file_error(
             tls.certificate, "the certificate is not for servers: clients would reject it"
         )
     ca_pem = None
     if tls.ca is not None:
-        ca_pem = _read(tls.ca)
-        _validate_cas(tls.ca, ca_pem, now)
+        ca_pem = _read_pem(tls.ca)
+        _validate_ca_bundle(tls.ca, ca_pem, now)
     return LoadedCertificate(
         certificate_pem=certificate_pem,
         private_key_pem=private_key_pem,
         ca_pem=ca_pem,
         leaf=chain_info[0],
         not_after=min(info.not_after for info in chain_info),
-        context=_context(tls, certificate_pem + b"\n" + private_key_pem, ca_pem),
+        context=_create_tls_context(tls, certificate_pem + b"\n" + private_key_pem, ca_pem),
     )
 
 
-def _context(tls: ListenerTls, pair_pem: bytes, ca_pem: bytes | None) -> ssl.SSLContext:
+def _create_tls_context(tls: ListenerTls, pair_pem: bytes, ca_pem: bytes | None) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.minimum_version = ssl.TLSVersion.TLSv1_2
     context.options |= ssl.OP_NO_RENEGOTIATION
     context.set_alpn_protocols(["http/1.1"])
     try:
-        _load_pair(context, pair_pem)
+        _load_certificate_and_key(context, pair_pem)
     except ssl.SSLError as error:
         reason = (error.reason or str(error)).lower().replace("_", " ")
-        raise _invalid(tls.certificate, f"OpenSSL rejects it: {reason}") from error
+        raise _invalid_file_error(tls.certificate, f"OpenSSL rejects it: {reason}") from error
     if ca_pem is not None:
         context.verify_mode = _VERIFY_MODES[tls.client_auth]
         context.load_verify_locations(cadata=ca_pem.decode("ascii", "ignore"))
@@ -148,8 +148,8 @@ def _context(tls: ListenerTls, pair_pem: bytes, ca_pem: bytes | None) -> ssl.SSL
     return context
 
 
-def _load_pair(context: ssl.SSLContext, pair_pem: bytes) -> None:
-    """Load the checked pair from memory, because the files may have changed since."""
+def _load_certificate_and_key(context: ssl.SSLContext, pair_pem: bytes) -> None:
+    """Load the validated certificate and key from memory: their files may have changed since."""
     file = memory_file("tls-pair")
     try:
         with os.fdopen(os.dup(file), "wb") as writer:
@@ -159,34 +159,34 @@ def _load_pair(context: ssl.SSLContext, pair_pem: bytes) -> None:
         os.close(file)
 
 
-def _validate_dates(file: NamedFile, info: CertificateInfo, now: datetime) -> None:
+def _check_validity_period(file: NamedFile, info: CertificateInfo, now: datetime) -> None:
     if info.time_left(now) <= _ZERO:
-        raise _invalid(
+        raise _invalid_file_error(
             file, f"the certificate of {info.subject} expired at {rfc3339(info.not_after)}"
         )
     if info.not_before > now:
-        raise _invalid(
+        raise _invalid_file_error(
             file,
             f"the certificate of {info.subject} is not valid before "
             f"{rfc3339(info.not_before)}: is this machine's clock right?",
         )
 
 
-def _validate_cas(file: NamedFile, pem: bytes, now: datetime) -> None:
+def _validate_ca_bundle(file: NamedFile, pem: bytes, now: datetime) -> None:
     try:
         authorities = [certificate_info(certificate) for certificate in read_certificates(pem)]
     except ValueError as error:
-        raise _invalid(file, str(error)) from error
+        raise _invalid_file_error(file, str(error)) from error
     if all(info.time_left(now) <= _ZERO for info in authorities):
-        raise _invalid(file, f"the CA {authorities[0].subject} has expired")
+        raise _invalid_file_error(file, f"the CA {authorities[0].subject} has expired")
 
 
-def _files(tls: ListenerTls) -> tuple[NamedFile, ...]:
+def _certificate_paths(tls: ListenerTls) -> tuple[NamedFile, ...]:
     pair = (tls.certificate, tls.private_key)
     return pair if tls.ca is None else (*pair, tls.ca)
 
 
-def _read(file: NamedFile) -> bytes:
+def _read_pem(file: NamedFile) -> bytes:
     try:
         return file.path.read_bytes()
     except OSError as error:
@@ -194,5 +194,5 @@ def _read(file: NamedFile) -> bytes:
         raise Invalid(f"{file.key}: cannot read {file.path}: {reason}", field=file.key) from error
 
 
-def _invalid(file: NamedFile, reason: str) -> Invalid:
+def _invalid_file_error(file: NamedFile, reason: str) -> Invalid:
     return Invalid(f"{file.key}: {file.path}: {reason}", field=file.key)

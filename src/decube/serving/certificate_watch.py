@@ -66,15 +66,15 @@ class CertificateWatch:
         )
 
     async def run(self) -> None:
-        """Check the files periodically."""
+        """Periodically reload changed certificate files, and warn about their expiry."""
         while True:
             # Listeners with the same certificate can trust different CAs.
             errors: dict[str, list[ListenerName]] = {}
             for certificate, listeners in self._listeners.items():
-                if reason := await self._refresh(certificate):
+                if reason := await self._reload_certificate(certificate):
                     errors.setdefault(reason, []).extend(listeners)
                 self._warn_about_key_type(certificate)
-                self._log_expiry(certificate)
+                self._log_certificate_expiry(certificate)
             for reason, affected in errors.items():
                 _log.error(
                     "the new certificate is rejected, the old one stays",
@@ -83,7 +83,7 @@ class CertificateWatch:
                 )
             await self._clock.sleep(self._interval_s)
 
-    async def _refresh(self, certificate: ServerCertificate) -> str:
+    async def _reload_certificate(self, certificate: ServerCertificate) -> str:
         """Reload a changed certificate. Return why it is invalid, or ""."""
         try:
             # In a thread, because the files may be on a network.
@@ -117,7 +117,7 @@ class CertificateWatch:
                 listeners=affected,
             )
 
-    def _log_expiry(self, certificate: ServerCertificate) -> None:
+    def _log_certificate_expiry(self, certificate: ServerCertificate) -> None:
         remaining = certificate.material.not_after - self._clock.now()
         if remaining > WARN_BEFORE:
             return
@@ -146,7 +146,7 @@ class _ExpiryCollector(Collector):
         self._certificates = certificates
 
     def collect(self) -> Iterator[Metric]:
-        """Return the metric."""
+        """Return the Prometheus gauge with the expiry time of each certificate."""
         family = GaugeMetricFamily(
             "decube_tls_certificate_not_after_timestamp_seconds",
             "First expiry of a certificate in a listener's chain",

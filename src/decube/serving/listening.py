@@ -25,18 +25,18 @@ def listen_on(address: Address) -> socket.socket:
         # The name has invalid characters or lengths, so no DNS query was sent.
         raise socket.gaierror(socket.EAI_NONAME, f"{address.host} is not a host name") from error
     except OSError as error:
-        raise _with_address(error, address) from error
+        raise _error_with_address(error, address) from error
     try:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         listener.bind((address.host, address.port))
         listener.listen(BACKLOG)
     except OSError as error:
         listener.close()
-        raise _with_address(error, address) from error
+        raise _error_with_address(error, address) from error
     listener.setblocking(False)  # noqa: FBT003 - its only parameter
     return listener
 
 
-def _with_address(error: OSError, address: Address) -> OSError:
+def _error_with_address(error: OSError, address: Address) -> OSError:
     error_type = socket.gaierror if isinstance(error, socket.gaierror) else OSError
     return error_type(error.errno, f"cannot listen on {address}: {error.strerror}")

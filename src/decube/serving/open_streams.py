@@ -37,7 +37,7 @@ _log = structlog.get_logger("decube.access")
 
 
 class Permit(NamedTuple):
-    """The callbacks that revalidate a stream. They raise `DecubeError`.
+    """The callbacks that authenticate and authorize a running stream again.
 
     Permits with equal `credential` share one call of `authenticate`. It returns a value that
     changes whenever the result of `authorize` can change, such as the version of the roles.
@@ -53,8 +53,8 @@ Revocation = asyncio.Future[DecubeError]
 
 
 @dataclass(slots=True)
-class _Group:
-    """The streams of one credential. `due` has those that await authorization, and since when."""
+class _CredentialStreams:
+    """The open streams of one credential. `due` has those that await reauthorization."""
 
     permits: dict[Revocation, Permit] = field(default_factory=dict)
     due: dict[Revocation, float] = field(default_factory=dict)
@@ -63,27 +63,27 @@ class _Group:
 
 
 class OpenStreams:
-    """The open streams of a listener. `run` revalidates them until it is cancelled."""
+    """The open streams of a listener. `run` periodically checks that they are still authorized."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._groups: dict[Hashable, _Group] = {}
+        self._groups: dict[Hashable, _CredentialStreams] = {}
         self._has_streams = asyncio.Event()
         self._checks = 0
 
     def add(self, permit: Permit) -> Revocation:
-        """Revalidate a stream until the returned future is done. Cancel it when the stream ends."""
+        """Keep reauthorizing a stream until the returned future is done. Cancel it at the end."""
         revocation: Revocation = asyncio.get_running_loop().create_future()
         group = self._groups.get(permit.credential)
         if group is None:
-            group = self._groups[permit.credential] = _Group()
+            group = self._groups[permit.credential] = _CredentialStreams()
         group.permits[revocation] = permit
         group.due[revocation] = self._clock.monotonic_s()
-        revocation.add_done_callback(lambda _: self._remove(permit.credential, revocation))
+        revocation.add_done_callback(lambda _: self._remove_stream(permit.credential, revocation))
         self._has_streams.set()
         return revocation
 
-    def _remove(self, credential: Hashable, revocation: Revocation) -> None:
+    def _remove_stream(self, credential: Hashable, revocation: Revocation) -> None:
         group = self._groups[credential]
         del group.permits[revocation]
         group.due.pop(revocation, None)
@@ -93,40 +93,40 @@ class OpenStreams:
             self._has_streams.clear()
 
     async def run(self) -> None:
-        """Revalidate all streams at each interval. A slow check does not delay the next round."""
+        """Reauthorize all streams at each interval. A slow check does not delay the next round."""
         async with asyncio.TaskGroup() as tasks:
             while True:
                 await self._has_streams.wait()
                 await self._clock.sleep(INTERVAL_S)
                 groups = iter(list(self._groups.values()))
                 for _ in range(min(len(self._groups), _WORKERS_MAX)):
-                    tasks.create_task(self._check_groups(groups), name="open-streams")
+                    tasks.create_task(self._revalidate_all_streams(groups), name="open-streams")
 
-    async def _check_groups(self, groups: Iterator[_Group]) -> None:
+    async def _revalidate_all_streams(self, groups: Iterator[_CredentialStreams]) -> None:
         for group in groups:
             if group.is_being_checked or not group.permits:
                 continue
             group.is_being_checked = True
             try:
-                await self._check_group(group)
+                await self._revalidate_streams(group)
             except Exception:  # noqa: BLE001 - one bug must not end all checks
                 _log.exception("cannot revalidate a stream")
                 for revocation in group.permits:
-                    _end(revocation, Internal("internal error: see the server's log"))
+                    _revoke_stream(revocation, Internal("internal error: see the server's log"))
             group.is_being_checked = False
-            await self._count_check()
+            await self._yield_periodically()
 
-    async def _check_group(self, group: _Group) -> None:
+    async def _revalidate_streams(self, group: _CredentialStreams) -> None:
         try:
             version = await next(iter(group.permits.values())).authenticate()
         except DecubeError as error:
-            self._make_all_due(group)
+            self._mark_all_for_revalidation(group)
             for revocation in group.permits:
                 self._fail(group, revocation, error)
             return
         if version != group.version:
             group.version = version
-            self._make_all_due(group)
+            self._mark_all_for_revalidation(group)
         for revocation in list(group.due):
             if revocation.done():
                 continue
@@ -135,23 +135,23 @@ class OpenStreams:
                 del group.due[revocation]
             except DecubeError as error:
                 self._fail(group, revocation, error)
-            await self._count_check()
+            await self._yield_periodically()
 
-    def _make_all_due(self, group: _Group) -> None:
+    def _mark_all_for_revalidation(self, group: _CredentialStreams) -> None:
         group.due = dict.fromkeys(group.permits, self._clock.monotonic_s()) | group.due
 
-    def _fail(self, group: _Group, revocation: Revocation, error: DecubeError) -> None:
+    def _fail(self, group: _CredentialStreams, revocation: Revocation, error: DecubeError) -> None:
         unchecked_s = self._clock.monotonic_s() - group.due[revocation]
         if isinstance(error, _REJECTIONS) or unchecked_s >= UNCHECKED_S_MAX:
-            _end(revocation, error)
+            _revoke_stream(revocation, error)
 
-    async def _count_check(self) -> None:
+    async def _yield_periodically(self) -> None:
         """Yield to the event loop periodically, so that requests are not delayed."""
         self._checks += 1
         if self._checks % _CHECKS_PER_YIELD == 0:
             await asyncio.sleep(0)
 
 
-def _end(revocation: Revocation, reason: DecubeError) -> None:
+def _revoke_stream(revocation: Revocation, reason: DecubeError) -> None:
     if not revocation.done():
         revocation.set_result(reason)

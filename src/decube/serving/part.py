@@ -81,7 +81,7 @@ class Task:
 
 
 class Part:
-    """The base class of parts. By default a part has no routes, gRPC methods or tasks."""
+    """The base class of server features, which add REST routes, gRPC methods and tasks."""
 
     def rest(self, streams: RestStreams) -> RestRoutes | None:  # noqa: ARG002
         """Return the REST routes. Called once, before the server listens."""
@@ -99,7 +99,7 @@ class Part:
         return ()
 
     async def wait_until_ready(self) -> None:
-        """Wait, for a limited time, until clients can use the part. Its tasks are running."""
+        """Wait, with a timeout, until this feature can serve clients. Its tasks are running."""
 
     async def close(self) -> None:
-        """End requests that wait for the part's background work, while the listeners drain."""
+        """End requests that wait for this feature's background work, during shutdown."""

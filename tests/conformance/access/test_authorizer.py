@@ -28,4 +28,4 @@ async def test_roles_are_granted_and_revoked_and_stay_confirmed(scene: Scene) ->
         for number in range(3):
             await scene.put(f"{number}")
         await scene.store.compact((await scene.store.status()).revision)
-        assert await access.authorizer._freshness._becomes_current()
+        assert await access.authorizer._freshness._caches_catch_up()

@@ -13,7 +13,7 @@ from tests.support.api import ANY_PORT, WAIT_S_MAX, rest_api
 from tests.support.store.snapshots import noise
 
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
-from decube.parts.snapshots.tar_archive import packed_bytes
+from decube.parts.snapshots.tar_archive import archive_size
 from decube.serving.rest.dependencies import RestOptions
 from decube.store.types import Put, Txn
 
@@ -160,7 +160,7 @@ async def test_a_downloaded_archive_can_be_uploaded(api: RestApi) -> None:
         assert manifest is not None
         read = SNAPSHOT_FORMAT.decode(snapshot["id"], manifest.read())
     assert names == [f"{snapshot['id']}/manifest.json", f"{snapshot['id']}/chunk-0"]
-    assert packed_bytes(read) == len(archive.content)
+    assert archive_size(read) == len(archive.content)
 
     rejected(
         await api.client.put(f"{path}/archive", content=archive.content, headers=TAR),

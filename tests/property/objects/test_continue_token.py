@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from decube.kit.errors import Invalid
 from decube.model.metadata import ResourceVersion
-from decube.objects.continue_token import ListCursor, listing_digest, read_token, write_token
+from decube.objects.continue_token import ListCursor, decode_cursor, encode_cursor, listing_digest
 
 POSITIONS = st.builds(
     ListCursor,
@@ -20,26 +20,26 @@ LISTING = listing_digest("pods", "default", "")
 
 @given(POSITIONS)
 def test_a_token_reads_back(position: ListCursor) -> None:
-    assume(len(write_token(position, LISTING)) <= 1024)
-    assert read_token(write_token(position, LISTING), LISTING) == position
+    assume(len(encode_cursor(position, LISTING)) <= 1024)
+    assert decode_cursor(encode_cursor(position, LISTING), LISTING) == position
 
 
 @given(POSITIONS, st.data())
 def test_a_damaged_token_is_rejected(position: ListCursor, data: st.DataObject) -> None:
-    token = write_token(position, LISTING)
+    token = encode_cursor(position, LISTING)
     at = data.draw(st.integers(0, len(token) - 1))
     other = data.draw(st.sampled_from("ABCxyz019-_=%é"))
     # The last character may contain unused bits.
     assume(other != token[at] and at < len(token) - 1)
     with pytest.raises(Invalid) as rejected:
-        read_token(token[:at] + other + token[at + 1 :], LISTING)
+        decode_cursor(token[:at] + other + token[at + 1 :], LISTING)
     assert rejected.value.field == "continue"
 
 
 @given(st.text(max_size=200))
 def test_any_other_text_is_rejected(text: str) -> None:
     with pytest.raises(Invalid) as rejected:
-        read_token(text, LISTING)
+        decode_cursor(text, LISTING)
     assert rejected.value.field == "continue"
 
 

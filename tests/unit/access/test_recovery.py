@@ -8,7 +8,7 @@ from typing import Any
 import msgspec
 import pytest
 
-from decube.access.recovery import RBAC, plan_access
+from decube.access.recovery import RBAC, plan_revocations
 from decube.model.recovery import RecoveryPlan, Rollback
 
 KEY = RBAC + b"clusterroles/a"
@@ -34,5 +34,5 @@ def test_a_role_allows_what_both_versions_allow(
     restored: bytes, later: bytes, expected: bytes | None
 ) -> None:
     plan, now = RecoveryPlan(), datetime(2026, 1, 31, tzinfo=UTC)
-    plan_access(Rollback(restored={KEY: restored}, later={KEY: later}, now=now), plan)
+    plan_revocations(Rollback(restored={KEY: restored}, later={KEY: later}, now=now), plan)
     assert plan.writes.get(KEY, restored) == expected

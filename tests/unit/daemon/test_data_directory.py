@@ -16,7 +16,13 @@ from typing import TYPE_CHECKING
 import pytest
 
 from decube.daemon import data_directory
-from decube.daemon.data_directory import LOCK_FILE, NODE_FILE, DataDirectory, choose, contents
+from decube.daemon.data_directory import (
+    LOCK_FILE,
+    NODE_FILE,
+    DataDirectory,
+    choose_path,
+    contents,
+)
 from decube.kit.exit_codes import ExitCode, StartFailure
 
 if TYPE_CHECKING:
@@ -30,7 +36,7 @@ def test_a_user_without_a_home_gets_the_system_directory(
     monkeypatch.setattr(data_directory, "SYSTEM_DIRECTORY", tmp_path / "absent" / "decube")
     monkeypatch.delenv("HOME", raising=False)
     monkeypatch.setattr(os, "getuid", lambda: 4_000_000_000)
-    assert choose("", {}) == tmp_path / "absent" / "decube"
+    assert choose_path("", {}) == tmp_path / "absent" / "decube"
 
 
 def test_a_file_system_without_locks_is_reported_with_a_solution(
@@ -99,14 +105,14 @@ def test_a_directory_with_only_lost_and_found_is_empty(tmp_path: Path) -> None:
 
 
 def test_the_configured_directory_is_used_unchanged(tmp_path: Path) -> None:
-    assert choose(str(tmp_path / "x"), {}) == tmp_path / "x"
+    assert choose_path(str(tmp_path / "x"), {}) == tmp_path / "x"
 
 
 def test_the_system_directory_is_the_default_where_it_is_writable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(data_directory, "SYSTEM_DIRECTORY", tmp_path / "decube")
-    assert choose("", {}) == tmp_path / "decube"
+    assert choose_path("", {}) == tmp_path / "decube"
 
 
 @pytest.mark.parametrize(
@@ -118,7 +124,7 @@ def test_the_second_default_is_the_users_state_directory(
 ) -> None:
     monkeypatch.setattr(data_directory, "SYSTEM_DIRECTORY", tmp_path / "absent" / "decube")
     monkeypatch.setenv("HOME", str(tmp_path))
-    chosen = str(choose("", {"XDG_STATE_HOME": state}))
+    chosen = str(choose_path("", {"XDG_STATE_HOME": state}))
     assert chosen == (expected if expected != "~" else f"{tmp_path}/.local/state/decube")
 
 

@@ -178,7 +178,9 @@ async def test_a_change_whose_previous_version_is_compacted_is_reported(
     await scene.pods.create(pod("a", tier="web"))
     changed = await scene.pods.update("default", "a", set_labels(tier=tier))
     row = (await scene.store.range(RangeRequest(range=PODS.scope()))).kvs[0]
-    change = scene.pods._watcher._change(Event(row, previous=None), parse_selector("tier=web"))
+    change = scene.pods._watcher._to_object_event(
+        Event(row, previous=None), parse_selector("tier=web")
+    )
     assert change is not None
     assert (change.type.value, change.item.metadata.name) == (expected, "a")
     assert change.item.metadata.resource_version == changed.metadata.resource_version

@@ -13,7 +13,7 @@ from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
 from decube.access.audit.policy import Level, Stage
-from decube.access.audit.redaction import safe_body, safe_text, safe_uri
+from decube.access.audit.redaction import redact_body, redact_text, redact_uri
 from decube.access.permissions import Attributes
 from decube.access.users import User
 
@@ -46,7 +46,7 @@ class AuditEntry(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     api_version: str = ""
 
 
-class _Line(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
+class _AuditLine(msgspec.Struct, frozen=True, omit_defaults=True, gc=False):
     """The JSON form of an entry. Fields at their default are omitted."""
 
     timestamp: datetime
@@ -92,21 +92,21 @@ _EVENTS: Final = {"response-started": "stream started", "response-complete": "re
 
 def encode_entry(timestamp: datetime, entry: AuditEntry, level: Level) -> bytes:
     """Encode an entry as one line of JSON, with secrets redacted."""
-    line = _line_of(timestamp, entry, level)
+    line = _to_audit_line(timestamp, entry, level)
     try:
         return _ENCODER.encode(line)
     except UnicodeEncodeError:
         # A client sent bytes that are not UTF-8.
         escaped = {
-            name: _escape_surrogates(getattr(line, name)) for name in _Line.__struct_fields__
+            name: _escape_surrogates(getattr(line, name)) for name in _AuditLine.__struct_fields__
         }
         return _ENCODER.encode(replace(line, **escaped))
 
 
-def _line_of(timestamp: datetime, entry: AuditEntry, level: Level) -> _Line:
+def _to_audit_line(timestamp: datetime, entry: AuditEntry, level: Level) -> _AuditLine:
     user, action = entry.user, entry.action
     permission, impersonated = action.permission, entry.impersonated or _NOBODY
-    return _Line(
+    return _AuditLine(
         timestamp,
         "info",
         "decube.audit",
@@ -125,13 +125,13 @@ def _line_of(timestamp: datetime, entry: AuditEntry, level: Level) -> _Line:
         permission.resource,
         action.namespace,
         action.name,
-        safe_text(action.path) if action.path else "",
-        safe_text(entry.reason) if entry.reason else "",
-        safe_body(entry.request_body) if level >= Level.REQUEST else UNSET,
-        safe_body(entry.response_body) if level >= Level.REQUEST_RESPONSE else UNSET,
+        redact_text(action.path) if action.path else "",
+        redact_text(entry.reason) if entry.reason else "",
+        redact_body(entry.request_body) if level >= Level.REQUEST else UNSET,
+        redact_body(entry.response_body) if level >= Level.REQUEST_RESPONSE else UNSET,
         api_version=entry.api_version,
         subresource=permission.resource.partition("/")[2],
-        request_uri=safe_uri(entry.request_uri[:_URI_LENGTH_MAX]),
+        request_uri=redact_uri(entry.request_uri[:_URI_LENGTH_MAX]),
         user_agent=entry.user_agent[:_HEADER_LENGTH_MAX],
         forwarded_for=entry.forwarded_for[:_HEADER_LENGTH_MAX],
         user_uid=user.uid,

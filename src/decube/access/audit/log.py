@@ -65,11 +65,11 @@ class AuditOutput(Protocol):
         ...
 
     def reopen(self) -> None:
-        """Open the file again, which may have been moved."""
+        """Open the audit log file again, which may have been moved by log rotation."""
         ...
 
     def close(self) -> None:
-        """Close the file."""
+        """Close the audit log file."""
         ...
 
 
@@ -77,7 +77,7 @@ class StandardOutput:
     """An `AuditOutput` on stdout, which it shares with the server's log."""
 
     def write(self, lines: bytes) -> None:
-        """Write whole lines at once."""
+        """Write whole audit lines to stdout in one call."""
         try:
             sys.stdout.buffer.write(lines)
             sys.stdout.buffer.flush()
@@ -88,7 +88,7 @@ class StandardOutput:
         """Do nothing: stdout is not rotated."""
 
     def close(self) -> None:
-        """Do nothing: others write there too."""
+        """Do nothing: stdout stays open, because the server's log uses it too."""
 
 
 class AuditLog:
@@ -120,12 +120,12 @@ class AuditLog:
         self.has_bodies = policy.has_bodies
         """Whether the bodies of some requests are logged."""
         self.entries_written = 0
-        self._thread = threading.Thread(target=self._work, name="decube-audit", daemon=True)
+        self._thread = threading.Thread(target=self._write_loop, name="decube-audit", daemon=True)
         self._thread.start()
 
     @property
     def entries_lost(self) -> int:
-        """The number of lost entries."""
+        """The number of audit entries that were dropped instead of written."""
         return self._not_queued + self._not_written
 
     def has_request_body(self, user: User, action: Attributes) -> bool:
@@ -137,7 +137,7 @@ class AuditLog:
         return self.has_bodies and self._policy.level_of(user, action) >= Level.REQUEST_RESPONSE
 
     def record(self, entry: AuditEntry) -> None:
-        """Queue an entry. If the queue is full, count it as lost."""
+        """Queue an audit entry for writing. If the queue is full, count it as lost."""
         if len(self._queue) >= ENTRIES_WAITING_MAX or self._closing.is_set():
             if self.entries_lost == self._lost_reported:
                 _log.warning("the audit log cannot be written in time: entries are lost")
@@ -164,7 +164,7 @@ class AuditLog:
             _log.error("audit entries were lost at the end", entries=lost)
 
     def _limit_bodies(self, entry: AuditEntry) -> AuditEntry:
-        """Replace bodies by their sizes if they are too large, or if the queue is too large."""
+        """Replace an audit entry's bodies by their sizes if they or the queue are too large."""
         bodies = (entry.request_body, entry.response_body)
         has_room = self._bytes_queued - self._bytes_taken < BODY_BYTES_WAITING_MAX
         request, response = (
@@ -174,7 +174,7 @@ class AuditLog:
         self._bytes_queued += len(request) + len(response)
         return replace(entry, request_body=request, response_body=response)
 
-    def _work(self) -> None:
+    def _write_loop(self) -> None:
         """Write entries in order until `close`. Runs in the thread."""
         is_closing = False
         while not is_closing:
@@ -188,25 +188,25 @@ class AuditLog:
                 # The next write reports an error.
                 with suppress(OSError):
                     self._output.reopen()
-            self._drain()
+            self._drain_queue()
         self._output.close()
 
-    def _drain(self) -> None:
+    def _drain_queue(self) -> None:
         for _ in range(-(-len(self._queue) // BATCH_ENTRIES_MAX)):
             taken = min(len(self._queue), BATCH_ENTRIES_MAX)
-            lines = [self._encode(*self._queue.popleft()) for _ in range(taken)]
+            lines = [self._encode_queued_entry(*self._queue.popleft()) for _ in range(taken)]
             lines = [line for line in lines if line]
-            if self._write(lines):
+            if self._write_with_retries(lines):
                 self.entries_written += len(lines)
             else:
                 self._not_written += len(lines)
         if lost := self.entries_lost - self._lost_reported:
             notice = encode_notice(self._clock.now(), "audit entries were lost", entries=lost)
-            if self._write([notice]):
+            if self._write_with_retries([notice]):
                 self._lost_reported += lost
                 _log.warning("audit entries were lost", entries=lost)
 
-    def _encode(self, timestamp: datetime, entry: AuditEntry) -> bytes:
+    def _encode_queued_entry(self, timestamp: datetime, entry: AuditEntry) -> bytes:
         self._bytes_taken += len(entry.request_body) + len(entry.response_body)
         try:
             level = self._policy.level_of(entry.user, entry.action, entry.stage)
@@ -216,7 +216,7 @@ class AuditLog:
             _log.exception("an audit entry cannot be written", request_id=entry.request_id)
             return b""
 
-    def _write(self, lines: list[bytes]) -> bool:
+    def _write_with_retries(self, lines: list[bytes]) -> bool:
         """Write lines, retrying until it succeeds or the log is closing."""
         text = b"".join(line + b"\n" for line in lines)
         is_failing = False
@@ -245,14 +245,14 @@ def open_audit_log(
         else default_policy(settings.level)
     )
     log = AuditLog(
-        _open_output(settings, data_directory), policy, body_bytes_max=settings.max_body_bytes
+        _open_audit_output(settings, data_directory), policy, body_bytes_max=settings.max_body_bytes
     )
     metrics.register(_AuditCollector(log))
     other_logs.add(log)
     return log
 
 
-def _open_output(settings: AuditSettings, data_directory: Path) -> AuditOutput:
+def _open_audit_output(settings: AuditSettings, data_directory: Path) -> AuditOutput:
     if settings.output == "stdout":
         return StandardOutput()
     is_default = settings.output == "auto"
@@ -279,7 +279,7 @@ class _AuditCollector(Collector):
         self._log = log
 
     def collect(self) -> Iterator[Metric]:
-        """Yield the counters."""
+        """Yield the counters of written and lost audit entries."""
         help_ = "Entries of the audit log that were written"
         yield CounterMetricFamily("decube_audit_entries", help_, value=self._log.entries_written)
         help_ = "Entries of the audit log that were lost"

@@ -140,15 +140,15 @@ class AuditRule(
         if self.verbs and action.permission.verb not in self.verbs:
             return False
         if self.namespaces or self.resources:
-            return not action.path and self._has_resource(action)
-        return not self.non_resource_urls or self._has_url(action.path)
+            return not action.path and self._matches_resource(action)
+        return not self.non_resource_urls or self._matches_url(action.path)
 
-    def _has_resource(self, action: Attributes) -> bool:
+    def _matches_resource(self, action: Attributes) -> bool:
         if self.namespaces and action.namespace not in self.namespaces:
             return False
         return not self.resources or any(selector.matches(action) for selector in self.resources)
 
-    def _has_url(self, path: str) -> bool:
+    def _matches_url(self, path: str) -> bool:
         return bool(path) and any(
             path == url or (url.endswith(_ALL) and path.startswith(url[:-1]))
             for url in self.non_resource_urls
@@ -180,7 +180,7 @@ class AuditPolicy(_PolicyStruct, frozen=True, rename="camel", forbid_unknown_fie
 
     @property
     def has_bodies(self) -> bool:
-        """Whether a body is logged for some requests."""
+        """Whether the policy logs the body of at least some requests."""
         return any(_LEVELS[rule.level] > Level.METADATA for rule in self.rules)
 
 

@@ -36,22 +36,22 @@ _OMITTED: Final = frozenset({"managedFields", "kubectl.kubernetes.io/last-applie
 """Fields that repeat the object. The second is a string that contains its secrets."""
 
 
-def safe_body(body: bytes) -> msgspec.Raw | UnsetType:
+def redact_body(body: bytes) -> msgspec.Raw | UnsetType:
     """Return a JSON body without secrets. A body that is not JSON is replaced by its size."""
     if not body:
         return UNSET
     try:
-        return msgspec.Raw(_ENCODER.encode(_masked(msgspec.json.decode(body))))
+        return msgspec.Raw(_ENCODER.encode(_mask_secrets(msgspec.json.decode(body))))
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
         return msgspec.Raw(b'{"bytes":%d}' % len(body))
 
 
-def safe_text(text: str) -> str:
+def redact_text(text: str) -> str:
     """Return a string with known secret patterns masked."""
     return _SECRET_TEXT.sub(MASK, text)
 
 
-def safe_uri(uri: str) -> str:
+def redact_uri(uri: str) -> str:
     """Return a path and query with known secrets masked, such as in the command of an `exec`."""
     path, mark, query = uri.partition("?")
     parameters, previous = [], ""
@@ -62,23 +62,23 @@ def safe_uri(uri: str) -> str:
         variable, is_assignment, _ = value.partition("=")
         is_secret = (
             _is_secret(name)
-            or not safe_text(f"{previous} {value}").endswith(f" {value}")
+            or not redact_text(f"{previous} {value}").endswith(f" {value}")
             or (name == "command" and is_assignment and _is_secret(variable))
         )
         parameters.append(f"{name}={MASK}" if is_secret else parameter)
         previous = value
-    return f"{safe_text(path)}{mark}{'&'.join(parameters)}"
+    return f"{redact_text(path)}{mark}{'&'.join(parameters)}"
 
 
-def _masked(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
+def _mask_secrets(value: Any) -> Any:  # noqa: ANN401 - what JSON holds
     if isinstance(value, str):
-        return safe_text(value)
+        return redact_text(value)
     if isinstance(value, list):
-        return [_masked(child) for child in value]
+        return [_mask_secrets(child) for child in value]
     if not isinstance(value, dict):
         return value
     masked = {
-        name: MASK if child and _is_secret(name) else _masked(child)
+        name: MASK if child and _is_secret(name) else _mask_secrets(child)
         for name, child in value.items()
         if name not in _OMITTED
     }

@@ -84,8 +84,8 @@ class Authenticator:
                 user = self._headers.user_of(credentials.authorization)
                 if user is not None:
                     self._freshness.check()
-                    return self._accept(user)
-                token = _bearer_token(credentials.authorization)
+                    return self._accept_user(user)
+                token = _parse_bearer_token(credentials.authorization)
                 user = self._cached_user(token)
                 if user is None:
                     return self._fetch_user(token, credentials.address)
@@ -95,7 +95,7 @@ class Authenticator:
                 user = self._certificates.user_of(credentials.certificate)
             else:
                 return ANONYMOUS
-            return self._accept(user)
+            return self._accept_user(user)
         except Unauthenticated as error:
             self._record_failure(error, credentials.address)
             raise
@@ -125,7 +125,7 @@ class Authenticator:
             tasks.create_task(self._issuers.run())
 
     async def compare(self) -> None:
-        """Catch up with the tokens and keys in the store; see `FreshnessChecker.compare`."""
+        """Wait until the cached tokens and signing keys have caught up with the store."""
         await self._freshness.compare()
 
     async def wait_until_ready(self) -> None:
@@ -133,7 +133,7 @@ class Authenticator:
         await self._freshness.wait_until_confirmed()
 
     def _cached_user(self, token: str) -> User | None:
-        """Return the user of a token, which may have expired; None if a read is necessary."""
+        """Return a token's user from the caches, even if expired; None on a cache miss."""
         if token.startswith(PREFIX):
             self._freshness.check()
             return self.tokens.user_of(token)
@@ -158,7 +158,7 @@ class Authenticator:
         try:
             if token.startswith(PREFIX):
                 self._throttle_reads(address)
-                return self._accept(await self.tokens.fetch_user(token))
+                return self._accept_user(await self.tokens.fetch_user(token))
             jwt = parse_jwt(token)
             if jwt.string_claim("iss") == ISSUER:
                 self._throttle_reads(address)
@@ -171,7 +171,7 @@ class Authenticator:
         self._verified.add(token, verified)
         return verified.user
 
-    def _accept(self, user: User) -> User:
+    def _accept_user(self, user: User) -> User:
         if user.expires_at_s and user.expires_at_s <= self._clock.now().timestamp():
             kind = "client certificate" if user.method == "certificate" else "token"
             raise Unauthenticated(f"the {kind} has expired: get a new one")
@@ -185,7 +185,7 @@ class Authenticator:
         return user
 
     def _throttle_reads(self, address: str) -> None:
-        """Keep an address with many failures from causing reads of the store."""
+        """Reject an address with many failed authentications before it causes a store read."""
         if self._limiter.wait_s(address):
             raise Unauthenticated("the token is rejected: it is wrong or was revoked")
 
@@ -201,7 +201,7 @@ class Authenticator:
             ) from error
 
 
-def _bearer_token(authorization: str) -> str:
+def _parse_bearer_token(authorization: str) -> str:
     scheme, _, token = authorization.partition(" ")
     token = token.strip(" ")
     if scheme.lower() != _SCHEME or not token:

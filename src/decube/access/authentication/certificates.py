@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Final
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from decube.access.users import User, groups_of_user, name_error
+from decube.access.users import User, groups_of_user, user_name_error
 from decube.kit.crypto.certificates import certificate_info, subject_of
 from decube.kit.errors import Unauthenticated
 
@@ -39,14 +39,14 @@ class CertificateUsers:
         """Return the user of a certificate in DER, expired or not. Raises `Unauthenticated`."""
         user = self._users.get(certificate)
         if user is None:
-            user = _parse_user(certificate)
+            user = _parse_certificate_user(certificate)
             if len(self._users) >= CERTIFICATES_MAX:
                 del self._users[next(iter(self._users))]
             self._users[certificate] = user
         return user
 
 
-def _parse_user(der: bytes) -> User:
+def _parse_certificate_user(der: bytes) -> User:
     try:
         certificate = x509.load_der_x509_certificate(der)
         info = certificate_info(certificate)
@@ -63,7 +63,7 @@ def _parse_user(der: bytes) -> User:
         issue = "no common name (CN)" if not names else "more than one common name (CN)"
         raise Unauthenticated(f"the client certificate has {issue}: its CN has to name the user")
     for kind, name in (("CN", names[0]), *(("O", group) for group in groups)):
-        if problem := name_error(name):
+        if problem := user_name_error(name):
             raise Unauthenticated(f"the {kind} of the client certificate {problem}")
     return User(
         name=names[0],

@@ -71,7 +71,7 @@ class Jwt(NamedTuple):
 
         Raises `Unauthenticated` if it is not valid now. `leeway_s` allows for clock skew.
         """
-        end_s, begin_s = self._time_of("exp"), self._time_of("nbf")
+        end_s, begin_s = self._read_time_claim("exp"), self._read_time_claim("nbf")
         if end_s is None:
             raise token_error("it has no expiry (exp)")
         if end_s + leeway_s <= now_s:
@@ -80,7 +80,7 @@ class Jwt(NamedTuple):
             raise token_error("it is not valid yet (nbf): compare the clocks")
         return end_s + leeway_s
 
-    def _time_of(self, claim: str) -> float | None:
+    def _read_time_claim(self, claim: str) -> float | None:
         value = self.claims.get(claim)
         if value is None:
             return None
@@ -95,7 +95,7 @@ def parse_jwt(text: str) -> Jwt:
     parts = text.split(".")
     if len(parts) != _PARTS:
         raise token_error("it has not the three parts of a JWT")
-    header, claims = _decode_segment(parts[0]), _decode_segment(parts[1])
+    header, claims = _decode_jwt_segment(parts[0]), _decode_jwt_segment(parts[1])
     algorithm, key_id = header.get("alg"), header.get("kid", "")
     if not isinstance(algorithm, str) or algorithm not in ALGORITHMS:
         raise token_error(f"its algorithm is not one of {', '.join(sorted(ALGORITHMS))}")
@@ -106,13 +106,13 @@ def parse_jwt(text: str) -> Jwt:
     return Jwt(text, key_id, claims)
 
 
-def _decode_segment(part: str) -> dict[str, Any]:
+def _decode_jwt_segment(part: str) -> dict[str, Any]:
     try:
         members = json.loads(
             urlsafe_b64decode(part.encode("ascii")).decode(),
-            object_pairs_hook=_without_duplicates,
-            parse_constant=_reject_constant,
-            parse_float=_finite,
+            object_pairs_hook=_reject_duplicate_keys,
+            parse_constant=_reject_nan_and_infinity,
+            parse_float=_parse_finite_float,
         )
     except (ValueError, RecursionError) as error:
         raise token_error("it is not a valid JWT") from error
@@ -121,18 +121,18 @@ def _decode_segment(part: str) -> dict[str, Any]:
     return members
 
 
-def _without_duplicates(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def _reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     members = dict(pairs)
     if len(members) != len(pairs):
         raise ValueError("a member occurs twice")
     return members
 
 
-def _reject_constant(name: str) -> float:
+def _reject_nan_and_infinity(name: str) -> float:
     raise ValueError(f"{name} is not JSON")
 
 
-def _finite(text: str) -> float:
+def _parse_finite_float(text: str) -> float:
     value = float(text)
     if not math.isfinite(value):
         raise ValueError("a number is too large")

@@ -34,7 +34,7 @@ class FailureLimiter:
 
     def count(self, address: str) -> None:
         """Count a failed authentication from an address."""
-        network = _network(address)
+        network = _client_network(address)
         now_s = self._clock.monotonic_s()
         begin_s = max(self._forgiven_s.pop(network, now_s), now_s)
         # The wait does not grow further, so that a client that stops failing soon recovers.
@@ -44,14 +44,14 @@ class FailureLimiter:
             del self._forgiven_s[next(iter(self._forgiven_s))]
 
     def wait_s(self, address: str) -> float:
-        """Return the time until an address may fail again; 0 if it may now."""
+        """Return the seconds for which an address is still throttled; 0 if it is not."""
         if not self._forgiven_s:
             return 0.0
-        forgiven_s = self._forgiven_s.get(_network(address), 0.0)
+        forgiven_s = self._forgiven_s.get(_client_network(address), 0.0)
         return max(0.0, forgiven_s - self._clock.monotonic_s() - FAILURES_MAX * FORGIVE_S)
 
 
-def _network(address: str) -> str:
+def _client_network(address: str) -> str:
     """Return the address, or for IPv6 its /64 network, which identifies one client."""
     if ":" not in address:
         return address

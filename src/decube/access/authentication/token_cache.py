@@ -39,12 +39,12 @@ class VerifiedTokenCache:
 
     def user_of(self, token: str) -> User | None:
         """Return the user of a token whose signature is known to be valid. It may have expired."""
-        entry = self._tokens.get(_digest(token))
+        entry = self._tokens.get(_token_digest(token))
         return entry.user if entry is not None and entry.keys.trusts(entry.key) else None
 
     def add(self, token: str, verified: VerifiedToken) -> None:
         """Cache a verified token, evicting the oldest one if the cache is full."""
-        self._tokens[_digest(token)] = verified
+        self._tokens[_token_digest(token)] = verified
         if len(self._tokens) > TOKENS_MAX:
             del self._tokens[next(iter(self._tokens))]
 
@@ -78,5 +78,5 @@ def _header_digest(header: str) -> bytes:
     return blake2b(header.encode(errors="surrogateescape"), digest_size=32).digest()
 
 
-def _digest(token: str) -> bytes:
+def _token_digest(token: str) -> bytes:
     return sha256(token.encode()).digest()

@@ -92,7 +92,7 @@ class Authorizer:
             await asyncio.wait([task])
 
     async def compare(self) -> None:
-        """Catch up with the stored roles and bindings; see `FreshnessChecker.compare`."""
+        """Wait until the cached roles and bindings have caught up with the store."""
         await self._freshness.compare()
 
     async def wait_until_ready(self) -> None:
@@ -111,7 +111,7 @@ class Authorizer:
         return self.policies.changes
 
     def check(self, user: User, action: Attributes) -> None:
-        """Raise `Denied` unless a user is allowed an action; it names a role that allows it.
+        """Raise `Denied` unless RBAC allows a user an action. The error suggests a role.
 
         Raises `Unavailable` while the policies are unknown or too old.
         """

@@ -114,7 +114,7 @@ class _KindReconciler(Generic[T]):
         newest = 0
         for name, desired in self._desired.items():
             try:
-                stored = await self._objects.update("", name, partial(self._updated, desired))
+                stored = await self._objects.update("", name, partial(self._merge_object, desired))
             except NotFound:
                 try:
                     stored = await self._objects.create(desired)
@@ -124,7 +124,7 @@ class _KindReconciler(Generic[T]):
             newest = max(newest, stored.metadata.resource_version)
         return Revision(newest)
 
-    def _updated(self, desired: T, stored: T) -> T:
+    def _merge_object(self, desired: T, stored: T) -> T:
         merged = self._merge(stored, desired)
         if merged is stored:
             return stored
@@ -151,7 +151,7 @@ def _merge_role(stored: ClusterRole, desired: ClusterRole) -> ClusterRole:
         for rule in desired.rules or ()
         if not all(rules.allows(action) for action in actions((rule,)))
     )
-    role = _with_labels(stored, desired)
+    role = _add_missing_labels(stored, desired)
     if missing:
         role = replace(role, rules=(*(stored.rules or ()), *missing))
     if desired.aggregation_rule is not None:
@@ -168,13 +168,13 @@ def _merge_binding(stored: ClusterRoleBinding, desired: ClusterRoleBinding) -> C
     """Return the stored binding with the subjects that it lacks; itself if it lacks none."""
     present = {subject.key() for subject in stored.subjects or ()}
     missing = tuple(entry for entry in desired.subjects or () if entry.key() not in present)
-    binding = _with_labels(stored, desired)
+    binding = _add_missing_labels(stored, desired)
     if missing:
         binding = replace(binding, subjects=(*(stored.subjects or ()), *missing))
     return binding
 
 
-def _with_labels(stored: _Policy, desired: _Policy) -> _Policy:
+def _add_missing_labels(stored: _Policy, desired: _Policy) -> _Policy:
     labels = {**stored.metadata.labels, **desired.metadata.labels}
     if labels == stored.metadata.labels:
         return stored

@@ -118,7 +118,7 @@ _ISSUER_URLS: Final = ("/.well-known/openid-configuration", "/openid/v1/jwks")
 _API_URLS: Final = ("/api", "/api/*", "/apis", "/apis/*", "/openapi", "/openapi/*")
 
 
-def _metadata(name: str, *aggregates_to: str) -> ObjectMeta:
+def _built_in_metadata(name: str, *aggregates_to: str) -> ObjectMeta:
     labels = {label: "true" for target in aggregates_to for label in (_aggregate_label(target),)}
     return ObjectMeta(
         name=Name(name), labels={**_LABELS, **labels}, annotations={AUTO_UPDATE: "true"}
@@ -129,50 +129,50 @@ def _aggregate_label(target: str) -> str:
     return f"rbac.authorization.k8s.io/aggregate-to-{target}"
 
 
-def _aggregated(name: str, *aggregates_to: str) -> ClusterRole:
+def _aggregated_role(name: str, *aggregates_to: str) -> ClusterRole:
     selector = LabelSelector(match_labels={_aggregate_label(name): "true"})
     return ClusterRole(
-        _metadata(name, *aggregates_to), aggregation_rule=AggregationRule((selector,))
+        _built_in_metadata(name, *aggregates_to), aggregation_rule=AggregationRule((selector,))
     )
 
 
-def _binding(role: str, *groups: str) -> ClusterRoleBinding:
+def _make_binding(role: str, *groups: str) -> ClusterRoleBinding:
     subjects = tuple(Subject("Group", group, GROUP) for group in groups)
     return ClusterRoleBinding(
-        _metadata(role), role_ref=RoleRef("ClusterRole", role), subjects=subjects
+        _built_in_metadata(role), role_ref=RoleRef("ClusterRole", role), subjects=subjects
     )
 
 
 BUILT_IN_ROLES: Final = (
-    ClusterRole(_metadata("cluster-admin"), rules=EVERYTHING),
-    _aggregated("admin"),
-    _aggregated("edit", "admin"),
-    _aggregated("view", "edit"),
-    ClusterRole(_metadata("system:aggregate-to-admin", "admin"), rules=_KUBERNETES_ADMIN),
-    ClusterRole(_metadata("system:aggregate-to-edit", "edit"), rules=_KUBERNETES_EDIT),
-    ClusterRole(_metadata("system:aggregate-to-view", "view"), rules=_KUBERNETES_VIEW),
-    ClusterRole(_metadata("decube:aggregate-to-admin", "admin"), rules=_DECUBE_ADMIN),
-    ClusterRole(_metadata("decube:aggregate-to-edit", "edit"), rules=_DECUBE_EDIT),
-    ClusterRole(_metadata("decube:aggregate-to-view", "view"), rules=_DECUBE_VIEW),
-    ClusterRole(_metadata("system:basic-user"), rules=(*_REVIEWS, *_SIGNED_TOKENS)),
+    ClusterRole(_built_in_metadata("cluster-admin"), rules=EVERYTHING),
+    _aggregated_role("admin"),
+    _aggregated_role("edit", "admin"),
+    _aggregated_role("view", "edit"),
+    ClusterRole(_built_in_metadata("system:aggregate-to-admin", "admin"), rules=_KUBERNETES_ADMIN),
+    ClusterRole(_built_in_metadata("system:aggregate-to-edit", "edit"), rules=_KUBERNETES_EDIT),
+    ClusterRole(_built_in_metadata("system:aggregate-to-view", "view"), rules=_KUBERNETES_VIEW),
+    ClusterRole(_built_in_metadata("decube:aggregate-to-admin", "admin"), rules=_DECUBE_ADMIN),
+    ClusterRole(_built_in_metadata("decube:aggregate-to-edit", "edit"), rules=_DECUBE_EDIT),
+    ClusterRole(_built_in_metadata("decube:aggregate-to-view", "view"), rules=_DECUBE_VIEW),
+    ClusterRole(_built_in_metadata("system:basic-user"), rules=(*_REVIEWS, *_SIGNED_TOKENS)),
     ClusterRole(
-        _metadata("system:discovery"),
+        _built_in_metadata("system:discovery"),
         rules=(Rule(("get",), non_resource_urls=(*_API_URLS, *_HEALTH_URLS)),),
     ),
     ClusterRole(
-        _metadata("system:service-account-issuer-discovery"),
+        _built_in_metadata("system:service-account-issuer-discovery"),
         rules=(Rule(("get",), non_resource_urls=_ISSUER_URLS),),
     ),
     ClusterRole(
-        _metadata("system:public-info-viewer"),
+        _built_in_metadata("system:public-info-viewer"),
         rules=(Rule(("get",), non_resource_urls=_HEALTH_URLS),),
     ),
 )
 
 BUILT_IN_BINDINGS: Final = (
-    _binding("cluster-admin", ADMINISTRATORS),
-    _binding("system:basic-user", AUTHENTICATED),
-    _binding("system:discovery", AUTHENTICATED),
-    _binding("system:service-account-issuer-discovery", "system:serviceaccounts"),
-    _binding("system:public-info-viewer", AUTHENTICATED, UNAUTHENTICATED),
+    _make_binding("cluster-admin", ADMINISTRATORS),
+    _make_binding("system:basic-user", AUTHENTICATED),
+    _make_binding("system:discovery", AUTHENTICATED),
+    _make_binding("system:service-account-issuer-discovery", "system:serviceaccounts"),
+    _make_binding("system:public-info-viewer", AUTHENTICATED, UNAUTHENTICATED),
 )

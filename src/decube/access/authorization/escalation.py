@@ -55,22 +55,22 @@ def check_escalation(
     if ADMINISTRATORS not in user.groups:
         held = resolver.rules_of(user, obj.metadata.namespace)
     if isinstance(obj, Role | ClusterRole):
-        _check_role(held, user, obj, old)
+        _check_role_escalation(held, user, obj, old)
     else:
-        _check_binding(resolver, held, user, obj, old)
+        _check_binding_escalation(resolver, held, user, obj, old)
 
 
-def _check_role(held: RuleSet, user: User, role: AnyRole, old: object) -> None:
+def _check_role_escalation(held: RuleSet, user: User, role: AnyRole, old: object) -> None:
     resource = "roles" if isinstance(role, Role) else "clusterroles"
-    if held.allows(_on_role("escalate", resource, role.metadata.name)):
+    if held.allows(_action_on_role("escalate", resource, role.metadata.name)):
         return
     title = f"write {resource[:-1]} {role.metadata.name}"
-    _check_covered(held, role.rules or (), user, title)
+    _check_rules_held(held, role.rules or (), user, title)
     if _is_aggregated(role) or _is_aggregated(old):
-        _check_covered(held, EVERYTHING, user, f"{title}, which collects the rules of others")
+        _check_rules_held(held, EVERYTHING, user, f"{title}, which collects the rules of others")
 
 
-def _check_binding(
+def _check_binding_escalation(
     resolver: RuleResolver, held: RuleSet, user: User, binding: AnyBinding, old: object
 ) -> None:
     ref, namespace = binding.role_ref, binding.metadata.namespace
@@ -79,16 +79,16 @@ def _check_binding(
             "roleRef cannot be changed: delete the binding and create a new one", field="roleRef"
         )
     resource = "roles" if ref.kind == "Role" else "clusterroles"
-    if held.allows(_on_role("bind", resource, ref.name)):
+    if held.allows(_action_on_role("bind", resource, ref.name)):
         return
     granted = resolver.rules_of_role(ref, namespace)
     if granted is None:
         raise NotFound(f"{resource[:-1]} {ref.name} not found")
     where = "everywhere" if isinstance(binding, ClusterRoleBinding) else f"in {namespace}"
-    _check_covered(held, granted.rules, user, f"grant {resource[:-1]} {ref.name} {where}")
+    _check_rules_held(held, granted.rules, user, f"grant {resource[:-1]} {ref.name} {where}")
 
 
-def _check_covered(held: RuleSet, rules: Iterable[Rule], user: User, action: str) -> None:
+def _check_rules_held(held: RuleSet, rules: Iterable[Rule], user: User, action: str) -> None:
     missing = [str(action) for action in missing_actions(held, rules)]
     if missing:
         more = f" and {len(missing) - NAMED_MAX} more" if len(missing) > NAMED_MAX else ""
@@ -98,7 +98,7 @@ def _check_covered(held: RuleSet, rules: Iterable[Rule], user: User, action: str
         )
 
 
-def _on_role(verb: str, resource: str, name: str) -> Attributes:
+def _action_on_role(verb: str, resource: str, name: str) -> Attributes:
     permission = Permission(verb, resource, GROUP)  # type: ignore[arg-type]
     return Attributes(permission, name=name)
 
@@ -112,7 +112,7 @@ def missing_actions(held: RuleSet, rules: Iterable[Rule]) -> list[Attributes]:
 
     Raises `Denied` if the rules are too many to compare.
     """
-    coverage, listed = _Coverage(held.rules), 0
+    coverage, listed = _RuleCoverage(held.rules), 0
     missing: list[Attributes] = []
     for rule in dict.fromkeys(rules):
         example = coverage.uncovered(rule)
@@ -133,7 +133,7 @@ def _action_count(rule: Rule) -> int:
     return len(rule.verbs) * (objects + len(rule.non_resource_urls))
 
 
-class _Coverage:
+class _RuleCoverage:
     """Finds actions that a user's rules do not allow, without enumerating them.
 
     A rule with 1,000 verbs, groups and resources has 15 kB and allows a billion actions. So each
@@ -143,34 +143,34 @@ class _Coverage:
 
     def __init__(self, rules: Sequence[Rule]) -> None:
         self._steps = 0
-        self._verbs = _index(rule.verbs for rule in rules)
-        self._groups = _index(rule.api_groups for rule in rules)
-        self._resources = _index(rule.resources for rule in rules)
-        self._names = _index(rule.resource_names for rule in rules)
+        self._verbs = _index_rules_by_value(rule.verbs for rule in rules)
+        self._groups = _index_rules_by_value(rule.api_groups for rule in rules)
+        self._resources = _index_rules_by_value(rule.resources for rule in rules)
+        self._names = _index_rules_by_value(rule.resource_names for rule in rules)
         self._any_name = sum(1 << bit for bit, rule in enumerate(rules) if not rule.resource_names)
-        self._urls = _index(rule.non_resource_urls for rule in rules)
+        self._urls = _index_rules_by_value(rule.non_resource_urls for rule in rules)
 
     def uncovered(self, rule: Rule) -> Rule | None:
         """Return a rule with one action of `rule` that is not allowed; None if all are."""
         lists = (rule.verbs, rule.api_groups, rule.resources, rule.resource_names)
-        self._count(_RULE_STEPS + sum(map(len, lists)))
-        self._count(len(rule.non_resource_urls) * (1 + len(self._urls)))
-        verbs = {_mask(self._verbs, verb): verb for verb in rule.verbs}
-        urls = {self._url_mask(url): url for url in rule.non_resource_urls}
-        if values := self._disjoint(verbs, urls):
+        self._count_steps(_RULE_STEPS + sum(map(len, lists)))
+        self._count_steps(len(rule.non_resource_urls) * (1 + len(self._urls)))
+        verbs = {_rules_matching(self._verbs, verb): verb for verb in rule.verbs}
+        urls = {self._rules_for_url(url): url for url in rule.non_resource_urls}
+        if values := self._find_uncovered(verbs, urls):
             return Rule(verbs=values[:1], non_resource_urls=values[1:])
-        groups = {_mask(self._groups, group): group for group in rule.api_groups}
-        resources = {self._resource_mask(resource): resource for resource in rule.resources}
-        names = {self._name_mask(name): name for name in rule.resource_names or ("",)}
-        if values := self._disjoint(verbs, groups, resources, names):
+        groups = {_rules_matching(self._groups, group): group for group in rule.api_groups}
+        resources = {self._rules_for_resource(resource): resource for resource in rule.resources}
+        names = {self._rules_for_name(name): name for name in rule.resource_names or ("",)}
+        if values := self._find_uncovered(verbs, groups, resources, names):
             return Rule(values[:1], values[1:2], values[2:3], values[3:])
         return None
 
-    def _disjoint(self, *lists: _Masks) -> tuple[str, ...]:
-        """Return one value from each list that no rule accepts together, or () if none exist."""
+    def _find_uncovered(self, *lists: _Masks) -> tuple[str, ...]:
+        """Return one value per list such that no held rule allows the combination, or ()."""
         combinations: dict[int, tuple[str, ...]] = {-1: ()}
         for masks in lists:
-            self._count(len(combinations) * len(masks))
+            self._count_steps(len(combinations) * len(masks))
             combinations = {
                 common & mask: (*values, value)
                 for common, values in combinations.items()
@@ -178,22 +178,22 @@ class _Coverage:
             }
         return combinations.get(0, ())
 
-    def _resource_mask(self, resource: str) -> int:
+    def _rules_for_resource(self, resource: str) -> int:
         _, slash, subresource = resource.partition("/")
         of_all = self._resources.get(f"{ALL}/{subresource}", 0) if slash else 0
-        return _mask(self._resources, resource) | of_all
+        return _rules_matching(self._resources, resource) | of_all
 
-    def _name_mask(self, name: str) -> int:
+    def _rules_for_name(self, name: str) -> int:
         return self._any_name | (self._names.get(name, 0) if name else 0)
 
-    def _url_mask(self, path: str) -> int:
+    def _rules_for_url(self, path: str) -> int:
         combined = 0
         for url, mask in self._urls.items():
             if path == url or (url.endswith(ALL) and path.startswith(url.rstrip(ALL))):
                 combined |= mask
         return combined
 
-    def _count(self, steps: int) -> None:
+    def _count_steps(self, steps: int) -> None:
         self._steps += steps
         if self._steps > _STEPS_MAX:
             raise Denied(
@@ -202,7 +202,7 @@ class _Coverage:
             )
 
 
-def _index(lists: Iterable[tuple[str, ...]]) -> dict[str, int]:
+def _index_rules_by_value(lists: Iterable[tuple[str, ...]]) -> dict[str, int]:
     masks: defaultdict[str, int] = defaultdict(int)
     for bit, values in enumerate(lists):
         for value in values:
@@ -210,5 +210,5 @@ def _index(lists: Iterable[tuple[str, ...]]) -> dict[str, int]:
     return dict(masks)
 
 
-def _mask(index: dict[str, int], value: str) -> int:
+def _rules_matching(index: dict[str, int], value: str) -> int:
     return index.get(value, 0) | index.get(ALL, 0)

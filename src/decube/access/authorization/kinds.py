@@ -128,19 +128,19 @@ def _invalid(field: str, problem: str) -> Invalid:
     return Invalid(f"{field} {problem}", field=field)
 
 
-def _api(kind: str) -> ApiKind:
+def _rbac_kind(kind: str) -> ApiKind:
     return ApiKind(GROUP, "v1", kind)
 
 
 ROLES: Final = Kind(
-    "roles", "role", Role, validate_role, api=_api("Role"), check_name=validate_path_segment
+    "roles", "role", Role, validate_role, api=_rbac_kind("Role"), check_name=validate_path_segment
 )
 CLUSTER_ROLES: Final = Kind(
     "clusterroles",
     "cluster role",
     ClusterRole,
     validate_cluster_role,
-    api=_api("ClusterRole"),
+    api=_rbac_kind("ClusterRole"),
     is_namespaced=False,
     check_name=validate_path_segment,
 )
@@ -149,7 +149,7 @@ ROLE_BINDINGS: Final = Kind(
     "role binding",
     RoleBinding,
     validate_binding,
-    api=_api("RoleBinding"),
+    api=_rbac_kind("RoleBinding"),
     check_name=validate_path_segment,
 )
 CLUSTER_ROLE_BINDINGS: Final = Kind(
@@ -157,7 +157,7 @@ CLUSTER_ROLE_BINDINGS: Final = Kind(
     "cluster role binding",
     ClusterRoleBinding,
     validate_binding,
-    api=_api("ClusterRoleBinding"),
+    api=_rbac_kind("ClusterRoleBinding"),
     is_namespaced=False,
     check_name=validate_path_segment,
 )

@@ -51,7 +51,7 @@ _BY_SUBJECT: Final = "subject"
 
 
 class CachedRole(msgspec.Struct, frozen=True):
-    """The cache's view of a role. Only an aggregated ClusterRole has `selectors`."""
+    """A role in the watch cache. Only an aggregated ClusterRole has `selectors`."""
 
     name: str
     rules: tuple[Rule, ...]
@@ -60,7 +60,7 @@ class CachedRole(msgspec.Struct, frozen=True):
 
 
 class CachedBinding(msgspec.Struct, frozen=True):
-    """The cache's view of a binding. Without a namespace, it is a ClusterRoleBinding."""
+    """A binding in the watch cache. Without a namespace, it is a ClusterRoleBinding."""
 
     name: str
     namespace: str
@@ -80,14 +80,14 @@ class PolicyCaches:
         self._bindings = Cache(
             store,
             ROLE_BINDINGS.scope(),
-            view=_view(ROLE_BINDINGS, unreadable, _binding),
+            view=_view(ROLE_BINDINGS, unreadable, _to_cached_binding),
             indexes=by_subject,
             clock=clock,
         )
         self.cluster_bindings = Cache(
             store,
             CLUSTER_ROLE_BINDINGS.scope(),
-            view=_view(CLUSTER_ROLE_BINDINGS, unreadable, _binding),
+            view=_view(CLUSTER_ROLE_BINDINGS, unreadable, _to_cached_binding),
             indexes=by_subject,
             clock=clock,
         )
@@ -163,7 +163,7 @@ def _role(obj: AnyRole) -> CachedRole:
     return CachedRole(metadata.name, obj.rules or (), metadata.labels, selectors)
 
 
-def _binding(obj: AnyBinding) -> CachedBinding:
+def _to_cached_binding(obj: AnyBinding) -> CachedBinding:
     metadata = obj.metadata
     return CachedBinding(metadata.name, metadata.namespace, obj.role_ref, obj.subjects or ())
 

@@ -41,18 +41,18 @@ class RuleResolver:
 
     def rules_of(self, user: User, namespace: str) -> RuleSet:
         """Return a user's rules in a namespace, or with "" the cluster-wide ones."""
-        self._invalidate()
+        self._clear_stale_cache()
         key = (user.name, user.groups, namespace)
         rule_set = self._by_user.get(key)
         if rule_set is None:
             if len(self._by_user) >= _CACHE_ENTRIES_MAX:
                 self._by_user.clear()
-            rule_set = self._by_user[key] = RuleSet(self._bound_rules(user, namespace))
+            rule_set = self._by_user[key] = RuleSet(self._rules_from_bindings(user, namespace))
         return rule_set
 
     def rules_of_role(self, ref: RoleRef, namespace: str = "") -> RuleSet | None:
         """Return the rules of the role that a binding in `namespace` refers to, or None."""
-        self._invalidate()
+        self._clear_stale_cache()
         key = (ref, namespace)
         if (rule_set := self._by_role.get(key)) is None:
             role = self._policies.role(ref, namespace)
@@ -60,24 +60,24 @@ class RuleResolver:
                 return None
             if len(self._by_role) >= _CACHE_ENTRIES_MAX:
                 self._by_role.clear()
-            rule_set = self._by_role[key] = RuleSet(self._rules_in(role))
+            rule_set = self._by_role[key] = RuleSet(self._collect_role_rules(role))
         return rule_set
 
-    def _invalidate(self) -> None:
+    def _clear_stale_cache(self) -> None:
         changes = self._policies.changes
         if changes != self._changes:
             self._changes = changes
             self._by_user.clear()
             self._by_role.clear()
 
-    def _bound_rules(self, user: User, namespace: str) -> Iterator[Rule]:
+    def _rules_from_bindings(self, user: User, namespace: str) -> Iterator[Rule]:
         yield from _implicit_rules(user)
         for subject in (f"user {user.name}", *(f"group {group}" for group in user.groups)):
             for binding in self._policies.bindings_of(subject, namespace):
                 rules = self.rules_of_role(binding.role, binding.namespace)
                 yield from () if rules is None else rules.rules
 
-    def _rules_in(self, role: CachedRole) -> Iterator[Rule]:
+    def _collect_role_rules(self, role: CachedRole) -> Iterator[Rule]:
         """Return a role's rules. Aggregated roles can select each other, so each is read once."""
         seen, pending = {role.name}, [role]
         while pending:
@@ -94,7 +94,7 @@ class RuleResolver:
 
 
 def _implicit_rules(user: User) -> tuple[Rule, ...]:
-    """Return the rules that a user has without a binding: an executor may do its own work."""
+    """Return the rules that need no binding: a job executor may process its own runs."""
     name = user.name.removeprefix(EXECUTOR_PREFIX)
     if EXECUTORS not in user.groups or name in ("", user.name):
         return ()
@@ -102,13 +102,13 @@ def _implicit_rules(user: User) -> tuple[Rule, ...]:
 
 
 def executor_of(action: Attributes) -> str:
-    """Return the executor's name if an action is an executor's own work, else ""."""
+    """Return the name of the job executor whose work an action requests, else ""."""
     return action.name if action.permission == WORK and not action.path else ""
 
 
 def denial(resolver: RuleResolver, user: User, action: Attributes) -> Denied:
     """Return the error for a denied action, with a role that allows it and how to grant it."""
-    role = _weakest_role(resolver, action)
+    role = _least_privileged_role(resolver, action)
     if UNAUTHENTICATED in user.groups:
         every_user = resolver.rules_of_role(RoleRef("ClusterRole", _BASIC_USER))
         is_for_all = every_user is not None and every_user.allows(action)
@@ -148,7 +148,7 @@ def display_name(user: User) -> str:
     return user.name if user.name.isprintable() else ascii(user.name)
 
 
-def _weakest_role(resolver: RuleResolver, action: Attributes) -> str:
+def _least_privileged_role(resolver: RuleResolver, action: Attributes) -> str:
     """Return the built-in role with the fewest rules that allows an action."""
     for name in _ROLES_WEAKEST_FIRST:
         rules = resolver.rules_of_role(RoleRef("ClusterRole", name))

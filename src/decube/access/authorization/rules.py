@@ -43,7 +43,7 @@ class Rule(
     def allows(self, action: Attributes) -> bool:
         """Return whether the rule allows an action."""
         if action.path:
-            return _has(self.verbs, action.permission.verb) and self._has_url(action.path)
+            return _has(self.verbs, action.permission.verb) and self._matches_url(action.path)
         return self.applies_to(action.permission) and (
             not self.resource_names or (bool(action.name) and action.name in self.resource_names)
         )
@@ -53,16 +53,16 @@ class Rule(
         return (
             _has(self.verbs, permission.verb)
             and _has(self.api_groups, permission.group)
-            and self._has_resource(permission.resource)
+            and self._matches_resource(permission.resource)
         )
 
-    def _has_resource(self, resource: str) -> bool:
+    def _matches_resource(self, resource: str) -> bool:
         if _has(self.resources, resource):
             return True
         _, slash, subresource = resource.partition("/")
         return bool(slash) and f"{ALL}/{subresource}" in self.resources
 
-    def _has_url(self, path: str) -> bool:
+    def _matches_url(self, path: str) -> bool:
         return any(
             path == url or (url.endswith(ALL) and path.startswith(url.rstrip(ALL)))
             for url in self.non_resource_urls
@@ -91,10 +91,10 @@ class RuleSet:
         try:
             names = self._names[action.permission]
         except KeyError:
-            names = self._resolve(action.permission)
+            names = self._allowed_object_names(action.permission)
         return names is None or (bool(action.name) and action.name in names)
 
-    def _resolve(self, permission: Permission) -> frozenset[str] | None:
+    def _allowed_object_names(self, permission: Permission) -> frozenset[str] | None:
         matching = [rule for rule in self.rules if rule.applies_to(permission)]
         names = None
         if all(rule.resource_names for rule in matching):
@@ -113,15 +113,15 @@ def actions(rules: Iterable[Rule]) -> Iterator[Attributes]:
     for rule in rules:
         for verb in rule.verbs:
             for url in rule.non_resource_urls:
-                yield Attributes(_permission(verb, "", ""), path=url)
+                yield Attributes(_make_permission(verb, "", ""), path=url)
             for group in rule.api_groups:
                 for resource in rule.resources:
-                    permission = _permission(verb, resource, group)
+                    permission = _make_permission(verb, resource, group)
                     for name in rule.resource_names or ("",):
                         yield Attributes(permission, name=name)
 
 
-def _permission(verb: str, resource: str, group: str) -> Permission:
+def _make_permission(verb: str, resource: str, group: str) -> Permission:
     # Roles can contain verbs that DeCube does not use.
     return Permission(verb, resource, group)  # type: ignore[arg-type]
 

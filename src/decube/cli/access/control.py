@@ -135,7 +135,7 @@ def recover(
     from decube.daemon import data_directory
 
     settings = load_settings(config, data_dir)
-    directory = data_directory.choose(settings.node.data_dir, os.environ)
+    directory = data_directory.choose_path(settings.node.data_dir, os.environ)
     client = RestClient(f"unix:{directory / OWNER_SOCKET}", TIMEOUT_DEFAULT.seconds)
     body = {"name": user, "groups": [ADMINISTRATORS], "note": "recovered"}
     try:

@@ -53,7 +53,7 @@ def _data_directories(config: str, data_dir: Path | None) -> Iterator[Path]:
     yield Path("data")
     from decube.daemon import data_directory
 
-    yield data_directory.choose(os.environ.get("DECUBE_NODE_DATA_DIR", ""), os.environ)
+    yield data_directory.choose_path(os.environ.get("DECUBE_NODE_DATA_DIR", ""), os.environ)
 
 
 def _data_dir_of(config: str) -> Path:
@@ -71,7 +71,7 @@ def _data_dir_of(config: str) -> Path:
             settings = load(file=Path(config), environment=os.environ).settings
         except DecubeError:
             raise error from None
-        return data_directory.choose(settings.node.data_dir, os.environ)
+        return data_directory.choose_path(settings.node.data_dir, os.environ)
 
 
 def _not_running(directories: str) -> Unavailable:

@@ -95,10 +95,10 @@ def rotate(
 
 
 def _sources(settings: "Settings") -> "SecretSources":
-    from decube.daemon.data_directory import choose
+    from decube.daemon.data_directory import choose_path
     from decube.keyring.sources import SecretSources
 
-    return SecretSources(settings, choose(settings.node.data_dir, os.environ))
+    return SecretSources(settings, choose_path(settings.node.data_dir, os.environ))
 
 
 def _secrets(sources: "SecretSources") -> tuple[str, ...]:

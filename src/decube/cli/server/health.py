@@ -60,7 +60,7 @@ def _check_local(data_dir: Path | None, config: Path | None, excluded: str) -> s
     from decube.daemon.health.client import query_health
 
     settings = load_settings(config, data_dir)
-    return query_health(data_directory.choose(settings.node.data_dir, os.environ), excluded)
+    return query_health(data_directory.choose_path(settings.node.data_dir, os.environ), excluded)
 
 
 def _check_remote(address: str, credentials: Credentials, excluded: str) -> str:

@@ -152,7 +152,7 @@ async def _repair_directory(
             field="endpoints",
             hint="give its etcd port with --endpoints",
         )
-    directory = data_directory.choose(settings.node.data_dir, os.environ)
+    directory = data_directory.choose_path(settings.node.data_dir, os.environ)
     find_log_directory(log_directories(settings, directory)[0])  # opening would create a store
     store = await open_embedded(settings, directory)
     try:

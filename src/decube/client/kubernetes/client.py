@@ -149,9 +149,9 @@ class KubernetesClient:
     async def send(self, request: Request) -> Response:
         """Send a request with the client's credentials, and return the raw response."""
         send = partial(self._http.send, token=self._token, timeout_s=self._timeout_s)
-        response = await send(await self._authorize(request))
+        response = await send(await self._add_auth_header(request))
         if self._drop_rejected_credentials(response):
-            response = await send(await self._authorize(request))
+            response = await send(await self._add_auth_header(request))
         return response
 
     @asynccontextmanager
@@ -160,18 +160,18 @@ class KubernetesClient:
     ) -> AsyncGenerator[tuple[Response, AsyncIterator[bytes]]]:
         """Open a streaming response with the client's credentials, such as a watch or a log."""
         stream = partial(self._http.stream_bytes, token=self._token, idle_timeout_s=idle_timeout_s)
-        async with stream(await self._authorize(request)) as (response, chunks):
+        async with stream(await self._add_auth_header(request)) as (response, chunks):
             if not self._drop_rejected_credentials(response):
                 yield response, chunks
                 return
-        async with stream(await self._authorize(request)) as retried:
+        async with stream(await self._add_auth_header(request)) as retried:
             yield retried
 
     def close(self) -> None:
         """Close the idle connections."""
         self._http.close()
 
-    async def _authorize(self, request: Request) -> Request:
+    async def _add_auth_header(self, request: Request) -> Request:
         """Add the `Authorization` header of the credential provider, if there is one."""
         if self._fetch_authorization is None:
             return request

@@ -66,9 +66,9 @@ class Informer(Generic[ObjectT]):
                     yield self._replace({_key_of(item): self._transform(item) for item in items})
                 async for events in self._api.watch(self._resource, self._query, version):
                     is_interrupted = False
-                    yield self._apply(events)
+                    yield self._apply_watch_event(events)
                     if events:
-                        version = _version_of(events[-1][1])
+                        version = _resource_version_of(events[-1][1])
             except Unauthenticated:
                 raise
             except Compacted:
@@ -87,11 +87,11 @@ class Informer(Generic[ObjectT]):
         changes += (
             Change(key, item)
             for key, item in listed.items()
-            if key not in cached or _version_of(cached[key]) != _version_of(item)
+            if key not in cached or _resource_version_of(cached[key]) != _resource_version_of(item)
         )
         return changes
 
-    def _apply(self, events: WatchEvents[ObjectT]) -> list[Change[ObjectT]]:
+    def _apply_watch_event(self, events: WatchEvents[ObjectT]) -> list[Change[ObjectT]]:
         changes: list[Change[ObjectT]] = []
         for event_type, item in events:
             if event_type == "BOOKMARK":
@@ -111,7 +111,7 @@ class SharedInformer(Generic[ObjectT]):
 
     def __init__(self, informer: Informer[ObjectT]) -> None:
         self._informer = informer
-        self._listeners: list[_Listener[ObjectT]] = []
+        self._listeners: list[_InformerListener[ObjectT]] = []
         self._has_synced = False
 
     @property
@@ -128,7 +128,7 @@ class SharedInformer(Generic[ObjectT]):
 
     async def changes(self) -> AsyncIterator[list[Change[ObjectT]]]:
         """Yield all cached objects once the cache has synced, then each batch of changes."""
-        listener: _Listener[ObjectT] = _Listener()
+        listener: _InformerListener[ObjectT] = _InformerListener()
         if self._has_synced:
             listener.add(self.objects.items())
         self._listeners.append(listener)
@@ -139,7 +139,7 @@ class SharedInformer(Generic[ObjectT]):
             self._listeners.remove(listener)
 
 
-class _Listener(Generic[ObjectT]):
+class _InformerListener(Generic[ObjectT]):
     """The pending changes of one listener. Updates of the same object are coalesced."""
 
     def __init__(self) -> None:
@@ -181,6 +181,6 @@ def _key_of(item: Mapping[str, Any]) -> ObjectKey:
     return metadata.get("namespace", ""), metadata["name"]
 
 
-def _version_of(item: Mapping[str, Any]) -> str:
+def _resource_version_of(item: Mapping[str, Any]) -> str:
     version: str = item["metadata"]["resourceVersion"]
     return version

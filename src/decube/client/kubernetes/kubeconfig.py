@@ -37,17 +37,17 @@ class ClientConfig(NamedTuple):
 
 def load_client_config(file: Path, context: str = "") -> ClientConfig:
     """Load a context of a kubeconfig, by default the current one. Raises `Invalid`."""
-    return _MergedConfig(str(file), [(file, _read(file))]).client_config(context)
+    return _MergedKubeconfig(str(file), [(file, _read_kubeconfig(file))]).client_config(context)
 
 
 def read_client_certificate(file: Path) -> tuple[bytes, bytes]:
     """Return the current user's certificate and key, empty if there are none. Raises `Invalid`."""
-    return _MergedConfig(str(file), [(file, _read(file))]).client_certificate()
+    return _MergedKubeconfig(str(file), [(file, _read_kubeconfig(file))]).client_certificate()
 
 
 def read_cluster(file: Path) -> tuple[str, bytes]:
     """Return the URL of the current cluster, and its CA in PEM. Raises `Invalid`."""
-    return _MergedConfig(str(file), [(file, _read(file))]).cluster()
+    return _MergedKubeconfig(str(file), [(file, _read_kubeconfig(file))]).cluster()
 
 
 def load_merged_client_config(paths: str) -> ClientConfig:
@@ -56,14 +56,14 @@ def load_merged_client_config(paths: str) -> ClientConfig:
     As in kubectl, missing files are skipped, and the first file to define a name wins.
     """
     files = [Path(name).expanduser() for name in paths.split(os.pathsep) if name]
-    contents = [(file, _read(file)) for file in files if os.access(file, os.F_OK)]
+    contents = [(file, _read_kubeconfig(file)) for file in files if os.access(file, os.F_OK)]
     if not contents:
         raise Invalid(
             f"KUBECONFIG names no file that this user can read: {paths}",
             field="kubeconfig",
             hint="unset it to use the DeCube server, or run `decube kubeconfig`",
         )
-    return _MergedConfig(f"KUBECONFIG={paths}", contents).client_config("")
+    return _MergedKubeconfig(f"KUBECONFIG={paths}", contents).client_config("")
 
 
 def has_ca(file: Path, ca: str) -> bool:
@@ -74,7 +74,7 @@ def has_ca(file: Path, ca: str) -> bool:
         return False
 
 
-def _read(file: Path) -> Mapping[str, Any]:
+def _read_kubeconfig(file: Path) -> Mapping[str, Any]:
     try:
         document = parse_document(read_text(file), repeated=[])
     except OSError as error:
@@ -96,7 +96,7 @@ class _Entry(NamedTuple):
         return self.directory / Path(self.fields[field]).expanduser()
 
 
-class _MergedConfig:
+class _MergedKubeconfig:
     """One or more merged kubeconfig files. `title` names them in errors."""
 
     def __init__(self, title: str, contents: Sequence[tuple[Path, Mapping[str, Any]]]) -> None:
@@ -105,11 +105,11 @@ class _MergedConfig:
 
     def client_config(self, context: str) -> ClientConfig:
         with self._translate_errors():
-            return self._client_config(self._context(context).fields)
+            return self._build_client_config(self._find_context(context).fields)
 
     def client_certificate(self) -> tuple[bytes, bytes]:
         with self._translate_errors():
-            return _client_certificate(self._user(self._context("").fields))
+            return _client_certificate(self._current_user(self._find_context("").fields))
 
     @contextmanager
     def _translate_errors(self) -> Iterator[None]:
@@ -124,12 +124,12 @@ class _MergedConfig:
 
     def cluster(self) -> tuple[str, bytes]:
         with self._translate_errors():
-            cluster = self._entry("cluster", self._context("").fields.get("cluster", ""))
+            cluster = self._entry("cluster", self._find_context("").fields.get("cluster", ""))
             return str(cluster.fields.get("server", "")), _pem(cluster, "certificate-authority")
 
-    def _client_config(self, context: Mapping[str, Any]) -> ClientConfig:
+    def _build_client_config(self, context: Mapping[str, Any]) -> ClientConfig:
         cluster = self._entry("cluster", context.get("cluster", ""))
-        user = self._user(context)
+        user = self._current_user(context)
         for plugin in _CREDENTIAL_PLUGINS:
             if user.fields.get(plugin):
                 raise self._invalid(f"its user needs the program of `{plugin}`: use kubectl")
@@ -137,7 +137,7 @@ class _MergedConfig:
         url = urlsplit(address)
         if url.scheme not in ("http", "https") or not url.hostname:
             raise self._invalid(f'its server "{address}" is not a URL')
-        tls = _tls_context(cluster, user) if url.scheme == "https" else None
+        tls = _create_tls_context(cluster, user) if url.scheme == "https" else None
         name = cluster.fields.get("tls-server-name") if tls else None
         base = url.path.rstrip("/")
         destination = Destination(address, url.hostname, url.port, base, tls, None, name or None)
@@ -146,10 +146,10 @@ class _MergedConfig:
             token = read_text(user.file("tokenFile")).strip()
         return ClientConfig(destination, token, str(context.get("namespace") or "default"))
 
-    def _user(self, context: Mapping[str, Any]) -> _Entry:
+    def _current_user(self, context: Mapping[str, Any]) -> _Entry:
         return self._entry("user", context["user"]) if context.get("user") else _Entry({}, Path())
 
-    def _context(self, name: str) -> _Entry:
+    def _find_context(self, name: str) -> _Entry:
         current = (content.get("current-context") for _, content in self._contents)
         name = name or str(next(filter(None, current), ""))
         if not name:
@@ -167,7 +167,7 @@ class _MergedConfig:
         return Invalid(f"{self._title} cannot be used: {reason}", field="kubeconfig")
 
 
-def _tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
+def _create_tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
     ca = _pem(cluster, "certificate-authority")
     context = ssl.create_default_context(cadata=ca.decode() if ca else None)
     if cluster.fields.get("insecure-skip-tls-verify"):

@@ -87,7 +87,7 @@ class SimulatedContainer:
 
     @property
     def command(self) -> list[str]:
-        """The command, [] if it has no process."""
+        """The container's command line, [] if it runs no process."""
         command: list[str] = self._launch_spec["command"]
         return command
 
@@ -112,18 +112,18 @@ class SimulatedContainer:
                 )
             except SpawnError as error:
                 self.started_ns = time.time_ns()
-                self._exit(128, "StartError", str(error))
+                self._record_exit(128, "StartError", str(error))
                 raise Internal(f"failed to create containerd task: {error}") from error
             finally:
                 streams.release()
             self.streams = streams
             self._task = asyncio.create_task(
-                self._supervise(self.process, streams), name="container"
+                self._copy_output_until_exit(self.process, streams), name="container"
             )
         self.started_ns = time.time_ns()
         self._changed(self)
 
-    async def _supervise(self, process: Process, streams: StandardStreams) -> None:
+    async def _copy_output_until_exit(self, process: Process, streams: StandardStreams) -> None:
         """Copy the output to the log and to attached clients until the process exits."""
         copying = asyncio.create_task(streams.copy(self._write_output), name="container-output")
         await process.exited.wait()
@@ -132,7 +132,7 @@ class SimulatedContainer:
         streams.close_stdin()
         reason = "Completed" if process.code == 0 else "Error"
         is_oom_killed = self._cgroup is not None and self._cgroup.remove()
-        self._exit(process.code, "OOMKilled" if is_oom_killed else reason)
+        self._record_exit(process.code, "OOMKilled" if is_oom_killed else reason)
 
     async def _write_output(self, stream: str, data: bytes) -> None:
         if self._log is not None:
@@ -143,7 +143,7 @@ class SimulatedContainer:
             except ConnectionError:
                 self.sinks.discard(sink)
 
-    def _exit(self, code: int, reason: str, message: str = "") -> None:
+    def _record_exit(self, code: int, reason: str, message: str = "") -> None:
         self.exit_code, self.reason, self.message = code, reason, message
         self.finished_ns = time.time_ns()
         if self._log is not None:
@@ -156,7 +156,7 @@ class SimulatedContainer:
         if self.state != pb.CONTAINER_RUNNING:
             return
         if self.process is None:
-            self._exit(0, "Completed")
+            self._record_exit(0, "Completed")
             return
         if grace_s > 0:
             self.process.send(signal.SIGTERM)
@@ -204,13 +204,13 @@ class LogWriter:
         """Write complete lines, and split lines longer than 16 KiB into partial ones."""
         *lines, rest = (self._partial.get(stream, b"") + data).split(b"\n")
         for line in lines:
-            self._write_line(stream, line, is_complete=True)
+            self._write_log_line(stream, line, is_complete=True)
         while len(rest) > _LINE_MAX:
-            self._write_line(stream, rest[:_LINE_MAX], is_complete=False)
+            self._write_log_line(stream, rest[:_LINE_MAX], is_complete=False)
             rest = rest[_LINE_MAX:]
         self._partial[stream] = rest
 
-    def _write_line(self, stream: str, text: bytes, *, is_complete: bool) -> None:
+    def _write_log_line(self, stream: str, text: bytes, *, is_complete: bool) -> None:
         if self._file is None:
             return
         timestamp = self._clock.now().astimezone(UTC).strftime("%Y-%m-%dT%H:%M:%S.%f000Z")
@@ -227,7 +227,7 @@ class LogWriter:
         """Flush partial lines and close the file."""
         for stream, rest in self._partial.items():
             if rest:
-                self._write_line(stream, rest, is_complete=False)
+                self._write_log_line(stream, rest, is_complete=False)
         self._partial.clear()
         if self._file is not None:
             self._file.close()

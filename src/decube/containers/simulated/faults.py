@@ -43,14 +43,14 @@ class Faults:
     def next(self, method: str) -> Fault | None:
         """Return the fault for the next call of an RPC, or None."""
         if self._file is not None:
-            self._refresh(self._file)
+            self._reload_faults_file(self._file)
         fault = self._faults.get(method)
         if fault is None or (fault.times and self._counts.get(method, 0) >= fault.times):
             return None
         self._counts[method] = self._counts.get(method, 0) + 1
         return fault
 
-    def _refresh(self, file: Path) -> None:
+    def _reload_faults_file(self, file: Path) -> None:
         try:
             stat = file.stat()
             version = (stat.st_mtime_ns, stat.st_ino, stat.st_size)

@@ -119,7 +119,7 @@ class ImageService(ImageServiceServicer):
     ) -> pb.ImageStatusResponse:
         """Return an image, or an empty response if it is not present."""
         image_id = self._catalogue.find(request.image.image)
-        return pb.ImageStatusResponse(image=None if image_id is None else self._message(image_id))
+        return pb.ImageStatusResponse(image=None if image_id is None else self._cri_image(image_id))
 
     async def PullImage(self, request: pb.PullImageRequest, _: _Context) -> pb.PullImageResponse:
         """Mark an image of the catalogue as present."""
@@ -130,7 +130,7 @@ class ImageService(ImageServiceServicer):
         name = request.filter.image.image
         image_ids = [self._catalogue.find(name)] if name else list(self._catalogue.present)
         return pb.ListImagesResponse(
-            images=[self._message(image_id) for image_id in image_ids if image_id]
+            images=[self._cri_image(image_id) for image_id in image_ids if image_id]
         )
 
     async def RemoveImage(
@@ -152,7 +152,7 @@ class ImageService(ImageServiceServicer):
         )
         return pb.ImageFsInfoResponse(image_filesystems=[usage])
 
-    def _message(self, image_id: str) -> pb.Image:
+    def _cri_image(self, image_id: str) -> pb.Image:
         image, names = self._catalogue.present[image_id]
         user = image.user.partition(":")[0]
         return pb.Image(

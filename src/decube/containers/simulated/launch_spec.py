@@ -67,9 +67,9 @@ def container_launch_spec(
         "is_privileged": security.privileged,
         "capabilities": _ALL_CAPABILITIES
         if security.privileged
-        else _capabilities(security.capabilities),
+        else _effective_capabilities(security.capabilities),
         "no_new_privileges": security.no_new_privs,
-        "user": _user(security, image),
+        "user": _container_user(security, image),
         "group": str(security.run_as_group.value) if security.HasField("run_as_group") else "",
         "groups": list(security.supplemental_groups),
         "directory": config.working_dir or image.directory,
@@ -119,13 +119,13 @@ def _seccomp_rules(security: pb.LinuxContainerSecurityContext) -> list[Any] | No
         raise Invalid(f"the seccomp profile cannot be read: {error}", field="seccomp") from error
 
 
-def _user(security: pb.LinuxContainerSecurityContext, image: SimulatedImage) -> str:
+def _container_user(security: pb.LinuxContainerSecurityContext, image: SimulatedImage) -> str:
     if security.HasField("run_as_user"):
         return str(security.run_as_user.value)
     return security.run_as_username or image.user
 
 
-def _capabilities(capabilities: pb.Capability) -> int:
+def _effective_capabilities(capabilities: pb.Capability) -> int:
     """Return the effective capabilities as a bit mask."""
     dropped, added = (
         _capability_mask(capabilities.drop_capabilities),

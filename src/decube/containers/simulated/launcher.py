@@ -49,27 +49,27 @@ def main() -> None:
         with open(SPEC_FD, "rb") as file:
             spec = marshal.load(file)  # noqa: S302 - the runtime has written it
         os.set_inheritable(ERROR_FD, False)  # noqa: FBT003 - the only argument
-        _exec(spec)
+        _exec_in_container(spec)
     except (OSError, ValueError) as error:
         os.write(ERROR_FD, str(error).encode())
         sys.exit(127)
 
 
-def _exec(spec: dict[str, Any]) -> None:
+def _exec_in_container(spec: dict[str, Any]) -> None:
     if spec["memory_cgroup"]:
         with open(spec["memory_cgroup"], "w") as file:
             file.write("0")
-    seccomp = _seccomp_filter(spec["seccomp"])
+    seccomp = _build_seccomp_filter(spec["seccomp"])
     root = os.open(spec["root"], os.O_PATH) if spec["is_exec"] else -1
     for namespace in spec["namespaces"]:
         descriptor = os.open(namespace, os.O_RDONLY)
-        _check(_LIBC.setns(descriptor, 0), namespace)
+        _check_libc_result(_LIBC.setns(descriptor, 0), namespace)
         os.close(descriptor)
     if root >= 0:
         os.fchdir(root)
         os.chroot(".")
     else:
-        _enter_root(spec)
+        _mount_and_chroot(spec)
     if spec["has_tty"]:
         ioctl(0, termios.TIOCSCTTY, 0)
     directory = spec["directory"] or "/"
@@ -77,7 +77,7 @@ def _exec(spec: dict[str, Any]) -> None:
         os.makedirs(directory, exist_ok=True)
     os.chdir(directory)
     if seccomp is not None:
-        _check(seccomp[0].seccomp_load(seccomp[1]), "seccomp profile")
+        _check_libc_result(seccomp[0].seccomp_load(seccomp[1]), "seccomp profile")
     _drop_privileges(spec)
     command = spec["command"]
     name, paths = command[0], spec["environment"].get("PATH", "").split(":")
@@ -92,20 +92,20 @@ def _exec(spec: dict[str, Any]) -> None:
     os.execve(executables[0], command, spec["environment"])  # noqa: S606 - the container's command
 
 
-def _enter_root(spec: dict[str, Any]) -> None:
+def _mount_and_chroot(spec: dict[str, Any]) -> None:
     """Mount an overlay of the image, `/proc`, `/dev` and the volumes, and chroot into it."""
-    _check(_LIBC.unshare(_CLONE_NEWNS), "new mounts")
+    _check_libc_result(_LIBC.unshare(_CLONE_NEWNS), "new mounts")
     # Hide the container's mounts from the host, while other mounts can still propagate.
-    _mount("none", "/proc", flags=_PRIVATE)
-    _mount("tmpfs", _SCRATCH, "tmpfs")
+    _mount_fs("none", "/proc", flags=_PRIVATE)
+    _mount_fs("tmpfs", _SCRATCH, "tmpfs")
     for name in ("changes", "work", "root"):
         os.mkdir(f"{_SCRATCH}/{name}")
     layers = f"lowerdir={spec['root']},upperdir={_SCRATCH}/changes,workdir={_SCRATCH}/work"
     root = f"{_SCRATCH}/root"
-    _mount("overlay", root, "overlay", options=layers)
+    _mount_fs("overlay", root, "overlay", options=layers)
     for name in ("proc", "dev", "sys", "tmp"):
         os.makedirs(f"{root}/{name}", exist_ok=True)
-    _mount("proc", f"{root}/proc", "proc")
+    _mount_fs("proc", f"{root}/proc", "proc")
     _bind("/sys", f"{root}/sys", is_read_only=not spec["is_privileged"])
     _add_devices(f"{root}/dev", is_privileged=spec["is_privileged"])
     for source, target, is_read_only, propagation in spec["mounts"]:
@@ -115,11 +115,11 @@ def _enter_root(spec: dict[str, Any]) -> None:
             _bind(root + path, root + path, is_read_only=True)
     for path in spec["masked_paths"]:
         if os.path.isdir(root + path):
-            _mount("tmpfs", root + path, "tmpfs", flags=_READ_ONLY)
+            _mount_fs("tmpfs", root + path, "tmpfs", flags=_READ_ONLY)
         elif os.path.exists(root + path):
-            _mount("/dev/null", root + path, flags=_BIND)
+            _mount_fs("/dev/null", root + path, flags=_BIND)
     if spec["has_read_only_root"]:
-        _mount("none", root, flags=_REMOUNT | _BIND | _READ_ONLY)
+        _mount_fs("none", root, flags=_REMOUNT | _BIND | _READ_ONLY)
     os.chroot(root)
 
 
@@ -127,12 +127,12 @@ def _add_devices(target: str, *, is_privileged: bool) -> None:
     if is_privileged:
         _bind("/dev", target)
         return
-    _mount("tmpfs", target, "tmpfs")
+    _mount_fs("tmpfs", target, "tmpfs")
     for name in _DEVICES:
         _bind(f"/dev/{name}", f"{target}/{name}")
     os.mkdir(f"{target}/shm")
     os.mkdir(f"{target}/pts")
-    _mount("devpts", f"{target}/pts", "devpts", options="newinstance,ptmxmode=0666,mode=0620")
+    _mount_fs("devpts", f"{target}/pts", "devpts", options="newinstance,ptmxmode=0666,mode=0620")
     for name, link_target in (("ptmx", "pts/ptmx"), ("fd", "/proc/self/fd")):
         os.symlink(link_target, f"{target}/{name}")
 
@@ -145,13 +145,13 @@ def _bind(source: str, target: str, *, is_read_only: bool = False, propagation: 
         os.makedirs(os.path.dirname(target), exist_ok=True)
         with open(target, "wb"):
             pass
-    _mount(source, target, flags=_BIND | _RECURSIVE)
-    _mount("none", target, flags=_PROPAGATION_FLAGS[propagation] | _RECURSIVE)
+    _mount_fs(source, target, flags=_BIND | _RECURSIVE)
+    _mount_fs("none", target, flags=_PROPAGATION_FLAGS[propagation] | _RECURSIVE)
     if is_read_only:
-        _mount("none", target, flags=_REMOUNT | _BIND | _READ_ONLY)
+        _mount_fs("none", target, flags=_REMOUNT | _BIND | _READ_ONLY)
 
 
-def _seccomp_filter(profile: list[Any] | None) -> tuple[ctypes.CDLL, ctypes.c_void_p] | None:
+def _build_seccomp_filter(profile: list[Any] | None) -> tuple[ctypes.CDLL, ctypes.c_void_p] | None:
     """Return libseccomp with a filter, None without a profile or without the library."""
     if profile is None:
         return None
@@ -172,7 +172,7 @@ def _seccomp_filter(profile: list[Any] | None) -> tuple[ctypes.CDLL, ctypes.c_vo
 
 def _drop_privileges(spec: dict[str, Any]) -> None:
     """Drop capabilities and switch to the container's user and groups."""
-    user, group, groups, home = _identity(spec["user"], spec["group"])
+    user, group, groups, home = _resolve_user(spec["user"], spec["group"])
     spec["environment"].setdefault("HOME", home)
     for capability in range(_CAPABILITIES_MAX):
         if not spec["capabilities"] >> capability & 1:
@@ -185,7 +185,7 @@ def _drop_privileges(spec: dict[str, Any]) -> None:
     _LIBC.prctl(_PR_SET_PDEATHSIG, _SIGKILL, 0, 0, 0)
 
 
-def _identity(user: str, group: str) -> tuple[int, int, list[int], str]:
+def _resolve_user(user: str, group: str) -> tuple[int, int, list[int], str]:
     """Resolve `NAME`, `UID` or `USER:GROUP` to uid, gid, supplemental groups and home."""
     user, _, user_group = (user or "0").partition(":")
     group = group or user_group
@@ -210,14 +210,14 @@ def _read_entries(path: str) -> list[list[str]]:
         return []
 
 
-def _mount(
+def _mount_fs(
     source: str, target: str, filesystem: str = "", *, flags: int = 0, options: str = ""
 ) -> None:
     words = (os.fsencode(word) if word else None for word in (source, target, filesystem))
-    _check(_LIBC.mount(*words, flags, options.encode() or None), target)
+    _check_libc_result(_LIBC.mount(*words, flags, options.encode() or None), target)
 
 
-def _check(result: int, filename: str) -> None:
+def _check_libc_result(result: int, filename: str) -> None:
     if result:
         code = ctypes.get_errno()
         raise OSError(code, os.strerror(code), filename)

@@ -28,9 +28,9 @@ class CniNetwork:
 
     def problem(self) -> str:
         """Return why the network is not ready, "" if it is."""
-        return "" if self._files() else f"no network configuration in {self._directory}"
+        return "" if self._list_config_files() else f"no network configuration in {self._directory}"
 
-    def _files(self) -> list[Path]:
+    def _list_config_files(self) -> list[Path]:
         paths = self._directory.glob("*") if self._directory.is_dir() else ()
         return sorted(path for path in paths if path.suffix in (".conflist", ".conf", ".json"))
 
@@ -44,7 +44,7 @@ class CniNetwork:
         for config in self._plugin_configs(ports):
             plugin_input = _with_previous_result(config, result)
             result = (
-                await _run_plugin("ADD", sandbox_id, netns_path, plugin_input, self._plugins)
+                await _run_cni_plugin("ADD", sandbox_id, netns_path, plugin_input, self._plugins)
                 or result
             )
         return [ip["address"].partition("/")[0] for ip in result.get("ips", ())]
@@ -55,11 +55,11 @@ class CniNetwork:
         """Run CNI `DEL`, which releases the IPs. Raises `Unavailable`."""
         if not self.problem():
             for config in reversed(self._plugin_configs(ports)):
-                await _run_plugin("DEL", sandbox_id, netns_path, config, self._plugins)
+                await _run_cni_plugin("DEL", sandbox_id, netns_path, config, self._plugins)
 
     def _plugin_configs(self, ports: Iterable[pb.PortMapping]) -> list[dict[str, Any]]:
         """Return the configuration of each plugin in the chain."""
-        network = json.loads(self._files()[0].read_text())
+        network = json.loads(self._list_config_files()[0].read_text())
         mappings = [
             {
                 "hostPort": port.host_port,
@@ -83,7 +83,7 @@ def _with_previous_result(config: dict[str, Any], result: dict[str, Any]) -> dic
     return {**config, "prevResult": result} if result else config
 
 
-async def _run_plugin(
+async def _run_cni_plugin(
     command: str,
     sandbox_id: str,
     netns_path: str,

@@ -50,9 +50,9 @@ class Process:
         self.code = 0
         self.exited = asyncio.Event()
         self._descriptor = os.pidfd_open(pid)
-        asyncio.get_running_loop().add_reader(self._descriptor, self._reap)
+        asyncio.get_running_loop().add_reader(self._descriptor, self._reap_process)
 
-    def _reap(self) -> None:
+    def _reap_process(self) -> None:
         asyncio.get_running_loop().remove_reader(self._descriptor)
         result = os.waitid(os.P_PIDFD, self._descriptor, os.WEXITED)
         os.close(self._descriptor)
@@ -85,7 +85,7 @@ class Spawner:
         try:
             pid = await loop.run_in_executor(
                 self._thread,
-                _spawn,
+                _spawn_launcher,
                 marshal.dumps(dict(launch_spec)),
                 (*streams, writer),
                 pid_namespace,
@@ -113,7 +113,7 @@ class Spawner:
         self._thread.shutdown()
 
 
-def _spawn(launch_spec: bytes, files: Sequence[int], pid_namespace: str) -> int:
+def _spawn_launcher(launch_spec: bytes, files: Sequence[int], pid_namespace: str) -> int:
     """Start the launcher, and return its process id."""
     path = pid_namespace or "/proc/self/ns/pid"
     with Path(path).open("rb") as namespace:
@@ -170,7 +170,7 @@ class StandardStreams:
                 os.set_blocking(descriptor, False)
 
     def release(self) -> None:
-        """Close the child's descriptors, after it has started or failed to."""
+        """Close this process's copies of the child's stdio, after the child was spawned."""
         for descriptor in self.files:
             os.close(descriptor)
 
@@ -181,10 +181,10 @@ class StandardStreams:
             os.close(descriptor)
 
     async def copy(self, sink: Sink) -> None:
-        """Pass all output to `sink` until EOF."""
+        """Pass the process's stdout and stderr to the callback `sink` until EOF."""
         async with asyncio.TaskGroup() as tasks:
             for name, descriptor in self._outputs.items():
-                tasks.create_task(_copy(name, descriptor, sink), name=f"runtime-{name}")
+                tasks.create_task(_copy_output(name, descriptor, sink), name=f"runtime-{name}")
 
     async def write(self, data: bytes) -> None:
         """Write to stdin. Data is dropped once the process has closed it."""
@@ -216,7 +216,7 @@ class StandardStreams:
                 fcntl.ioctl(self._input, termios.TIOCSWINSZ, size)
 
 
-async def _copy(name: str, descriptor: int, sink: Sink) -> None:
+async def _copy_output(name: str, descriptor: int, sink: Sink) -> None:
     loop, ready = asyncio.get_running_loop(), asyncio.Event()
     loop.add_reader(descriptor, ready.set)
     try:

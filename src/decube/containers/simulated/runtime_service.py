@@ -74,7 +74,7 @@ class RuntimeService(RuntimeServiceServicer):
         self, request: pb.PodSandboxStatusRequest, _: _Context
     ) -> pb.PodSandboxStatusResponse:
         """Return the status of a sandbox."""
-        sandbox = self._sandbox(request.pod_sandbox_id)
+        sandbox = self._get_sandbox(request.pod_sandbox_id)
         return pb.PodSandboxStatusResponse(status=statuses.sandbox_status(sandbox))
 
     async def ListPodSandbox(
@@ -97,7 +97,7 @@ class RuntimeService(RuntimeServiceServicer):
         self, request: pb.CreateContainerRequest, _: _Context
     ) -> pb.CreateContainerResponse:
         """Create a container in a sandbox."""
-        sandbox = self._sandbox(request.pod_sandbox_id)
+        sandbox = self._get_sandbox(request.pod_sandbox_id)
         return pb.CreateContainerResponse(
             container_id=self._runtime.create(sandbox, request.config).id
         )
@@ -106,7 +106,7 @@ class RuntimeService(RuntimeServiceServicer):
         self, request: pb.StartContainerRequest, _: _Context
     ) -> pb.StartContainerResponse:
         """Start a container."""
-        await self._runtime.start(self._container(request.container_id))
+        await self._runtime.start(self._get_container(request.container_id))
         return pb.StartContainerResponse()
 
     async def StopContainer(
@@ -143,42 +143,42 @@ class RuntimeService(RuntimeServiceServicer):
         self, request: pb.ContainerStatusRequest, _: _Context
     ) -> pb.ContainerStatusResponse:
         """Return the status of a container."""
-        container = self._container(request.container_id)
+        container = self._get_container(request.container_id)
         return pb.ContainerStatusResponse(status=statuses.container_status(container))
 
     async def ReopenContainerLog(
         self, request: pb.ReopenContainerLogRequest, _: _Context
     ) -> pb.ReopenContainerLogResponse:
         """Reopen a container's log file after it was rotated."""
-        self._container(request.container_id).reopen_log()
+        self._get_container(request.container_id).reopen_log()
         return pb.ReopenContainerLogResponse()
 
     async def ExecSync(self, request: pb.ExecSyncRequest, _: _Context) -> pb.ExecSyncResponse:
         """Run a command in a container."""
-        container = self._running_container(request.container_id)
+        container = self._get_running_container(request.container_id)
         code, output = await self._runtime.run_command(container, request.cmd, request.timeout)
         return pb.ExecSyncResponse(stdout=output["stdout"], stderr=output["stderr"], exit_code=code)
 
     async def Exec(self, request: pb.ExecRequest, _: _Context) -> pb.StreamResponse:
         """Return a streaming URL that runs a command in a container."""
-        self._running_container(request.container_id)
+        self._get_running_container(request.container_id)
         return pb.StreamResponse(url=self._streaming.offer(request))
 
     async def Attach(self, request: pb.AttachRequest, _: _Context) -> pb.StreamResponse:
         """Return a streaming URL that attaches to a container."""
-        self._running_container(request.container_id)
+        self._get_running_container(request.container_id)
         return pb.StreamResponse(url=self._streaming.offer(request))
 
     async def PortForward(self, request: pb.PortForwardRequest, _: _Context) -> pb.StreamResponse:
         """Return a streaming URL that forwards ports of a sandbox."""
-        self._sandbox(request.pod_sandbox_id)
+        self._get_sandbox(request.pod_sandbox_id)
         return pb.StreamResponse(url=self._streaming.offer(request))
 
     async def ContainerStats(
         self, request: pb.ContainerStatsRequest, _: _Context
     ) -> pb.ContainerStatsResponse:
         """Return the resource usage of a container."""
-        container = self._container(request.container_id)
+        container = self._get_container(request.container_id)
         return pb.ContainerStatsResponse(stats=statuses.container_stats(container))
 
     async def ListContainerStats(
@@ -210,20 +210,20 @@ class RuntimeService(RuntimeServiceServicer):
             and _has_labels(container.config.labels, labels)
         ]
 
-    def _sandbox(self, sandbox_id: str) -> SimulatedSandbox:
+    def _get_sandbox(self, sandbox_id: str) -> SimulatedSandbox:
         try:
             return self._runtime.sandboxes[sandbox_id]
         except KeyError:
             raise NotFound(f'could not find sandbox "{sandbox_id}": not found') from None
 
-    def _container(self, container_id: str) -> SimulatedContainer:
+    def _get_container(self, container_id: str) -> SimulatedContainer:
         try:
             return self._runtime.containers[container_id]
         except KeyError:
             raise NotFound(f'could not find container "{container_id}": not found') from None
 
-    def _running_container(self, container_id: str) -> SimulatedContainer:
-        container = self._container(container_id)
+    def _get_running_container(self, container_id: str) -> SimulatedContainer:
+        container = self._get_container(container_id)
         if container.state != pb.CONTAINER_RUNNING:
             raise Unavailable(f"container {container_id} is not running")
         return container

@@ -73,7 +73,7 @@ class SpdyStream:
         return await self._received.get()
 
     async def send(self, data: bytes) -> None:
-        """Send data."""
+        """Send data to the client on this SPDY stream."""
         for start in range(0, len(data), _DATA_MAX):
             await self._connection.send_data(self._id, data[start : start + _DATA_MAX])
 
@@ -102,26 +102,26 @@ class SpdyConnection:
                 flags, length = second >> 24, second & 0xFFFFFF
                 body = await self._reader.readexactly(length)
                 if not first >> 31:
-                    await self._receive(first, body, flags)
+                    await self._receive_frame(first, body, flags)
                 elif (kind := first & 0xFFFF) == _SYN_STREAM:
                     stream_id = struct.unpack_from(">I", body)[0]
-                    stream = SpdyStream(self, stream_id, self._headers(body[10:]))
+                    stream = SpdyStream(self, stream_id, self._parse_header_block(body[10:]))
                     self._streams[stream_id] = stream
-                    self._reply(stream_id)
+                    self._send_syn_reply(stream_id)
                     if flags & _FIN:
                         await stream.put(b"")
                     yield stream
                 elif kind == _RESET:
-                    await self._receive(struct.unpack_from(">I", body)[0], b"", _FIN)
+                    await self._receive_frame(struct.unpack_from(">I", body)[0], b"", _FIN)
                 elif kind == _PING:
-                    self._send(_CONTROL | _PING, 0, body)
+                    self._send_frame(_CONTROL | _PING, 0, body)
         except (asyncio.IncompleteReadError, ConnectionError):
             pass
         finally:
             for stream in self._streams.values():
                 stream.end()
 
-    async def _receive(self, stream_id: int, data: bytes, flags: int) -> None:
+    async def _receive_frame(self, stream_id: int, data: bytes, flags: int) -> None:
         stream = self._streams.get(stream_id)
         if stream is None:
             return
@@ -130,7 +130,7 @@ class SpdyConnection:
         if flags & _FIN:
             await stream.put(b"")
 
-    def _headers(self, data: bytes) -> dict[str, str]:
+    def _parse_header_block(self, data: bytes) -> dict[str, str]:
         """Decompress and parse a header block."""
         data, strings, offset = self._decompressor.decompress(data), [], 4
         for _ in range(2 * struct.unpack_from(">I", data)[0]):
@@ -139,24 +139,24 @@ class SpdyConnection:
             offset += 4 + length
         return dict(zip(strings[::2], strings[1::2], strict=True))
 
-    def _reply(self, stream_id: int) -> None:
+    def _send_syn_reply(self, stream_id: int) -> None:
         """Accept a stream, without headers."""
         packed = self._compressor.compress(struct.pack(">I", 0)) + self._compressor.flush(
             zlib.Z_SYNC_FLUSH
         )
-        self._send(_CONTROL | _SYN_REPLY, 0, struct.pack(">I", stream_id) + packed)
+        self._send_frame(_CONTROL | _SYN_REPLY, 0, struct.pack(">I", stream_id) + packed)
 
     async def send_data(self, stream_id: int, data: bytes, *, flags: int = 0) -> None:
         """Send data of a stream."""
-        self._send(stream_id, flags, data)
+        self._send_frame(stream_id, flags, data)
         await self._writer.drain()
 
-    def _send(self, first: int, flags: int, body: bytes) -> None:
+    def _send_frame(self, first: int, flags: int, body: bytes) -> None:
         self._writer.write(struct.pack(">II", first, flags << 24 | len(body)) + body)
 
     async def close(self) -> None:
         """Send `GOAWAY`."""
-        self._send(_CONTROL | _GO_AWAY, 0, struct.pack(">II", 0, 0))
+        self._send_frame(_CONTROL | _GO_AWAY, 0, struct.pack(">II", 0, 0))
         await self._writer.drain()
 
 

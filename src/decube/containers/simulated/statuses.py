@@ -150,7 +150,7 @@ class ContainerEvents:
                 queue.put_nowait(event)
 
     async def follow(self) -> AsyncIterator[pb.ContainerEventResponse]:
-        """Yield all future events."""
+        """Yield each container event that is broadcast from now on."""
         queue: asyncio.Queue[pb.ContainerEventResponse] = asyncio.Queue(_QUEUED_MAX)
         self._queues.add(queue)
         try:

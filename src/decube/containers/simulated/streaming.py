@@ -55,7 +55,7 @@ class StreamingServer:
 
     async def start(self) -> None:
         """Listen on a free port."""
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
+        self._server = await asyncio.start_server(self._serve_http, "127.0.0.1", 0)
         host, port = self._server.sockets[0].getsockname()
         self._address = f"http://{host}:{port}"
 
@@ -64,23 +64,23 @@ class StreamingServer:
         self._server.close()
 
     def offer(self, request: _Request) -> str:
-        """Register a request and return its single-use URL."""
+        """Register an exec, attach or port-forward request, and return its single-use URL."""
         if len(self._pending) >= _PENDING_MAX:
             del self._pending[next(iter(self._pending))]
         path = f"/{self._ids.token()}"
         self._pending[path] = request
         return self._address + path
 
-    async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    async def _serve_http(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
             with suppress(OSError, EOFError, MalformedMessage):
                 async with asyncio.timeout(_HEAD_S_MAX):
                     path, headers = await read_request_head(reader)
-                await self._upgrade(path, headers, reader, writer)
+                await self._upgrade_to_spdy(path, headers, reader, writer)
         finally:
             writer.close()
 
-    async def _upgrade(
+    async def _upgrade_to_spdy(
         self,
         path: str,
         headers: Headers,
@@ -115,7 +115,7 @@ async def _serve_process(
     """Serve `exec` or `attach` until the process exits or the client disconnects."""
     accepted = connection.accept()
     streams = await _accept_streams(accepted, request)
-    draining = asyncio.create_task(_drain(accepted), name="runtime-connection")
+    draining = asyncio.create_task(_discard_new_streams(accepted), name="runtime-connection")
     container = runtime.containers[request.container_id]
 
     async def send_output(name: str, data: bytes) -> None:
@@ -123,9 +123,9 @@ async def _serve_process(
             await streams[name].send(data)
 
     if isinstance(request, pb.ExecRequest):
-        session = _execute(runtime, request, streams, send_output)
+        session = _execute_command(runtime, request, streams, send_output)
     else:
-        session = _attach(container, streams, send_output)
+        session = _attach_to_container(container, streams, send_output)
     session_task = asyncio.create_task(session, name="runtime-session")
     await asyncio.wait((session_task, draining), return_when=asyncio.FIRST_COMPLETED)
     if session_task.done():
@@ -155,12 +155,12 @@ async def _accept_streams(
     return streams
 
 
-async def _drain(accepted: AsyncIterator[SpdyStream]) -> None:
+async def _discard_new_streams(accepted: AsyncIterator[SpdyStream]) -> None:
     async for _ in accepted:
         pass
 
 
-async def _execute(
+async def _execute_command(
     runtime: SimulatedRuntime,
     request: pb.ExecRequest,
     streams: dict[str, SpdyStream],
@@ -200,7 +200,7 @@ async def _execute(
     }
 
 
-async def _attach(
+async def _attach_to_container(
     container: SimulatedContainer, streams: dict[str, SpdyStream], send_output: Sink
 ) -> dict[str, Any]:
     """Attach to the main process of a container until it exits."""
@@ -272,12 +272,12 @@ async def _forward_port(
         message = f"failed to connect to localhost:{port} inside pod {sandbox.id}: {error.strerror}"
         await errors.send(message.encode())
     else:
-        await _pipe(stream, reader, writer)
+        await _copy_both_ways(stream, reader, writer)
     await errors.finish()
     await stream.finish()
 
 
-async def _pipe(
+async def _copy_both_ways(
     stream: SpdyStream, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
 ) -> None:
     """Copy in both directions until the server in the sandbox closes the connection."""

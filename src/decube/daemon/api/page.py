@@ -83,7 +83,7 @@ def index_page(node: NodeInfo, reason: str) -> Response:
         nonce=nonce,
         style=style(),
         apis=" ".join(node.apis),
-        modules=_modules(base_path, nonce) if is_complete() else "",
+        modules=_module_script_tags(base_path, nonce) if is_complete() else "",
         frame=frame().substitute(variables) if is_complete() else "",
         links="".join(
             f'<li class="card"><a href="{path}">{name}</a><br>{description}</li>\n'
@@ -97,7 +97,7 @@ def index_page(node: NodeInfo, reason: str) -> Response:
     return Response(_OK, page.encode(), (*_HEADERS, _content_security_policy(nonce)))
 
 
-def _modules(base_path: str, nonce: str) -> str:
+def _module_script_tags(base_path: str, nonce: str) -> str:
     """Return the tags that preload all modules in parallel and start the web page."""
     links = (
         f'<link rel="modulepreload" href="{base_path}/{module}">\n' for module in start_modules()

@@ -21,5 +21,5 @@ class NodePart(Part):
         self._routes = NodeRoutes(node, metrics)
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
-        """Return the routes."""
+        """Return the REST routes for the index, health, node info and metrics."""
         return RestRoutes(self._routes)

@@ -14,8 +14,8 @@ import structlog
 from decube.daemon.backends.cluster_options import (
     client_tls,
     derive_certificates,
+    manager_dependencies,
     manager_options,
-    surroundings,
 )
 from decube.daemon.backends.local_member import find_local_member
 from decube.daemon.backends.stores import log_directories
@@ -60,7 +60,7 @@ async def open_cluster(directory: Path, node: NodeState, resources: AsyncExitSta
     derived = await asyncio.to_thread(derive_certificates, settings, local, directory)
     options = manager_options(settings, local, directory, derived)
     tls = client_tls(settings, derived)
-    manager = await Manager.open(options, surroundings(settings, local, directory, tls))
+    manager = await Manager.open(options, manager_dependencies(settings, local, directory, tls))
     resources.push_async_callback(manager.close)
     group = await resources.enter_async_context(asyncio.TaskGroup())
     tasks = [
@@ -70,7 +70,7 @@ async def open_cluster(directory: Path, node: NodeState, resources: AsyncExitSta
     resources.callback(lambda: [task.cancel() for task in tasks])
     _log.info("waits for the cluster", machine=local.name, machines=options.size)
     await manager.wait_until_running()
-    store = RemoteStore(await _remote_options(settings, manager, tls))
+    store = RemoteStore(await _etcd_client_options(settings, manager, tls))
     resources.push_async_callback(store.close)
     node.etcd_address = options.member.client_url.removeprefix("http://")
     node.peer_address = str(local.peer)
@@ -82,7 +82,7 @@ async def open_cluster(directory: Path, node: NodeState, resources: AsyncExitSta
     return store
 
 
-async def _remote_options(
+async def _etcd_client_options(
     settings: Settings, manager: Manager, tls: ClientTls | None
 ) -> RemoteOptions:
     """Return all members as endpoints, this machine's first."""
@@ -137,28 +137,28 @@ class ClusterHealth:
         return self._stopped
 
     def alarm(self) -> str:
-        """Return the name of the raised alarm, or ""."""
+        """Return the name of the active etcd alarm, such as `NOSPACE`, or ""."""
         return self._alarm
 
     async def run(self) -> None:
         """Probe the cluster until cancelled."""
         while True:
-            self._stopped = await self._probe()
+            self._stopped = await self._probe_cluster()
             self._alarm = await self._poll_alarm()
             await self._clock.sleep(_INTERVAL_S)
 
-    async def _probe(self) -> str:
+    async def _probe_cluster(self) -> str:
         try:
             async with asyncio.timeout(_READ_TIMEOUT_S):
                 await self._store.range(_READ)
         except TimeoutError:
-            return self._reason("the cluster has no majority that this server reaches")
+            return self._failure_reason("the cluster has no majority that this server reaches")
         except DecubeError as error:
-            return self._reason(error.message)
+            return self._failure_reason(error.message)
         return ""
 
-    def _reason(self, fallback: str) -> str:
-        """Return the manager's reason, which names the machine and the cause, or `fallback`."""
+    def _failure_reason(self, fallback: str) -> str:
+        """Return why the etcd cluster is down, according to its manager, or else `fallback`."""
         return self._manager.context.machines.metadata.reason or fallback
 
     async def _poll_alarm(self) -> str:

@@ -72,7 +72,7 @@ def derive_certificates(
 def manager_options(
     settings: Settings, local: LocalMember, data_directory: Path, derived: ClusterTls | None
 ) -> ManagerOptions:
-    """Return the options of the manager. `derived` are the certificates between the machines."""
+    """Return the options of the etcd member's manager. `derived` are the peer certificates."""
     has_tls = settings.security.tls_enabled or derived is not None
     scheme = "https" if has_tls else "http"
     listen = settings.node.listen_address
@@ -91,9 +91,9 @@ def manager_options(
         client_url=f"{scheme}://{advertised}",
         listen_peer_url=f"{scheme}://{_listen_address(local.peer)}",
         peer_url=f"{scheme}://{local.peer}",
-        client_tls=derived.files.server if derived else _tls(settings, "etcd"),
-        peer_tls=derived.files.peer if derived else _tls(settings, "peer"),
-        tuning=_tuning(settings),
+        client_tls=derived.files.server if derived else _tls_files(settings, "etcd"),
+        peer_tls=derived.files.peer if derived else _tls_files(settings, "peer"),
+        tuning=_etcd_tuning(settings),
     )
     return ManagerOptions(
         directory=directory / "manager",
@@ -111,10 +111,10 @@ def manager_options(
     )
 
 
-def surroundings(
+def manager_dependencies(
     settings: Settings, local: LocalMember, data_directory: Path, tls: ClientTls | None
 ) -> ManagerDependencies:
-    """Return the dependencies of the manager. Raises `Invalid` for certificates and secrets."""
+    """Return the dependencies of the etcd member's manager. Raises `Invalid` for bad secrets."""
     gossip = [_gossip_address(peer) for peer in settings.node.peer_addresses]
     snapshots = settings.snapshot
     backups = BackupSettings(
@@ -166,7 +166,7 @@ def client_tls(settings: Settings, derived: ClusterTls | None) -> ClientTls | No
     )
 
 
-def _tls(settings: Settings, name: ListenerName) -> TlsFiles | None:
+def _tls_files(settings: Settings, name: ListenerName) -> TlsFiles | None:
     tls = tls_of(settings, name)
     if tls is None:
         return None
@@ -178,7 +178,7 @@ def _tls(settings: Settings, name: ListenerName) -> TlsFiles | None:
     )
 
 
-def _tuning(settings: Settings) -> Tuning:
+def _etcd_tuning(settings: Settings) -> Tuning:
     etcd = settings.etcd
     return Tuning(
         heartbeat_interval_ms=etcd.heartbeat_interval,

@@ -29,7 +29,7 @@ class CoreLogRelay:
         self._connected = False
         self._logs: CoreLogs | None = None
         try:
-            self._logs = CoreLogs.open(_CORE_LEVELS.get(level, level), self._on_event)
+            self._logs = CoreLogs.open(_CORE_LEVELS.get(level, level), self._on_log_event)
         except Invalid:
             # Only one server of a process can collect them, and another one does.
             return
@@ -47,7 +47,7 @@ class CoreLogRelay:
         if self._logs is not None:
             self._logs.close()
 
-    def _on_event(
+    def _on_log_event(
         self, wall_s: float, level: str, target: str, event: str, fields: Mapping[str, object]
     ) -> None:
         if not self._connected:

@@ -84,7 +84,7 @@ async def open_embedded(settings: Settings, data_directory: Path) -> EmbeddedSto
     try:
         return await EmbeddedStore.open(options)
     except DecubeError as error:
-        raise _start_failure(error, options.log_dir or data_directory) from error
+        raise _to_start_failure(error, options.log_dir or data_directory) from error
 
 
 async def open_remote(settings: Settings) -> RemoteStore:
@@ -146,7 +146,7 @@ def _create_directory(directory: Path) -> None:
         raise directory_failure(directory, error) from error
 
 
-def _start_failure(error: DecubeError, directory: Path) -> DecubeError:
+def _to_start_failure(error: DecubeError, directory: Path) -> DecubeError:
     """Translate an error of the engine into a `StartFailure` where one applies."""
     reason = error.details.get("reason")
     if isinstance(error, Unavailable) and reason == "locked":

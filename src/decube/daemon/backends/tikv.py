@@ -33,7 +33,7 @@ async def open_tikv(
 ) -> RemoteStore:
     """Serve etcd's API on TiKV, and connect to it as a client. Raises `StartFailure`."""
     settings = node.settings
-    port = await listeners.open_etcd(lambda listener: _open_port(settings, listener))
+    port = await listeners.open_etcd(lambda listener: _open_etcd_port(settings, listener))
     resources.push_async_callback(port.stop)
     tls = core_tls(settings, "etcd")
     client_tls = None
@@ -53,13 +53,13 @@ async def open_tikv(
     return store
 
 
-async def _open_port(settings: Settings, listener: EtcdListenerOptions) -> TikvPort:
+async def _open_etcd_port(settings: Settings, listener: EtcdListenerOptions) -> TikvPort:
     config = settings.store
     options = TikvOptions(
         endpoints=config.endpoints,
-        ca_file=_path(config.ca_file),
-        cert_file=_path(config.cert_file),
-        key_file=_path(config.key_file),
+        ca_file=_optional_path(config.ca_file),
+        cert_file=_optional_path(config.cert_file),
+        key_file=_optional_path(config.key_file),
         timeout_s=config.request_timeout.seconds,
         takeover_s=min(config.leader_ttl.seconds, _TAKEOVER_S_MAX),
         txn_operations_max=settings.etcd.max_txn_ops,
@@ -77,5 +77,5 @@ async def _open_port(settings: Settings, listener: EtcdListenerOptions) -> TikvP
         ) from error
 
 
-def _path(value: str) -> Path | None:
+def _optional_path(value: str) -> Path | None:
     return Path(value) if value else None

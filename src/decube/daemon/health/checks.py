@@ -54,7 +54,7 @@ class StoreHealth:
         return latched or ""
 
     def alarm(self) -> str:
-        """Return the name of the raised alarm, or ""."""
+        """Return the name of the store's active alarm, such as `NOSPACE`, or ""."""
         try:
             # etcd's other alarm, CORRUPT, needs members whose data differs.
             return "NOSPACE" if self._store.statistics()["alarms"] else ""

@@ -44,7 +44,7 @@ _log = structlog.get_logger("decube.recovery")
 
 
 class EtcdTimeline:
-    """Compares the cluster id of a shared etcd with the one recorded in the timeline key."""
+    """Detects an etcd restore by comparing its cluster id with the one that DeCube recorded."""
 
     def __init__(
         self,
@@ -72,24 +72,24 @@ class EtcdTimeline:
     async def check(self, *, record: bool = False) -> None:
         """Recover if the recorded cluster id differs. With `record`, store a missing one."""
         while True:
-            cluster_id, timeline, _ = await self._read()
+            cluster_id, timeline, _ = await self._read_cluster_id_and_timeline()
             self.is_recorded = timeline.cluster_id == cluster_id
             if self.is_recorded or not (record or timeline.cluster_id):
                 return
             async with self._recovery_lock:
                 with suppress(Conflict):  # another server was faster
-                    await self._recover()
+                    await self._repair_after_restore()
 
-    async def _read(self) -> tuple[int, Timeline, int]:
-        """Return etcd's cluster id, the timeline, and the mod revision of its key."""
+    async def _read_cluster_id_and_timeline(self) -> tuple[int, Timeline, int]:
+        """Return etcd's cluster id, the record of the last rollback, and its mod revision."""
         result = (await self._store.range(RangeRequest(range=KeyRange(TIMELINE_KEY)))).kvs
         cluster_id = (await self._store.status()).cluster_id
         if not result:
             return cluster_id, Timeline(), 0
         return cluster_id, read_timeline(result[0].value), result[0].mod_revision
 
-    async def _recover(self) -> None:
-        cluster_id, timeline, revision = await self._read()
+    async def _repair_after_restore(self) -> None:
+        cluster_id, timeline, revision = await self._read_cluster_id_and_timeline()
         if timeline.cluster_id == cluster_id:
             return
         unchanged = Compare(
@@ -105,17 +105,17 @@ class EtcdTimeline:
 
         collector = planning.RowCollector(encryption=self._encryption)
         rows = await collector.read_store(self._store)
-        later = await self._rows_from_newer_snapshot(rows, timeline.cluster_id, collector.revision)
+        later = await self._read_newer_snapshot(rows, timeline.cluster_id, collector.revision)
         rollback = Rollback(restored=rows, later=later, now=self._clock.now())
         plan = await asyncio.to_thread(planning.plan_recovery, rollback)
         plan.writes[TIMELINE_KEY] = msgspec.json.encode(Timeline(cluster_id, rfc3339(rollback.now)))
         await planning.apply_plan(plan, self._store.txn, unchanged)
         planning.log_plan(plan)
 
-    async def _rows_from_newer_snapshot(
+    async def _read_newer_snapshot(
         self, restored: Rows, cluster_id: int, revision: int
     ) -> Rows | None:
-        """Return the rows of the old etcd's newest snapshot, if it is newer than the backup."""
+        """Return the keys and values of the newest snapshot, if newer than etcd's backup."""
         from decube.daemon.recovery.newer_snapshots import NewerSnapshots  # noqa: PLC0415 - rarely needed
 
         identity = self._snapshots.encryption.identity_file

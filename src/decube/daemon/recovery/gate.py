@@ -20,7 +20,7 @@ _WAIT_S_MAX: Final = 30.0
 
 
 class GatedStore(DelegatingStore):
-    """The store of jobs and the orchestrator. Their calls wait while it is paused.
+    """A store wrapper for jobs and the Kubernetes API, whose calls wait while it is paused.
 
     An etcd is restored without this server. That ends all watches, so `timeline` is checked when a
     cache loads, which it does with serializable reads.
@@ -47,13 +47,13 @@ class GatedStore(DelegatingStore):
 
     def _call(self, operation: str, call: Callable[[Store], Pending[Result]]) -> Pending[Result]:
         is_open = self._open.is_set() or operation == "status"
-        return call(self._store) if is_open else self._when_open(call)
+        return call(self._store) if is_open else self._call_when_resumed(call)
 
-    async def _when_open(self, call: Callable[[Store], Pending[Result]]) -> Result:
-        await self._wait_until_open()
+    async def _call_when_resumed(self, call: Callable[[Store], Pending[Result]]) -> Result:
+        await self._wait_until_resumed()
         return await call(self._store)
 
-    async def _wait_until_open(self) -> None:
+    async def _wait_until_resumed(self) -> None:
         try:
             async with asyncio.timeout(_WAIT_S_MAX):
                 await self._open.wait()
@@ -61,20 +61,20 @@ class GatedStore(DelegatingStore):
             raise Unavailable("the store is being restored: try again in a moment") from None
 
     async def range(self, request: RangeRequest) -> RangeResult:
-        """Read keys; see `Store.range`."""
+        """Read a key range from the store, first waiting while the store is paused."""
         is_load = request.serializable and request.range.end and not request.revision
         if self.timeline is not None and is_load:
             await self.timeline.check()
         if not self._open.is_set():
-            await self._wait_until_open()
+            await self._wait_until_resumed()
         return await self._store.range(request)
 
     async def txn(self, request: Txn) -> TxnResult:
-        """Evaluate a transaction; see `Store.txn`."""
+        """Run a transaction on the store, first waiting while the store is paused."""
         if self.timeline is not None and not self.timeline.is_recorded and has_put(request):
             await self.timeline.check(record=True)
         if not self._open.is_set():
-            await self._wait_until_open()
+            await self._wait_until_resumed()
         self._writes += 1
         try:
             return await self._store.txn(request)

@@ -28,7 +28,7 @@ class NewerSnapshots(NamedTuple):
     warn: Callable[[str], object]
 
     async def read(self, restored: Rows, revision: int) -> tuple[RowCollector, int] | None:
-        """Return the rows and the revision of the newest readable snapshot after a revision.
+        """Return the data and revision of the newest readable snapshot after a revision.
 
         Raises what the location raises for a listing.
         """

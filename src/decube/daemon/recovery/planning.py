@@ -56,15 +56,15 @@ class RowCollector:
         self._encryption = encryption
 
     def put(self, key: bytes, value: bytes) -> None:
-        """Keep a key and its value, if a plan needs it."""
-        if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped(key):
+        """Keep a key and its value, if the repair after a restore needs them."""
+        if not (key.startswith(_PREFIXES) or key in self._results) or self._is_skipped_pod_key(key):
             return
         if key.startswith(kubernetes.SUMMARIZED):
             value = kubernetes.summarize_stored_object(key, value, self._encryption)
         self.rows[key] = b"" if key.startswith(_JOBS) else value
 
-    def _is_skipped(self, key: bytes) -> bool:
-        """Return whether a key is a pod of the flat API. Namespaces sort before pods."""
+    def _is_skipped_pod_key(self, key: bytes) -> bool:
+        """Return whether a key is a pod of DeCube's own REST API, which needs no repair."""
         return key.startswith(kubernetes.PODS) and kubernetes.SYSTEM_NAMESPACE not in self.rows
 
     async def read_dump(self, chunks: AsyncIterable[bytes]) -> Rows:
@@ -75,7 +75,7 @@ class RowCollector:
     async def read_store(self, store: Store, *, only_jobs: bool = False) -> Rows:
         """Collect the needed keys from a store."""
         for prefix in _JOB_PREFIXES if only_jobs else _PREFIXES:
-            if not self._is_skipped(prefix):
+            if not self._is_skipped_pod_key(prefix):
                 async for row in read_all(store, KeyRange.prefix(prefix)):
                     self.put(row.key, row.value)
                     if not row.key.startswith(SIGNING_KEYS_PREFIX):
@@ -96,7 +96,7 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
     plan = RecoveryPlan()
     jobs.plan_jobs(rollback, plan)
     if rollback.cause == "restore":
-        access.plan_access(rollback, plan)
+        access.plan_revocations(rollback, plan)
         kubernetes.plan_kubernetes_recovery(rollback, plan)
     if end_tokens:
         kubernetes.revoke_account_tokens(rollback, plan)
@@ -112,13 +112,13 @@ def plan_recovery(rollback: Rollback, *, end_tokens: bool = False) -> RecoveryPl
 async def apply_plan(plan: RecoveryPlan, write: Write, condition: Compare | None = None) -> None:
     """Write a plan in batches. Raises `Conflict` if `condition` fails, and store errors."""
     compares = () if condition is None else (condition,)
-    for operations in _batches(plan.writes):
+    for operations in _batch_writes(plan.writes):
         if not (await write(Txn(compares=compares, success=operations))).succeeded:
             raise Conflict("another server has recovered the store")
 
 
-def _batches(writes: Mapping[bytes, bytes | None]) -> Iterator[tuple[Operation, ...]]:
-    """Split writes into transactions: puts before deletions, and the timeline last.
+def _batch_writes(writes: Mapping[bytes, bytes | None]) -> Iterator[tuple[Operation, ...]]:
+    """Split writes into transactions: puts, then deletions, and the rollback record last.
 
     In this order a crash loses no moved key.
     """
@@ -135,7 +135,7 @@ def _batches(writes: Mapping[bytes, bytes | None]) -> Iterator[tuple[Operation, 
 
 
 def log_plan(plan: RecoveryPlan) -> None:
-    """Log the consequences of an applied plan, up to a limit."""
+    """Log the effects of the repairs after a restore, up to a limit."""
     for consequence in plan.consequences[:_LOGGED_MAX]:
         _log.warning(
             "the store went back in time",

@@ -104,15 +104,15 @@ class ServerRecovery:
         except (msgspec.DecodeError, OSError) as error:
             _log.error("all unfinished runs are in doubt", file=str(self._file), error=str(error))
             pending = _PendingRecovery("restore")
-        await self._recover(pending)
+        await self._repair_store(pending)
 
     async def preview(self, dump: AsyncIterator[bytes]) -> list[Consequence]:
-        """Return the consequences that restoring a dump would have. Raises `Corrupt`."""
+        """Return how restoring a dump would affect job runs and credentials. Raises `Corrupt`."""
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
         restored = await planning.RowCollector(encryption=self._encryption).read_dump(dump)
         later = await planning.RowCollector(restored, self._encryption).read_store(self._store)
-        rollback = self._rollback(restored, _PendingRecovery("restore", list(later.items())))
+        rollback = self._make_rollback(restored, _PendingRecovery("restore", list(later.items())))
         return (await asyncio.to_thread(planning.plan_recovery, rollback)).consequences
 
     async def prepare(self, dump: AsyncIterator[bytes], *, is_own: bool) -> PreparedRestore:
@@ -136,13 +136,13 @@ class ServerRecovery:
         consequences: list[Consequence] = []
         return PreparedRestore(
             around=lambda restore: (
-                lambda pieces: self._restore(restore, pieces, runs, consequences)
+                lambda pieces: self._restore_and_recover(restore, pieces, runs, consequences)
             ),
             rewrite=without_users if keeps_users else None,
             consequences=consequences,
         )
 
-    async def _restore(
+    async def _restore_and_recover(
         self,
         restore: Restore,
         pieces: AsyncIterator[DumpPiece],
@@ -160,7 +160,7 @@ class ServerRecovery:
             await self.gate.pause()
             later = await planning.RowCollector(runs, self._encryption).read_store(self._store)
             pending.append(
-                await self._write_pending(_PendingRecovery("restore", list(later.items())))
+                await self._write_pending_file(_PendingRecovery("restore", list(later.items())))
             )
 
         try:
@@ -168,7 +168,7 @@ class ServerRecovery:
                 return await restore(all_pieces)
         finally:
             # Also after a failure or a cancellation: the data may have been replaced.
-            consequences += await self._finish(pending[0] if pending else None)
+            consequences += await self._finish_recovery(pending[0] if pending else None)
 
     @asynccontextmanager
     async def promoting(self) -> AsyncIterator[None]:
@@ -176,12 +176,12 @@ class ServerRecovery:
         pending = None
         try:
             await self.gate.pause()
-            pending = await self._write_pending(_PendingRecovery("promotion"))
+            pending = await self._write_pending_file(_PendingRecovery("promotion"))
             yield
         finally:
-            await self._finish(pending)
+            await self._finish_recovery(pending)
 
-    async def _write_pending(self, pending: _PendingRecovery) -> _PendingRecovery:
+    async def _write_pending_file(self, pending: _PendingRecovery) -> _PendingRecovery:
         def write() -> None:
             replace_file(self._file, msgspec.json.encode(pending))
             sync_directory(self._file.parent)
@@ -192,7 +192,7 @@ class ServerRecovery:
             raise Unavailable(f"cannot write {self._file}: {system_reason(error)}") from error
         return pending
 
-    async def _finish(self, pending: _PendingRecovery | None) -> list[Consequence]:
+    async def _finish_recovery(self, pending: _PendingRecovery | None) -> list[Consequence]:
         if pending is None:
             self.gate.resume()
             return []
@@ -204,7 +204,7 @@ class ServerRecovery:
         backoff = Backoff(_RETRIES)
         while True:
             try:
-                consequences = await self._recover(pending)
+                consequences = await self._repair_store(pending)
             except Closed:
                 return []  # the next start continues
             except DecubeError as error:
@@ -214,7 +214,7 @@ class ServerRecovery:
                 self.gate.resume()
                 return consequences
 
-    async def _recover(self, pending: _PendingRecovery) -> list[Consequence]:
+    async def _repair_store(self, pending: _PendingRecovery) -> list[Consequence]:
         from decube.daemon.recovery import planning  # noqa: PLC0415 - rarely needed
 
         consequences: list[Consequence] = []
@@ -222,7 +222,7 @@ class ServerRecovery:
         if not self._backend.is_standby():
             collector = planning.RowCollector(encryption=self._encryption)
             rows = await collector.read_store(self._store, only_jobs=pending.cause == "promotion")
-            rollback = self._rollback(rows, pending)
+            rollback = self._make_rollback(rows, pending)
             plan = await asyncio.to_thread(planning.plan_recovery, rollback)
             await planning.apply_plan(plan, self._backend.write_anyway or self._store.txn)
             planning.log_plan(plan)
@@ -234,7 +234,7 @@ class ServerRecovery:
         await asyncio.to_thread(sync_directory, self._file.parent)
         return consequences
 
-    def _rollback(self, restored: Rows, pending: _PendingRecovery) -> Rollback:
+    def _make_rollback(self, restored: Rows, pending: _PendingRecovery) -> Rollback:
         return Rollback(
             restored=restored,
             now=self._clock.now(),

@@ -36,7 +36,7 @@ class AccessReviews:
         self._control = control
 
     def identity(self, user: User) -> Identity:
-        """Describe the user of a request."""
+        """Return the name and groups of a request's user, like `kubectl auth whoami`."""
         expires_at = datetime.fromtimestamp(user.expires_at_s, UTC) if user.expires_at_s else None
         return Identity(
             is_on=self._control.is_on,

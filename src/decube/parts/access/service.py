@@ -60,7 +60,7 @@ class AccessSwitch:
         )
 
     async def create_administrator(self, creator: User, user: str) -> NewToken:
-        """Create the token that can turn access control on. Raises `Conflict` if it is on."""
+        """Create the first administrator's token. Raises `Conflict` if access control is on."""
         if self._control.is_on:
             raise Conflict(
                 "access control is on already",

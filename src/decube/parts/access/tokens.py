@@ -62,7 +62,7 @@ class Tokens:
                 field="expires_in_seconds",
             )
         user, groups = identity_of(draft)
-        self._authorize_creation(acting_user(self._control, creator), draft, user, groups)
+        self._authorize_token_creation(acting_user(self._control, creator), draft, user, groups)
         spec = TokenSpec(
             user=user,
             groups=groups,
@@ -102,7 +102,7 @@ class Tokens:
             )
         return self._fallback_tokens
 
-    def _authorize_creation(
+    def _authorize_token_creation(
         self, creator: User, draft: TokenDraft, user: str, groups: tuple[str, ...]
     ) -> None:
         """Raise `Denied` if the creator may not create this token."""
@@ -133,8 +133,8 @@ class SignedTokens:
         Raises `Invalid`, `Denied`, and `Conflict` while access control is off: then requests need
         no token.
         """
-        authenticator = self._authenticator()
-        user, groups = self._identity(creator, draft)
+        authenticator = self._require_authenticator()
+        user, groups = self._token_user(creator, draft)
         issued = await authenticator.signed.issue(
             SignedTokenRequest(
                 user=user,
@@ -155,16 +155,16 @@ class SignedTokens:
         return SignedTokenCreated(info, issued.text)
 
     async def verify(self, token: str, audience: str) -> Verification:
-        """Verify a token for the service that received it. Raises `Conflict` like `create`."""
+        """Verify a signed token for the service that received it. Raises `Conflict`."""
         try:
-            user = await self._authenticator().user_of_signed(token, audience)
+            user = await self._require_authenticator().user_of_signed(token, audience)
         except Unauthenticated as error:
             return Verification(valid=False, reason=error.message)
         return Verification(
             valid=True, user=user.name, groups=user.groups, expires_at=_timestamp(user.expires_at_s)
         )
 
-    def _authenticator(self) -> Authenticator:
+    def _require_authenticator(self) -> Authenticator:
         # The Kubernetes API keeps an authenticator also while access control is off.
         if self._control.authenticator is None or not self._control.is_on:
             raise Conflict(
@@ -174,7 +174,7 @@ class SignedTokens:
             )
         return self._control.authenticator
 
-    def _identity(self, creator: User, draft: SignedTokenDraft) -> tuple[str, tuple[str, ...]]:
+    def _token_user(self, creator: User, draft: SignedTokenDraft) -> tuple[str, tuple[str, ...]]:
         """Return the user and groups of a token. Raises `Invalid` and `Denied`."""
         if not draft.name:
             if draft.groups or draft.kind != "user":
@@ -202,10 +202,10 @@ def authorize_impersonation(
         return
     authorizer = authorizer_of(control)
     if user != creator.name:
-        authorizer.check(creator, _impersonation("users", user))
+        authorizer.check(creator, _impersonate_action("users", user))
     for group in groups:
         if group not in creator.groups:
-            authorizer.check(creator, _impersonation("groups", group))
+            authorizer.check(creator, _impersonate_action("groups", group))
 
 
 def authorizer_of(control: AccessControl) -> Authorizer:
@@ -215,7 +215,7 @@ def authorizer_of(control: AccessControl) -> Authorizer:
     return control.authorizer
 
 
-def _impersonation(resource: str, name: str) -> Attributes:
+def _impersonate_action(resource: str, name: str) -> Attributes:
     return Attributes(Permission("impersonate", resource, ""), name=name)
 
 

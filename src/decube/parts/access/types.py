@@ -122,7 +122,7 @@ class Allowed(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def view_of(token: Token) -> TokenView:
-    """Return a stored token without its digest."""
+    """Convert a stored token for the API, leaving out the hash of its secret."""
     spec = token.spec
     return TokenView(
         id=token.metadata.name,

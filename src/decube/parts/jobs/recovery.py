@@ -23,7 +23,7 @@ from decube.kit.errors import DecubeError
 from decube.model.recovery import Outcome, RecoveryPlan, Rollback, key_suffix, rows_with_prefix
 from decube.model.timestamps import rfc3339
 from decube.objects.kind import ROOT
-from decube.objects.unknown_fields import keep_unknown
+from decube.objects.unknown_fields import keep_unknown_fields
 from decube.parts.jobs.runs.dispatch.sessions import EXECUTORS
 from decube.parts.jobs.runs.outbox import OUTBOX_PREFIX
 from decube.parts.jobs.runs.states import DISPATCHED_STATES, mark_in_doubt, mark_restored
@@ -183,4 +183,4 @@ def _encode_keeping_unknown_fields(value: bytes, old: T, new: T) -> bytes:
     old_json, new_json = (
         msgspec.json.decode(msgspec.json.encode(version)) for version in (old, new)
     )
-    return msgspec.json.encode(keep_unknown(msgspec.json.decode(value), old_json, new_json))
+    return msgspec.json.encode(keep_unknown_fields(msgspec.json.decode(value), old_json, new_json))

@@ -40,12 +40,12 @@ _ABSENT = 0
 
 
 def name_key(name: str) -> bytes:
-    """Return the key of a name."""
+    """Return the store key that reserves a lease name."""
     return f"{ROOT}lease-names/{name}".encode()
 
 
 async def read_name(store: Store, name: str) -> KeyValue | None:
-    """Return the key-value pair of a name, whose value is the id of its lease, or None."""
+    """Read the key that reserves a lease name, whose value is the lease's id; None if free."""
     result = await store.range(RangeRequest(range=KeyRange(name_key(name))))
     return result.kvs[0] if result.kvs else None
 
@@ -78,7 +78,7 @@ async def free_name(store: Store, name_kv: KeyValue) -> None:
     await store.txn(Txn(compares=(is_unchanged,), success=(Delete(key),)))
 
 
-def claim(name: str, lease_id: str, store_lease: LeaseId) -> Companions:
+def claim_name_ops(name: str, lease_id: str, store_lease: LeaseId) -> Companions:
     """Return the operations that take a free name when its lease is created; "" means no name."""
     if not name:
         return Companions(lease=store_lease)
@@ -88,8 +88,8 @@ def claim(name: str, lease_id: str, store_lease: LeaseId) -> Companions:
     return Companions(lease=store_lease, compares=(is_free,), writes=(put,))
 
 
-def move(name: str, lease_id: str, store_lease: LeaseId) -> Companions:
-    """Return the operations that move a lease and its name to another store lease."""
+def move_lease_ops(name: str, lease_id: str, store_lease: LeaseId) -> Companions:
+    """Return the operations that attach a named lease and its name to another etcd lease."""
     if not name:
         return Companions(lease=store_lease)
     key, value = name_key(name), lease_id.encode()

@@ -25,11 +25,11 @@ class LeasesPart(Part):
         self._leases = Leases(store, unreadable)
 
     def rest(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
-        """Return the routes below `/api/v1/leases`."""
+        """Return the REST routes below `/api/v1/leases`."""
         return RestRoutes(LeaseRoutes(self._leases), refine_schemas=refine_schemas)
 
     def grpc(self) -> Mapping[str, GrpcCall]:
-        """Return the calls about leases."""
+        """Return the gRPC methods for leases, by name."""
         from decube.parts.leases.api.grpc import LeaseCalls  # noqa: PLC0415 - grpcio
 
         leases = LeaseCalls(self._leases)

@@ -76,14 +76,14 @@ class LeaseDraft(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Created(NamedTuple):
-    """The result of a creation. `resumed` means that the holder already had the lease."""
+    """A granted lease. `resumed` means that the holder already had it."""
 
     lease: LeaseView
     resumed: bool
 
 
 class LeasePage(msgspec.Struct, frozen=True):
-    """Leases in the order of their ids; see `objects.listing.Page`."""
+    """A page of leases, in the order of their ids."""
 
     leases: list[LeaseView]
     resource_version: str
@@ -118,11 +118,11 @@ class Leases:
         new TTL and metadata, so that it can repeat a call whose response was lost.
         """
         desired = draft.lease()
-        return await _retry_if_moved(lambda: self._create(desired))
+        return await _retry_if_moved(lambda: self._create_lease(desired))
 
     async def get(self, lease_id: str) -> LeaseView:
         """Read a lease. Raises `NotFound` if it has ended, and `Corrupt`."""
-        return await _retry_if_moved(lambda: self._get(lease_id))
+        return await _retry_if_moved(lambda: self._get_lease(lease_id))
 
     async def list(
         self, *, holder: str = "", name: str = "", limit: int = 0, continue_token: str = ""
@@ -164,7 +164,7 @@ class Leases:
             validate_ttl(ttl_s)
 
         async def attempt() -> LeaseView:
-            lease = await self._read(lease_id)
+            lease = await self._read_stored_lease(lease_id)
             await require_name(self._store, lease.spec.name, lease_id)
             new_ttl_s = ttl_s or lease.spec.ttl_seconds
             return await self._store_leases.renew(lease, new_ttl_s, lease.metadata.annotations)
@@ -185,7 +185,7 @@ class Leases:
         async def attempt() -> None:
             nonlocal existed
             try:
-                lease = await self._read(lease_id)
+                lease = await self._read_stored_lease(lease_id)
                 existed = True
                 await self._store_leases.revoke(lease)
             except NotFound:
@@ -198,19 +198,19 @@ class Leases:
         await _retry_if_moved(attempt)
         return existed
 
-    async def _create(self, desired: NamedLease) -> Created:
+    async def _create_lease(self, desired: NamedLease) -> Created:
         name = desired.spec.name
         name_kv = await read_name(self._store, name) if name else None
         if name_kv is not None:
             try:
-                return Created(await self._reacquire(name_kv, desired), resumed=True)
+                return Created(await self._reacquire_lease(name_kv, desired), resumed=True)
             except NotFound:
                 await free_name(self._store, name_kv)
         return Created(await self._store_leases.grant(desired), resumed=False)
 
-    async def _reacquire(self, name_kv: KeyValue, desired: NamedLease) -> LeaseView:
+    async def _reacquire_lease(self, name_kv: KeyValue, desired: NamedLease) -> LeaseView:
         """Renew the lease that has the name. Raises `AlreadyExists` for other holders."""
-        lease = await self._read(name_kv.value.decode(errors="replace"))
+        lease = await self._read_stored_lease(name_kv.value.decode(errors="replace"))
         spec = desired.spec
         if lease.spec.holder == spec.holder:
             annotations = desired.metadata.annotations
@@ -224,8 +224,8 @@ class Leases:
             expires_at=current.expires_at,
         )
 
-    async def _get(self, lease_id: str) -> LeaseView:
-        return await self._store_leases.view(await self._read(lease_id))
+    async def _get_lease(self, lease_id: str) -> LeaseView:
+        return await self._store_leases.view(await self._read_stored_lease(lease_id))
 
     async def _view_if_alive(self, lease: NamedLease) -> LeaseView | None:
         try:
@@ -236,7 +236,7 @@ class Leases:
                 return await self.get(lease.metadata.name)
         return None
 
-    async def _read(self, lease_id: str) -> NamedLease:
+    async def _read_stored_lease(self, lease_id: str) -> NamedLease:
         if not _ID.fullmatch(lease_id):
             raise NotFound(
                 f"there is no lease {quoted(lease_id)}: ids are lease- and 16 hexadecimal digits"

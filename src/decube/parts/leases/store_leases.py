@@ -21,7 +21,7 @@ from decube.kit.errors import AlreadyExists, Conflict, DecubeError, NotFound
 from decube.model.metadata import NO_STORE_LEASE
 from decube.model.names import NAMESPACE_DEFAULT, Name
 from decube.objects.objects import NO_COMPANIONS, Companions
-from decube.parts.leases.names import claim, move, name_key
+from decube.parts.leases.names import claim_name_ops, move_lease_ops, name_key
 from decube.parts.leases.types import LeaseSpec, LeaseView, NamedLease, view_of
 from decube.store.types import LeaseId, lease_text
 
@@ -35,7 +35,7 @@ NAMESPACE = NAMESPACE_DEFAULT
 
 
 class LeaseMoved(Exception):
-    """The object or its name has changed since it was read: read it again."""
+    """A lease object or its name has changed since it was read, so it must be read again."""
 
 
 class StoreLeases:
@@ -47,22 +47,22 @@ class StoreLeases:
         self._clock = clock
 
     async def read(self, lease_id: str) -> NamedLease:
-        """Read the object. Its store lease can have expired. Raises `NotFound` and `Corrupt`."""
+        """Read a lease object. Its etcd lease can have expired. Raises `NotFound`, `Corrupt`."""
         try:
             return await self._objects.get(NAMESPACE, lease_id)
         except NotFound as error:
-            raise _not_found(lease_id) from error
+            raise _not_found_error(lease_id) from error
 
     async def view(self, lease: NamedLease) -> LeaseView:
         """Return a lease with its expiry time. Raises `NotFound` and `LeaseMoved`."""
         now = self._clock.now()
         try:
-            status = await self._store.lease_status(_store_lease(lease))
+            status = await self._store.lease_status(_store_lease_id(lease))
         except NotFound as error:
             raise await self._missing_lease_error(lease) from error
         # The store rounds down to seconds.
         remaining_s = min(status.remaining_ttl_s + 1, status.granted_ttl_s)
-        return _view_until(lease, now + timedelta(seconds=remaining_s))
+        return _view_with_expiry(lease, now + timedelta(seconds=remaining_s))
 
     async def grant(self, desired: NamedLease) -> LeaseView:
         """Grant a store lease and create the object. Raises `LeaseMoved` if the name is taken."""
@@ -74,7 +74,7 @@ class StoreLeases:
             # The store can have raised it to its minimum.
             msgspec.structs.replace(desired.spec, ttl_seconds=granted.ttl_s),
         )
-        companions = claim(desired.spec.name, lease_id, granted.id)
+        companions = claim_name_ops(desired.spec.name, lease_id, granted.id)
         try:
             lease = await self._objects.create(draft, companions=companions)
         except (AlreadyExists, Conflict) as error:
@@ -83,7 +83,7 @@ class StoreLeases:
         except DecubeError:
             await self._revoke_if_empty(granted.id)
             raise
-        return _view_until(lease, requested_at + timedelta(seconds=granted.ttl_s))
+        return _view_with_expiry(lease, requested_at + timedelta(seconds=granted.ttl_s))
 
     async def renew(self, lease: NamedLease, ttl_s: int, metadata: dict[str, str]) -> LeaseView:
         """Renew a lease with this TTL and metadata.
@@ -94,19 +94,19 @@ class StoreLeases:
         requested_at = self._clock.now()
         try:
             # This comes first even if the lease moves, because an ended lease must not return.
-            await self._store.lease_keep_alive(_store_lease(lease))
+            await self._store.lease_keep_alive(_store_lease_id(lease))
         except NotFound as error:
             raise await self._missing_lease_error(lease) from error
         if ttl_s != lease.spec.ttl_seconds:
             lease = await self._move(lease, ttl_s, metadata)
         elif metadata != lease.metadata.annotations:
-            lease = await self._rewrite(lease, lease.spec, metadata)
-        return _view_until(lease, requested_at + timedelta(seconds=lease.spec.ttl_seconds))
+            lease = await self._rewrite_lease_object(lease, lease.spec, metadata)
+        return _view_with_expiry(lease, requested_at + timedelta(seconds=lease.spec.ttl_seconds))
 
     async def revoke(self, lease: NamedLease) -> None:
         """Revoke a lease and delete all keys that are attached to it. Raises `LeaseMoved`."""
         with contextlib.suppress(NotFound):
-            await self._store.lease_revoke(_store_lease(lease))
+            await self._store.lease_revoke(_store_lease_id(lease))
         with contextlib.suppress(NotFound):
             current = await self.read(lease.metadata.name)
             if current.metadata.store_lease not in {lease.metadata.store_lease, NO_STORE_LEASE}:
@@ -115,22 +115,22 @@ class StoreLeases:
             await self._objects.delete(NAMESPACE, lease.metadata.name)
 
     async def _move(self, lease: NamedLease, ttl_s: int, metadata: dict[str, str]) -> NamedLease:
-        old = _store_lease(lease)
-        await self._reject_if_shared(lease)
+        old = _store_lease_id(lease)
+        await self._reject_if_keys_attached(lease)
         granted = await self._store.lease_grant(ttl_s)
         spec = msgspec.structs.replace(lease.spec, ttl_seconds=granted.ttl_s)
-        companions = move(lease.spec.name, lease.metadata.name, granted.id)
+        companions = move_lease_ops(lease.spec.name, lease.metadata.name, granted.id)
         try:
-            moved = await self._rewrite(lease, spec, metadata, companions)
+            moved = await self._rewrite_lease_object(lease, spec, metadata, companions)
         except (DecubeError, LeaseMoved):
             await self._revoke_if_empty(granted.id)
             raise
         await self._revoke_if_empty(old)
         return moved
 
-    async def _reject_if_shared(self, lease: NamedLease) -> None:
-        """Raise `Conflict` if other keys are attached: they could not move with the lease."""
-        status = await self._store.lease_status(_store_lease(lease), with_keys=True)
+    async def _reject_if_keys_attached(self, lease: NamedLease) -> None:
+        """Raise `Conflict` if other keys are attached to the etcd lease, as they cannot move."""
+        status = await self._store.lease_status(_store_lease_id(lease), with_keys=True)
         own = {self._objects.key(NAMESPACE, lease.metadata.name), name_key(lease.spec.name)}
         if others := len(set(status.keys) - own):
             raise Conflict(
@@ -138,7 +138,7 @@ class StoreLeases:
                 "to it; renew it without ttl_seconds, or create another lease"
             )
 
-    async def _rewrite(
+    async def _rewrite_lease_object(
         self,
         lease: NamedLease,
         spec: LeaseSpec,
@@ -168,17 +168,17 @@ class StoreLeases:
         """Return the error for a missing store lease: `NotFound`, or `LeaseMoved`."""
         current = await self.read(lease.metadata.name)
         if current.metadata.store_lease == lease.metadata.store_lease:
-            return _not_found(lease.metadata.name)
+            return _not_found_error(lease.metadata.name)
         return LeaseMoved()
 
 
-def _store_lease(lease: NamedLease) -> LeaseId:
+def _store_lease_id(lease: NamedLease) -> LeaseId:
     return LeaseId(lease.metadata.store_lease)
 
 
-def _view_until(lease: NamedLease, expires_at: datetime) -> LeaseView:
+def _view_with_expiry(lease: NamedLease, expires_at: datetime) -> LeaseView:
     return view_of(lease, expires_at - timedelta(seconds=lease.spec.ttl_seconds), expires_at)
 
 
-def _not_found(lease_id: str) -> NotFound:
+def _not_found_error(lease_id: str) -> NotFound:
     return NotFound(f"lease {lease_id} not found: it has ended or never existed")

@@ -76,7 +76,7 @@ def view_of(lease: NamedLease, granted_at: datetime, expires_at: datetime) -> Le
 def validate_lease(lease: NamedLease) -> None:
     """Validate a lease. Raises `Invalid` with the API's field name."""
     spec = lease.spec
-    _validate_holder(spec.holder)
+    _validate_lease_holder(spec.holder)
     validate_ttl(spec.ttl_seconds)
     if spec.name:
         validate_name(spec.name)
@@ -92,7 +92,7 @@ def validate_ttl(ttl_s: int) -> None:
         )
 
 
-def _validate_holder(holder: str) -> None:
+def _validate_lease_holder(holder: str) -> None:
     if not holder:
         raise Invalid("holder is required", field="holder")
     if len(holder) > HOLDER_LENGTH_MAX:

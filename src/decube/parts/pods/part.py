@@ -32,7 +32,7 @@ class PodsPart(Part):
         return RestRoutes(PodRoutes(self._pods, streams), refine_schemas=refine_schemas)
 
     def grpc(self) -> Mapping[str, GrpcCall]:
-        """Return the calls about pods."""
+        """Return the gRPC methods for pods, by name."""
         from decube.parts.pods.api.grpc import PodCalls  # noqa: PLC0415 - grpcio
 
         pods = PodCalls(self._pods)

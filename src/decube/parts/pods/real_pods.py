@@ -1,4 +1,4 @@
-"""Pods with containers in the flat API: it shows them, and only the orchestrator writes them.
+"""Pods with containers in DeCube's own API, which forwards their writes to the orchestrator.
 
 So writes pass the same authorization, admission and validation as with kubectl. Without access
 control any client can read pods here, so annotations that copy a manifest, including its
@@ -23,7 +23,7 @@ _LAST_APPLIED: Final = "kubectl.kubernetes.io/last-applied-configuration"
 
 
 class PodWriter(Protocol):
-    """The orchestrator's write path. Its methods raise `DecubeError`."""
+    """Updates and deletes pods through the Kubernetes API's logic. Raises `DecubeError`."""
 
     async def update(self, user: User, pod: PodReference, patch: PodPatch) -> None:
         """Patch a pod on behalf of a user."""
@@ -34,7 +34,7 @@ class PodWriter(Protocol):
         ...
 
     def check_record_name(self, namespace: str, name: str) -> None:
-        """Raise `Invalid` if a workload needs this name for one of its pods."""
+        """Raise `Invalid` if a workload controller needs this pod name for one of its pods."""
         ...
 
 
@@ -71,7 +71,7 @@ class RealPods:
         await self._writer_for(user, pod).update(user, _reference(pod, resource_version), patch)
 
     async def delete(self, user: User, pod: Pod, resource_version: str) -> bool:
-        """Delete a pod, which stays until its containers have stopped."""
+        """Delete a pod gracefully: the object stays until its containers have stopped."""
         return await self._writer_for(user, pod).delete(user, _reference(pod, resource_version))
 
     def _writer_for(self, user: User, pod: Pod) -> PodWriter:

@@ -55,7 +55,7 @@ class PodDraft(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PodChange(msgspec.Struct, frozen=True, kw_only=True):
-    """Fields to set; the others stay. Labels and annotations are replaced as whole maps."""
+    """The pod fields to update; the others stay. Labels and annotations are replaced whole."""
 
     status: str | UnsetType = UNSET
     node_name: str | UnsetType = UNSET
@@ -85,7 +85,7 @@ class PodChange(msgspec.Struct, frozen=True, kw_only=True):
         )
 
 
-class _RealPodError(Exception):
+class _PodHasContainersError(Exception):
     """Aborts a direct write, because the stored pod has containers."""
 
     def __init__(self, pod: Pod) -> None:
@@ -94,7 +94,7 @@ class _RealPodError(Exception):
 
 def _reject_real_pod(pod: Pod) -> None:
     if pod.spec.containers:
-        raise _RealPodError(pod)
+        raise _PodHasContainersError(pod)
 
 
 class Pods:
@@ -145,7 +145,7 @@ class Pods:
         continue_token: str = "",
         local: bool = False,
     ) -> Page[Pod]:
-        """Read a page of the pods in a namespace, or with `*` in all. `local` works as in `get`.
+        """List a page of the pods in a namespace, or with `*` in all. `local` may be stale.
 
         Raises `Invalid` and `Compacted`.
         """
@@ -182,7 +182,7 @@ class Pods:
             return await self._objects.update(
                 namespace or NAMESPACE_DEFAULT, name, apply_change, expected=expected
             )
-        except _RealPodError as error:
+        except _PodHasContainersError as error:
             pod = error.pod
         await self._real_pods.update(user, pod, change.as_patch(), str(expected or ""))
         return await self.get(namespace, name)
@@ -199,7 +199,7 @@ class Pods:
             return await self._objects.delete(
                 namespace or NAMESPACE_DEFAULT, name, expected=expected, check=_reject_real_pod
             )
-        except _RealPodError as error:
+        except _PodHasContainersError as error:
             pod = error.pod
         return await self._real_pods.delete(user, pod, str(expected or ""))
 

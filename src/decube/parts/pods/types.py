@@ -70,7 +70,7 @@ def view_of(pod: Pod) -> PodView:
 
 
 def updated_at(pod: Pod) -> str:
-    """Return the time of the last change. Only the flat API stores it."""
+    """Return when a pod was last changed. Only DeCube's own pod API stores this time."""
     return pod.metadata.update_timestamp or pod.metadata.creation_timestamp
 
 

@@ -37,7 +37,7 @@ Outcome = Literal["running", "completed", "failed"]
 
 @dataclass(eq=False)
 class Activity:
-    """The progress of one operation. As a context manager, it records the outcome."""
+    """The progress of one snapshot operation. As a context manager, it records the outcome."""
 
     id: str
     phase: Phase
@@ -59,7 +59,7 @@ class Activity:
         self._started_s = self.clock.monotonic_s()
 
     def advance(self, bytes_done: int, chunks_done: int) -> None:
-        """Record the progress."""
+        """Record how far the snapshot operation has progressed."""
         self.bytes_done = bytes_done
         self.chunks_done = chunks_done
         self.chunks_total = max(self.chunks_total, chunks_done)
@@ -80,7 +80,7 @@ class Activity:
             self.outcome = "completed"
 
     def fail(self, error: BaseException) -> None:
-        """Record a failure and its reason."""
+        """Record that the snapshot operation failed, and why."""
         self.outcome, self.failed_at = "failed", rfc3339_micro(self.clock.now())
         if isinstance(error, DecubeError):
             self.error, self.error_code = error.message, error.code
@@ -91,19 +91,19 @@ class Activity:
 
     @property
     def elapsed_s(self) -> float:
-        """Seconds since the start."""
+        """The seconds since the snapshot operation started."""
         return self.clock.monotonic_s() - self._started_s
 
     @property
     def percent(self) -> float:
-        """The progress in percent."""
+        """The progress of the snapshot operation in percent."""
         if self.outcome == "completed":
             return _COMPLETE
         share = self.bytes_done / self.bytes_total if self.bytes_total else 0.0
         return min(round(share * _COMPLETE, 1), _ESTIMATE_MAX)
 
     def progress(self) -> SnapshotProgress:
-        """Return the progress for the API."""
+        """Return the progress of the snapshot operation, as the API reports it."""
         remaining = ""
         if self.outcome == "running" and self.percent >= _ESTIMATE_FROM:
             remaining_s = self.elapsed_s * (_COMPLETE - self.percent) / self.percent
@@ -141,7 +141,7 @@ class Activities:
         self._all: list[Activity] = []
 
     def add(self, activity: Activity) -> Activity:
-        """Add an activity, and remove the oldest results."""
+        """Track a new snapshot operation, and forget the oldest finished ones."""
         finished = [earlier for earlier in self._all if earlier.outcome != "running"]
         for oldest in finished[: max(0, len(finished) - ENDED_MAX + 1)]:
             self._all.remove(oldest)
@@ -149,7 +149,7 @@ class Activities:
         return activity
 
     def running(self, *phases: Phase) -> list[Activity]:
-        """Return the running activities in some phases."""
+        """Return the running snapshot operations that are in one of these phases."""
         return [
             activity
             for activity in self._all
@@ -157,7 +157,7 @@ class Activities:
         ]
 
     def reject_while(self, phase: Phase) -> None:
-        """Raise `Conflict`, with the snapshot's id, while an activity is in a phase."""
+        """Raise `Conflict`, with the snapshot's id, if an operation is running in this phase."""
         for activity in self.running(phase):
             raise Conflict(
                 f"{phase} snapshot {activity.id} is in progress: try again when it has ended",
@@ -165,13 +165,13 @@ class Activities:
             )
 
     def newest(self, snapshot_id: str) -> Activity | None:
-        """Return the running activity of a snapshot, or else its last one."""
+        """Return the running operation on a snapshot, or else its last one."""
         matches = [activity for activity in self._all if activity.id == snapshot_id]
         matches.sort(key=lambda activity: activity.outcome == "running")
         return matches[-1] if matches else None
 
     def unfinished_creations(self) -> list[Activity]:
-        """Return the creations that run or failed."""
+        """Return the snapshot creations that are running or have failed."""
         return [
             activity
             for activity in self._all
@@ -179,7 +179,7 @@ class Activities:
         ]
 
     def drop(self, activity: Activity) -> None:
-        """Remove an activity."""
+        """Stop tracking a snapshot operation."""
         self._all.remove(activity)
 
     def clear_failures(self, snapshot_id: str) -> None:
@@ -193,7 +193,7 @@ class Activities:
                 self._all.remove(activity)
 
     def drop_if_known_damaged(self, activity: Activity) -> None:
-        """Remove a restore without hash checks if the snapshot is known to be damaged.
+        """Forget a restore that skipped hash checks, if its snapshot is known to be damaged.
 
         Otherwise its success would hide the damage.
         """

@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     Restore = Callable[[AsyncIterator[DumpPiece]], Awaitable[Revision]]
 
 
-def any_role() -> None:
-    """Allow a restore; the default of `check_role` without replication."""
+def allow_restore() -> None:
+    """Allow every restore: the default check for a server without replication."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,7 +46,7 @@ class Recovery(Protocol):
     """Corrects runs and credentials after a restore. Both methods read only a part of a dump."""
 
     async def preview(self, dump: AsyncIterator[bytes]) -> Sequence[Consequence]:
-        """Return the consequences that restoring a dump would have."""
+        """Return how restoring a dump of the store would affect job runs and credentials."""
         ...
 
     async def prepare(self, dump: AsyncIterator[bytes], *, is_own: bool) -> PreparedRestore:
@@ -63,17 +63,17 @@ class ServerRole:
     """
 
     restore: Restore | None = None
-    check_role: CheckRole = any_role
+    check_role: CheckRole = allow_restore
     recovery: Recovery | None = None
     is_leader: Callable[[], bool] = lambda: True
     keys: SnapshotKeys | None = None
 
 
 class DumpSource(Protocol):
-    """The part of `Store` that provides dumps."""
+    """The methods of the store that creating a snapshot needs."""
 
     def dump(self, *, history: bool = False) -> AbstractAsyncContextManager[StoreDump]:
-        """Open a dump; see `Store.dump`."""
+        """Open a dump: a stream of all the store's data at one revision."""
         ...
 
     async def status(self) -> StoreStatus:
@@ -88,7 +88,7 @@ class SnapshotDependencies:
     source: DumpSource
     index: SnapshotIndex
     restore: Restore | None = None
-    check_role: CheckRole = any_role
+    check_role: CheckRole = allow_restore
     keys: SnapshotKeys | None = None
     recovery: Recovery | None = None
     metrics: SnapshotMetrics = field(default_factory=SnapshotMetrics)

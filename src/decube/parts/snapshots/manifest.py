@@ -46,7 +46,7 @@ class Manifest(msgspec.Struct, frozen=True, kw_only=True):
     chunks: tuple[ChunkEntry, ...] = ()
 
 
-def _validate(manifest: Manifest) -> str | None:
+def _validate_manifest(manifest: Manifest) -> str | None:
     if not _REVISION.fullmatch(manifest.etcd_revision):
         return f"etcd_revision is {quoted(manifest.etcd_revision)}, not a revision"
     return None
@@ -59,5 +59,5 @@ SNAPSHOT_FORMAT: Final = ManifestFormat(
     version=FORMAT_VERSION,
     type=Manifest,
     id_prefix="snap",
-    defect=_validate,
+    defect=_validate_manifest,
 )

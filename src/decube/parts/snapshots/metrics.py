@@ -76,7 +76,7 @@ class SnapshotMetrics:
         self._duration.observe(duration_s)
 
     def listed(self, manifests: Sequence[Manifest]) -> None:
-        """Record the size of all snapshots."""
+        """Record the total size of all snapshots, after they were listed."""
         self._all.set(sum(manifest.stored_bytes for manifest in manifests))
 
     def deleted(self) -> None:
@@ -84,7 +84,7 @@ class SnapshotMetrics:
         self._deletions.inc()
 
     def failed(self) -> None:
-        """Count a failed attempt."""
+        """Count a failed attempt to create a snapshot."""
         self._attempts.labels("failed").inc()
 
     def skipped(self) -> None:

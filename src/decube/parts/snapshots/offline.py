@@ -48,19 +48,19 @@ async def find_snapshots(
     if snapshot_id:
         return index, [await index.get(snapshot_id)]
     if matches is None:
-        return index, [await _newest(index, source)]
+        return index, [await _newest_snapshot(index, source)]
     page = await index.page(limit=sys.maxsize)
     manifests = [manifest for manifest in page.manifests if matches(manifest)]
     if not manifests:
         count, unreadable = len(page.manifests), page.unreadable
         subject = f"no snapshot early enough among {count}" if count else "no snapshot"
         suffix = f"; {unreadable} cannot be read" if unreadable else ""
-        oldest = _describe_oldest(page.manifests[-1]) if count else ""
+        oldest = _describe_oldest_snapshot(page.manifests[-1]) if count else ""
         raise NotFound(f"there is {subject} in {source}{oldest}{suffix}")
     return index, manifests
 
 
-def _describe_oldest(oldest: Manifest) -> str:
+def _describe_oldest_snapshot(oldest: Manifest) -> str:
     return f": the oldest, {oldest.id}, has revision {oldest.etcd_revision}, {oldest.created_at}"
 
 
@@ -77,17 +77,17 @@ def _validate_directory_exists(location: Location) -> None:
                 )
 
 
-async def _newest(index: SnapshotIndex, source: str) -> Manifest:
+async def _newest_snapshot(index: SnapshotIndex, source: str) -> Manifest:
     newest = await index.newest()
     if newest.unreadable is not None:
         previous_id = newest.manifest.id if newest.manifest else None
-        raise _newest_is_unreadable(index, newest.unreadable, previous_id) from newest.unreadable
+        raise _unreadable_newest_error(index, newest.unreadable, previous_id) from newest.unreadable
     if newest.manifest is None:
         raise NotFound(f"there is no snapshot in {source}")
     return newest.manifest
 
 
-def _newest_is_unreadable(
+def _unreadable_newest_error(
     index: SnapshotIndex, error: DecubeError, previous_id: str | None
 ) -> DecubeError:
     """Return the error for the newest snapshot, with a hint how to restore the one before it."""
@@ -124,7 +124,7 @@ def blocking_iterator(pieces: AsyncGenerator[bytes, None]) -> Iterator[Iterator[
 
     def read() -> Iterator[bytes]:
         while not ended:
-            future = asyncio.run_coroutine_threadsafe(_next(pieces), loop)
+            future = asyncio.run_coroutine_threadsafe(_next_chunk(pieces), loop)
             if (piece := future.result()) is None:
                 return
             yield piece
@@ -136,5 +136,5 @@ def blocking_iterator(pieces: AsyncGenerator[bytes, None]) -> Iterator[Iterator[
         ended = True
 
 
-async def _next(pieces: AsyncGenerator[bytes, None]) -> bytes | None:
+async def _next_chunk(pieces: AsyncGenerator[bytes, None]) -> bytes | None:
     return await anext(pieces, None)

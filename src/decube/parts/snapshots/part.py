@@ -82,7 +82,7 @@ class SnapshotsPart(Part):
         )
 
     def grpc(self) -> Mapping[str, GrpcCall]:
-        """Return the calls about snapshots."""
+        """Return the gRPC methods for snapshots, by name."""
         from decube.parts.snapshots.api.grpc import SnapshotCalls  # noqa: PLC0415 - grpcio
 
         snapshots = SnapshotCalls(self._service)
@@ -113,5 +113,5 @@ class SnapshotsPart(Part):
         return (Task("snapshots", schedule.run),)
 
     async def close(self) -> None:
-        """End the running creation, and fail the requests that wait for it."""
+        """Cancel the snapshot that is being created, and fail the requests that wait for it."""
         await self._service.close()

@@ -37,7 +37,7 @@ class ChunkFile:
 
     @property
     def size_bytes(self) -> int:
-        """The size in the manifest."""
+        """The size of the chunk according to the snapshot's manifest."""
         return self.entry.stored_bytes
 
     def finish(self, size_bytes: int, sha256: str | None) -> None:

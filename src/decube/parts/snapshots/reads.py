@@ -72,8 +72,8 @@ class SnapshotReads:
 
     async def verify(self, manifest: Manifest) -> SnapshotVerification:
         """Check every hash, and that this server has the secret. Raises `Exhausted`."""
-        async with self._open_reader(manifest) as reader:
-            with self._verification_activity(manifest) as activity:
+        async with self._open_snapshot_reader(manifest) as reader:
+            with self._track_verification(manifest) as activity:
                 outcome = await verify(manifest, reader, activity.advance)
                 if outcome.first_error is not None:
                     activity.fail(outcome.first_error)
@@ -101,9 +101,9 @@ class SnapshotReads:
         return self._restore
 
     async def preview(self, manifest: Manifest, *, check_hashes: bool) -> Sequence[Consequence]:
-        """Return the consequences that a restore would have; see `Snapshots.preview`."""
+        """Return how restoring a snapshot would affect job runs and credentials."""
         self._require_restore()
-        async with self._open_reader(manifest) as reader:
+        async with self._open_snapshot_reader(manifest) as reader:
             dump = partial(reader.content, check_hashes=check_hashes)
             if self._keys is not None:
                 await self._keys.check(manifest.id, manifest.keyring, dump)
@@ -119,15 +119,15 @@ class SnapshotReads:
         check_hashes: bool,
         report: Callable[[Sequence[Consequence]], None],
     ) -> Revision:
-        """Restore a snapshot in place; see `Snapshots.restore`."""
+        """Replace the data of the running store by a snapshot."""
         restore = self._require_restore()
         self._activities.reject_while("restoring")
-        activity = self._begin(manifest, "restoring")
+        activity = self._begin_activity(manifest, "restoring")
         try:
             with activity:
-                async with self._open_reader(manifest) as reader:
+                async with self._open_snapshot_reader(manifest) as reader:
                     dump = partial(reader.content, check_hashes=check_hashes)
-                    prepared = await self._prepare(manifest, dump)
+                    prepared = await self._prepare_restore(manifest, dump)
                     if (keys := self._keys) is not None:
                         keys.expect(await keys.check(manifest.id, manifest.keyring, dump))
                     async with reader.pieces(
@@ -149,7 +149,7 @@ class SnapshotReads:
         self._record_restore(activity, manifest, revision, checked=check_hashes)
         return revision
 
-    async def _prepare(
+    async def _prepare_restore(
         self, manifest: Manifest, dump: Callable[[], AsyncGenerator[bytes, None]]
     ) -> PreparedRestore:
         if self._recovery is None:
@@ -178,7 +178,7 @@ class SnapshotReads:
     async def packed(self, manifest: Manifest) -> AsyncGenerator[bytes, None]:
         """Stream a snapshot as a tar archive. Raises `Exhausted`, `Damaged` and `NotFound`."""
         async with (
-            self._open_reader(manifest) as reader,
+            self._open_snapshot_reader(manifest) as reader,
             self._protected_from_deletion(manifest.id),
             aclosing(pack(manifest, reader)) as archive,
         ):
@@ -189,14 +189,14 @@ class SnapshotReads:
                 error = await self._not_found_if_deleted(manifest.id, cause)
                 _log.warning("a snapshot was not packed", id=manifest.id, error=error.message)
                 # A response that has begun can only be aborted. The status has the reason.
-                with self._verification_activity(manifest):
+                with self._track_verification(manifest):
                     raise error from cause
             self._activities.clear_failures(manifest.id)
 
     @contextmanager
-    def _verification_activity(self, manifest: Manifest) -> Iterator[Activity]:
+    def _track_verification(self, manifest: Manifest) -> Iterator[Activity]:
         """Track a verification. Forget its failure unless the snapshot itself is the cause."""
-        activity = self._begin(manifest, "verifying")
+        activity = self._begin_activity(manifest, "verifying")
         try:
             with activity:
                 yield activity
@@ -222,7 +222,7 @@ class SnapshotReads:
                     return NotFound(f"snapshot {snapshot_id} was deleted")
         return error
 
-    def _begin(self, manifest: Manifest, phase: Phase) -> Activity:
+    def _begin_activity(self, manifest: Manifest, phase: Phase) -> Activity:
         return self._activities.add(
             Activity(
                 id=manifest.id,
@@ -234,7 +234,7 @@ class SnapshotReads:
         )
 
     @asynccontextmanager
-    async def _open_reader(self, manifest: Manifest) -> AsyncIterator[SnapshotReader]:
+    async def _open_snapshot_reader(self, manifest: Manifest) -> AsyncIterator[SnapshotReader]:
         if self._readers >= READERS_MAX:
             raise Exhausted(f"{READERS_MAX} snapshots are already being read: try again later")
         self._readers += 1

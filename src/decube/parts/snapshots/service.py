@@ -20,7 +20,7 @@ from decube.model.timestamps import rfc3339
 from decube.parts.snapshots.activity import Activities, Activity, progress_of, view_of
 from decube.parts.snapshots.manifest import SNAPSHOT_FORMAT
 from decube.parts.snapshots.reads import SnapshotReads, damaged_manifest_result
-from decube.parts.snapshots.tar_archive import packed_bytes, unpack
+from decube.parts.snapshots.tar_archive import archive_size, unpack
 from decube.parts.snapshots.types import SnapshotKind, validate_draft
 from decube.parts.snapshots.writer import SnapshotWriter
 
@@ -124,7 +124,7 @@ class Snapshots:
             raise
 
     async def find(self, id_or_name: str) -> str:
-        """Resolve an id or name to an id. The other methods accept either.
+        """Return the id of the snapshot with this id or name.
 
         Raises `NotFound`, and `Invalid` with the ids if several snapshots have that name.
         """
@@ -178,7 +178,7 @@ class Snapshots:
         return SnapshotPage([views[name] for name in ids[:limit]], next_token, page.unreadable)
 
     async def progress(self, snapshot_id: str) -> SnapshotProgress:
-        """Return the progress of a snapshot's activity. Raises `NotFound`."""
+        """Return the progress of the latest operation on a snapshot. Raises `NotFound`."""
         snapshot_id = await self.find(snapshot_id)
         activity = self._activities.newest(snapshot_id)
         if activity is not None and activity.outcome != "completed":
@@ -240,7 +240,7 @@ class Snapshots:
     async def download(self, snapshot_id: str) -> Download:
         """Return a snapshot as a tar stream. Raises `NotFound` and `Exhausted`."""
         manifest = await self.index.get(await self.find(snapshot_id))
-        return Download(manifest.id, packed_bytes(manifest), self._reads.packed(manifest))
+        return Download(manifest.id, archive_size(manifest), self._reads.packed(manifest))
 
     async def upload(self, snapshot_id: str, archive: AsyncIterator[bytes]) -> SnapshotView:
         """Store the snapshot of an archive; see `archive.unpack` for its errors."""
@@ -248,7 +248,7 @@ class Snapshots:
         return view_of(await unpack(snapshot_id, archive, self.index, self._uploading))
 
     async def close(self) -> None:
-        """End the running creation. Can be called again."""
+        """Cancel the snapshot that is being created. Idempotent."""
         self._closed = True
         tasks = tuple(self._tasks)
         await cancel_and_wait(*tasks)

@@ -29,22 +29,22 @@ _BLOCK: Final = tarfile.BLOCKSIZE
 _END: Final = bytes(2 * _BLOCK)
 
 
-def packed_bytes(manifest: Manifest) -> int:
+def archive_size(manifest: Manifest) -> int:
     """Return the length of a snapshot's archive."""
     sizes = [
         len(SNAPSHOT_FORMAT.encode(manifest)),
         *(chunk.stored_bytes for chunk in manifest.chunks),
     ]
-    return sum(_BLOCK + size + _padding(size) for size in sizes) + len(_END)
+    return sum(_BLOCK + size + _tar_padding(size) for size in sizes) + len(_END)
 
 
 async def pack(manifest: Manifest, reader: SnapshotReader) -> AsyncGenerator[bytes, None]:
     """Yield the tar archive of a snapshot. Raises `Damaged` at a chunk with a wrong hash."""
     content = SNAPSHOT_FORMAT.encode(manifest)
-    yield _header(f"{manifest.id}/{MANIFEST_NAME}", len(content))
-    yield content + bytes(_padding(len(content)))
+    yield _tar_header(f"{manifest.id}/{MANIFEST_NAME}", len(content))
+    yield content + bytes(_tar_padding(len(content)))
     for entry in manifest.chunks:
-        yield _header(f"{manifest.id}/{entry.name}", entry.stored_bytes)
+        yield _tar_header(f"{manifest.id}/{entry.name}", entry.stored_bytes)
         digest = hashlib.sha256()
         async with aclosing(reader.stored(entry)) as stored:
             async for piece in stored:
@@ -55,7 +55,7 @@ async def pack(manifest: Manifest, reader: SnapshotReader) -> AsyncGenerator[byt
                 f"{entry.name} of snapshot {manifest.id} is damaged: its SHA-256 differs from the "
                 "manifest's"
             )
-        yield bytes(_padding(entry.stored_bytes))
+        yield bytes(_tar_padding(entry.stored_bytes))
     yield _END
 
 
@@ -69,7 +69,7 @@ async def unpack(
     an error, the stored chunks are removed.
     """
     source = _TarReader(archive)
-    manifest = await _manifest(source)
+    manifest = await _read_manifest(source)
     if manifest.id != snapshot_id:
         raise Invalid(f"this is the archive of {manifest.id}, not of {snapshot_id}", field="id")
     if manifest.id in incoming:
@@ -81,12 +81,12 @@ async def unpack(
     try:
         if await index.has(manifest.id):
             raise AlreadyExists(f"snapshot {manifest.id} already exists", id=manifest.id)
-        return await _store(source, manifest, index)
+        return await _store_snapshot(source, manifest, index)
     finally:
         incoming.discard(manifest.id)
 
 
-async def _store(source: _TarReader, manifest: Manifest, index: SnapshotIndex) -> Manifest:
+async def _store_snapshot(source: _TarReader, manifest: Manifest, index: SnapshotIndex) -> Manifest:
     try:
         for entry in manifest.chunks:
             await _store_chunk(source, manifest.id, entry, index)
@@ -105,7 +105,7 @@ async def _store(source: _TarReader, manifest: Manifest, index: SnapshotIndex) -
     return manifest
 
 
-async def _manifest(source: _TarReader) -> Manifest:
+async def _read_manifest(source: _TarReader) -> Manifest:
     name, size = await source.header()
     snapshot_id, _, file = name.partition("/")
     if file != MANIFEST_NAME or size > MANIFEST_BYTES_MAX:
@@ -145,7 +145,7 @@ class _TarReader:
 
     async def header(self) -> tuple[str, int]:
         """Read a member's name and size."""
-        block = b"".join([piece async for piece in self._take(_BLOCK)])
+        block = b"".join([piece async for piece in self._read_bytes(_BLOCK)])
         try:
             info = tarfile.TarInfo.frombuf(block, "utf-8", "strict")
         except (tarfile.HeaderError, UnicodeDecodeError) as error:
@@ -157,12 +157,12 @@ class _TarReader:
 
     async def content(self, size: int) -> AsyncIterator[bytes]:
         """Read a member's content, and the padding of its last block."""
-        async for piece in self._take(size):
+        async for piece in self._read_bytes(size):
             yield piece
-        async for _ in self._take(_padding(size)):
+        async for _ in self._read_bytes(_tar_padding(size)):
             pass
 
-    async def _take(self, size: int) -> AsyncIterator[bytes]:
+    async def _read_bytes(self, size: int) -> AsyncIterator[bytes]:
         while size:
             if not self._buffer:
                 self._buffer = await anext(self._archive, b"")
@@ -173,12 +173,12 @@ class _TarReader:
             yield piece
 
 
-def _header(name: str, size: int) -> bytes:
+def _tar_header(name: str, size: int) -> bytes:
     info = tarfile.TarInfo(name)
     info.size = size
     info.mode = 0o600
     return info.tobuf(tarfile.GNU_FORMAT)
 
 
-def _padding(size: int) -> int:
+def _tar_padding(size: int) -> int:
     return -size % _BLOCK

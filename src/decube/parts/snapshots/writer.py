@@ -43,7 +43,7 @@ class SnapshotWriter:
         try:
             async with self.source.dump() as dump:
                 keyring = await self.keys.ids_at(dump.revision) if self.keys else None
-                written = await self._write(dump, folder, activity.advance)
+                written = await self._write_snapshot(dump, folder, activity.advance)
                 revision = dump.revision
             manifest = Manifest(
                 tool_version=self.tool_version,
@@ -69,7 +69,7 @@ class SnapshotWriter:
             raise
         return manifest
 
-    async def _write(
+    async def _write_snapshot(
         self, dump: StoreDump, folder: str, on_progress: Callable[[int, int], None]
     ) -> WriteResult:
         location, form = self.index.location, self.form
@@ -122,10 +122,10 @@ class _ChunkFileWriter:
         while not self._ended:
             await self._slots.acquire()
             name, filled = chunk_name(len(self.chunks)), asyncio.Event()
-            tasks.create_task(self._store(folder, name, filled), name="chunk")
+            tasks.create_task(self._write_chunk_file(folder, name, filled), name="chunk")
             await filled.wait()
 
-    async def _store(self, folder: str, name: str, filled: asyncio.Event) -> None:
+    async def _write_chunk_file(self, folder: str, name: str, filled: asyncio.Event) -> None:
         async def fill(path: Path) -> None:
             part = await self._dump.write_file(path, self._chunk_bytes)
             size = part.size_bytes

@@ -43,10 +43,10 @@ class GrpcAccess:
         """Return whether a call needs neither authorization nor an audit entry."""
         if self._guard.is_on or self._guard.audit is not None:
             return False
-        return not call.gets_caller and self._mode_of(call) is None
+        return not call.gets_caller and self._guarded_mode_for(call) is None
 
-    def _mode_of(self, call: GrpcCall) -> GuardedMode | None:
-        """Return the guarded mode that applies while access control is off; None if unguarded."""
+    def _guarded_mode_for(self, call: GrpcCall) -> GuardedMode | None:
+        """Return the check that a call needs even while access control is off, or None."""
         return None if is_open(call.permission) else self._mode
 
     @asynccontextmanager
@@ -57,7 +57,7 @@ class GrpcAccess:
 
         Raises `Denied` and `Unauthenticated`.
         """
-        mode = self._mode_of(call)
+        mode = self._guarded_mode_for(call)
         authorized = AuthorizedCall(self._guard, mode, call, request, context)
         caller = authorized.caller
         try:
@@ -67,7 +67,7 @@ class GrpcAccess:
                 )
             # A token takes precedence over the certificate, which is slower to extract.
             if (self._guard.is_on or mode is not None) and not caller.authorization:
-                authorized.certificate = _certificate(context)
+                authorized.certificate = _client_certificate(context)
             await authorized.check()
             authorized.is_allowed = True
             yield authorized
@@ -107,7 +107,7 @@ class AuthorizedCall:
         self._context = context
         self._request_id = _IDS.request_id()
         self._started_s = _CLOCK.monotonic_s()
-        self.caller = Caller(_metadata(context, "authorization"), _address(context), self.check)
+        self.caller = Caller(_metadata(context, "authorization"), _peer_ip(context), self.check)
         self.certificate: bytes | None = None
         self.is_allowed = self.is_stream = False
         self.status, self.reason = _OK, ""
@@ -129,7 +129,7 @@ class AuthorizedCall:
             self._mode.check(caller.user, self._attributes)
 
     def permit(self) -> Permit:
-        """Return the callback that revalidates a stream. Equal calls of a client share it."""
+        """Return the callbacks that authenticate and authorize a running stream again."""
         return Permit((self.caller.authorization, self.certificate, self._attributes), self.check)
 
     def record(self, stage: Stage = "response-complete") -> None:
@@ -140,9 +140,9 @@ class AuthorizedCall:
         user, attributes = self.caller.user, self._attributes
         request_body = response_body = b""
         if self.is_allowed and audit.has_request_body(user, attributes):
-            request_body = _audit_json(self._request, audit.body_bytes_max)
+            request_body = _encode_for_audit(self._request, audit.body_bytes_max)
         if self.response is not None and audit.has_response_body(user, attributes):
-            response_body = _audit_json(self.response, audit.body_bytes_max)
+            response_body = _encode_for_audit(self.response, audit.body_bytes_max)
         audit.record(
             audit.Entry(
                 request_id=self._request_id,
@@ -182,7 +182,7 @@ async def _authorization_from_request(request: Message, call: GrpcCall, address:
 
 
 def _no_op_reason(response: Message | None) -> str:
-    """Return why a call with the status OK changed nothing, or ""."""
+    """Return why a successful call changed nothing, for the audit log, or ""."""
     error: str = getattr(response, "error", "")
     return error or ("" if getattr(response, "deleted", True) else ABSENT)
 
@@ -194,19 +194,19 @@ def _metadata(context: ServicerContext[Any, Any], key: str) -> str:
     return ""
 
 
-def _certificate(context: ServicerContext[Any, Any]) -> bytes | None:
+def _client_certificate(context: ServicerContext[Any, Any]) -> bytes | None:
     """Return the caller's certificate in DER, which the handshake has verified."""
     certificates = context.auth_context().get("x509_pem_cert")
     return ssl.PEM_cert_to_DER_cert(next(iter(certificates)).decode()) if certificates else None
 
 
-def _address(context: ServicerContext[Any, Any]) -> str:
+def _peer_ip(context: ServicerContext[Any, Any]) -> str:
     """Return the IP address in `ipv4:127.0.0.1:54321` or `ipv6:%5B::1%5D:54321`."""
     _, _, address = unquote(context.peer() or "").partition(":")
     return address.rpartition(":")[0].strip("[]")
 
 
-def _audit_json(message: Message, bytes_max: int) -> bytes:
+def _encode_for_audit(message: Message, bytes_max: int) -> bytes:
     """Encode a message as JSON for the audit log, with the field names of the proto file.
 
     A message above `bytes_max` stays in protobuf's encoding, because JSON takes much longer.

@@ -40,7 +40,7 @@ class GrpcOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GrpcDependencies:
-    """The parts with their methods, the source of the health status, and the metrics."""
+    """The gRPC server's inputs: the features' methods, the health source, and the metrics."""
 
     parts: Sequence[Part]
     node: NodeInfoSource

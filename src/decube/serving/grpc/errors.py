@@ -1,4 +1,4 @@
-"""Errors over gRPC.
+"""Converts DeCube's errors to gRPC statuses and to the error fields of responses.
 
 Expected errors, like an absent pod, are fields of the response, and the call succeeds: `success` or
 `found` is false, and `error` has the reason. The released API requires this. All other errors end
@@ -76,14 +76,14 @@ async def fail(context: ServicerContext[Message, Message], error: Exception) -> 
 def _details(error: DecubeError) -> list[AnyMessage]:
     metadata = {name: str(value) for name, value in error.details.items()}
     info = error_details_pb2.ErrorInfo(reason=error.code, domain=ERROR_DOMAIN, metadata=metadata)
-    details = [_any(info)]
+    details = [_pack_as_any(info)]
     if isinstance(error, Unavailable) or (isinstance(error, Exhausted) and error.retry_after_s):
         delay = Duration(seconds=math.ceil(error.retry_after_s))
-        details.append(_any(error_details_pb2.RetryInfo(retry_delay=delay)))
+        details.append(_pack_as_any(error_details_pb2.RetryInfo(retry_delay=delay)))
     return details
 
 
-def _any(message: Message) -> AnyMessage:
+def _pack_as_any(message: Message) -> AnyMessage:
     wrapped = AnyMessage()
     wrapped.Pack(message)
     return wrapped

@@ -46,22 +46,22 @@ class ServingHealth:
         health_pb2_grpc.add_HealthServicer_to_server(self._servicer, server)
 
     async def start(self) -> None:
-        """Set the status, and start the checks."""
-        await self._report()
-        self._polling = asyncio.create_task(self._poll(), name="grpc-health")
+        """Publish the initial gRPC health status, and start polling the server's health."""
+        await self._publish_health()
+        self._polling = asyncio.create_task(self._poll_health(), name="grpc-health")
 
     async def stop(self) -> None:
-        """Stop the checks, and report NOT_SERVING."""
+        """Stop polling the server's health, and report NOT_SERVING."""
         if self._polling is not None:
             await cancel_and_wait(self._polling)
         await self._servicer.enter_graceful_shutdown()
 
-    async def _poll(self) -> None:
+    async def _poll_health(self) -> None:
         while True:
             await self._clock.sleep(CHECK_INTERVAL_S)
-            await self._report()
+            await self._publish_health()
 
-    async def _report(self) -> None:
+    async def _publish_health(self) -> None:
         is_serving = not self._node.stopped()
         if is_serving == self._reported:
             return

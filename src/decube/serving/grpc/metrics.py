@@ -37,7 +37,7 @@ class GrpcMetrics:
         )
 
     def of(self, method: str) -> MethodMetrics:
-        """Return the metrics of one method."""
+        """Return the Prometheus metrics of one gRPC method."""
         return MethodMetrics(self, method)
 
 

@@ -61,7 +61,7 @@ class GrpcServer:
         names = (*self._handlers, health.SERVICE_NAME, reflection.SERVICE_NAME)
         reflection.enable_server_reflection(names, server)
         server.add_generic_rpc_handlers((UnknownCalls(self._handlers),))
-        self._address = Address(self._address.host, self._bind(server))
+        self._address = Address(self._address.host, self._bind_port(server))
         await server.start()
         await self._health.start()
         self._server = server
@@ -79,7 +79,7 @@ class GrpcServer:
             self._revalidation.cancel()
         self._server = None
 
-    def _bind(self, server: grpc.aio.Server) -> int:
+    def _bind_port(self, server: grpc.aio.Server) -> int:
         if self._address.port:
             # gRPC's own error has no reason.
             listen_on(self._address).close()
@@ -124,16 +124,16 @@ def server_credentials(certificate: ServerCertificate) -> grpc.ServerCredentials
         if loaded is current:
             return None
         current = loaded
-        return _configuration(loaded)
+        return _certificate_configuration(loaded)
 
     return grpc.dynamic_ssl_server_credentials(
-        _configuration(current),
+        _certificate_configuration(current),
         fetch,  # type: ignore[arg-type]  # None, for no change, is missing in the stub
         require_client_authentication=certificate.client_auth == "require",
     )
 
 
-def _configuration(loaded: LoadedCertificate) -> grpc.ServerCertificateConfiguration:
+def _certificate_configuration(loaded: LoadedCertificate) -> grpc.ServerCertificateConfiguration:
     return grpc.ssl_server_certificate_configuration(
         [(loaded.private_key_pem, loaded.certificate_pem)],
         root_certificates=loaded.ca_pem,

@@ -70,24 +70,24 @@ class Services:
         return grpc.method_handlers_generic_handler(
             name,
             {
-                method.name: self._handler(
+                method.name: self._create_method_handler(
                     method, calls[method.name], self._metrics.of(f"{prefix}{method.name}")
                 )
                 for method in service.methods
             },
         )
 
-    def _handler(
+    def _create_method_handler(
         self, method: MethodDescriptor, call: GrpcCall, metrics: MethodMetrics
     ) -> grpc.RpcMethodHandler[Any, Any]:
         message_type = GetMessageClass(method.input_type)
-        serve_parsed = self._stream if method.server_streaming else self._respond
+        serve_parsed = self._serve_stream if method.server_streaming else self._serve_unary_call
 
         # Parsed here, because grpcio reports invalid bytes as UNKNOWN and logs a traceback.
         async def serve(request: bytes, context: ServicerContext[Any, Any]) -> Any:  # noqa: ANN401
             with metrics.call(context):
                 try:
-                    message = await self._decode(message_type, request, call, context)
+                    message = await self._decode_request(message_type, request, call, context)
                     return await serve_parsed(call, message, context)
                 except Exception as error:  # noqa: BLE001 - every error ends the call
                     await fail(context, error)
@@ -100,7 +100,7 @@ class Services:
         serialize = GetMessageClass(method.output_type).SerializeToString
         return make_handler(serve, response_serializer=serialize)
 
-    async def _decode(
+    async def _decode_request(
         self,
         message_type: type[Message],
         content: bytes,
@@ -117,19 +117,19 @@ class Services:
                     f"the request is not a {message_type.DESCRIPTOR.full_name}"
                 ) from error
 
-    async def _respond(
+    async def _serve_unary_call(
         self,
         call: GrpcCall,
         request: Any,  # noqa: ANN401 - a message
         context: ServicerContext[Any, Any],
     ) -> Any:  # noqa: ANN401 - a message
         if self._access.can_skip_checks(call):
-            return await _run(call, request, context, None)
+            return await _run_handler(call, request, context, None)
         async with self._access.authorize(call, request, context) as authorized:
-            authorized.response = await _run(call, request, context, authorized)
+            authorized.response = await _run_handler(call, request, context, authorized)
         return authorized.response
 
-    async def _stream(
+    async def _serve_stream(
         self,
         call: GrpcCall,
         request: Any,  # noqa: ANN401 - a message
@@ -143,7 +143,7 @@ class Services:
             await send_stream(messages, context.write, authorized.check, revocation, self._stopping)
 
 
-async def _run(
+async def _run_handler(
     call: GrpcCall,
     request: Any,  # noqa: ANN401 - a message
     context: ServicerContext[Any, Any],

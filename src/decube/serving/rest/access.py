@@ -77,7 +77,7 @@ class RestAccess:
         # A stream that ends because of its token still belongs to its user.
         state.setdefault(_USER_KEY, ANONYMOUS)
         try:
-            user = self._guard.authenticate(_credentials_of(scope, headers))
+            user = self._guard.authenticate(_get_credentials(scope, headers))
             state[_USER_KEY] = user if isinstance(user, User) else await user
         except DecubeError as error:
             state[DENIAL_KEY] = error.message
@@ -91,7 +91,7 @@ class RestAccess:
             return
         request.scope["state"][_ATTRIBUTES_KEY] = await attributes_of(required, request)
         if self._guard.is_on:
-            self._check(request.scope)
+            self._check_permission(request.scope)
         elif mode is not None:
             await _check_guarded_mode(mode, request.scope)
 
@@ -124,10 +124,10 @@ class RestAccess:
         if _ATTRIBUTES_KEY not in state:
             raise Unauthenticated("access control was turned on: send the request again")
         await self.authenticate(scope, state[HEADERS_KEY])
-        self._check(scope)
+        self._check_permission(scope)
 
     def permit_of(self, scope: Scope) -> Permit:
-        """Return the callback that revalidates a stream. Equal requests of a client share it."""
+        """Return the callbacks that authenticate and authorize a running stream again."""
         state = scope["state"]
         credential = (
             state[HEADERS_KEY].get(b"authorization"),
@@ -137,7 +137,7 @@ class RestAccess:
         )
         return Permit(credential, partial(self.recheck, scope))
 
-    def _check(self, scope: Scope) -> None:
+    def _check_permission(self, scope: Scope) -> None:
         state = scope["state"]
         try:
             self._guard.check(user_of(scope), state[_ATTRIBUTES_KEY])
@@ -183,7 +183,7 @@ class RestAccess:
         )
 
 
-def _credentials_of(scope: Scope, headers: Mapping[bytes, bytes]) -> RequestCredentials:
+def _get_credentials(scope: Scope, headers: Mapping[bytes, bytes]) -> RequestCredentials:
     authorization = headers.get(b"authorization", b"").decode("latin-1")
     # A token takes precedence over the certificate.
     certificate = None if authorization else certificate_of(scope)
@@ -191,9 +191,9 @@ def _credentials_of(scope: Scope, headers: Mapping[bytes, bytes]) -> RequestCred
 
 
 async def _check_guarded_mode(mode: GuardedMode, scope: Scope) -> None:
-    """Authenticate and authorize a request to a guarded route while access control is off."""
+    """Authenticate and authorize a request to a sensitive route while access control is off."""
     state = scope["state"]
-    credentials, attributes = _credentials_of(scope, state[HEADERS_KEY]), state[_ATTRIBUTES_KEY]
+    credentials, attributes = _get_credentials(scope, state[HEADERS_KEY]), state[_ATTRIBUTES_KEY]
     try:
         state[_USER_KEY] = OWNER if is_owner(scope) else await mode.admit(credentials, attributes)
         mode.check(state[_USER_KEY], attributes)

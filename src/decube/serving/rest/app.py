@@ -39,10 +39,10 @@ _BAD_REQUEST: Final = 400
 def create_app(
     routes: Sequence[RestRoutes], options: RestOptions, version: str, access: RestAccess
 ) -> tuple[Litestar, FastPath]:
-    """Create the Litestar application and its fast path. `version` is for the OpenAPI document."""
+    """Create the Litestar application, and the router that bypasses it for hot routes."""
     docs = RestRoutes(DocsRoutes(version, routes))
     endpoints = [endpoint for part in (*routes, docs) for endpoint in part.endpoints]
-    handlers = {endpoint: _litestar_handler(endpoint, access) for endpoint in endpoints}
+    handlers = {endpoint: _make_litestar_handler(endpoint, access) for endpoint in endpoints}
     app = Litestar(
         _with_options_handlers(handlers.values()),
         exception_handlers={Exception: exception_handler(options.body_bytes_max)},
@@ -53,7 +53,7 @@ def create_app(
     return app, FastPath(handlers, access, options.body_bytes_max)
 
 
-def _litestar_handler(endpoint: Endpoint, access: RestAccess) -> HTTPRouteHandler:
+def _make_litestar_handler(endpoint: Endpoint, access: RestAccess) -> HTTPRouteHandler:
     """Wrap an endpoint for Litestar, which matches the path and reads the body."""
 
     async def before_write(request: Request[Any, Any, Any]) -> None:
@@ -118,7 +118,7 @@ def _options_handler(path: str, methods: list[str]) -> HTTPRouteHandler:
 
 
 class FastPath:
-    """Serves the routes with `fast_path` without Litestar, which costs as much as their handlers.
+    """Serves the routes marked `fast_path` directly, to avoid Litestar's per-request cost.
 
     The checks are the same as for other routes. Litestar still serves other forms of the path,
     preconditions, `Expect`, oversized bodies, and bodies that the audit log records.
@@ -150,10 +150,10 @@ class FastPath:
             scope["path_params"] = match.groupdict()
             scope["path_template"] = template
             scope["route_handler"] = handler
-            return self._serve
+            return self._serve_request
         return None
 
-    async def _serve(self, scope: Scope, receive: Receive, send: Send) -> None:
+    async def _serve_request(self, scope: Scope, receive: Receive, send: Send) -> None:
         try:
             await self._access.authorize(Request(scope))
             response = await endpoint_of(scope).handle(scope, await _read_body(receive))

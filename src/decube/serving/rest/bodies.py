@@ -110,7 +110,7 @@ class BodyReader(Generic[S]):
         except RecursionError as error:
             raise HttpError(_BAD_REQUEST, "invalid", "the body is nested too deeply") from error
         except msgspec.DecodeError as error:
-            raise _syntax_error(str(error), body) from error
+            raise _json_syntax_error(str(error), body) from error
         # msgspec silently uses the last of two keys.
         try:
             _validate_unique_keys(body.decode())
@@ -155,7 +155,7 @@ def validate_media_type(headers: Mapping[bytes, bytes]) -> None:
         )
 
 
-def _syntax_error(message: str, body: bytes) -> HttpError:
+def _json_syntax_error(message: str, body: bytes) -> HttpError:
     match = _AT_BYTE.fullmatch(message)
     reason, offset = "it ends too early", len(body)
     if match:
@@ -234,7 +234,7 @@ def explain_validation_error(
     if path.endswith("[...]"):
         path = _key_with_wrong_value(path.removesuffix("[...]"), body)
     elif wrong := _INVALID_ENUM.fullmatch(reason):
-        type_info = _type_at(body_type, path)
+        type_info = _type_at_path(body_type, path)
         if isinstance(type_info, inspect.LiteralType):
             choices = ", ".join(map(str, type_info.values))
             return FieldError(f"{path}: {wrong['value']} is not one of {choices}", path)
@@ -252,7 +252,7 @@ def _child_path(path: str, name: str) -> str:
 
 def _field_names_at(body_type: type[msgspec.Struct], path: str) -> Sequence[str]:
     """Return the fields that an object at a path can have."""
-    type_info = _type_at(body_type, path)
+    type_info = _type_at_path(body_type, path)
     return (
         [field.encode_name for field in type_info.fields]
         if isinstance(type_info, inspect.StructType)
@@ -260,9 +260,9 @@ def _field_names_at(body_type: type[msgspec.Struct], path: str) -> Sequence[str]
     )
 
 
-def _type_at(body_type: type[msgspec.Struct], path: str) -> inspect.Type | None:
+def _type_at_path(body_type: type[msgspec.Struct], path: str) -> inspect.Type | None:
     """Return the type at a path like `env_vars.args[0]`."""
-    type_info: inspect.Type | None = _type_of(body_type)
+    type_info: inspect.Type | None = _body_type_info(body_type)
     for segment in _PATH_SEGMENT.findall(path):
         if isinstance(type_info, inspect.StructType):
             type_info = next(
@@ -276,7 +276,7 @@ def _type_at(body_type: type[msgspec.Struct], path: str) -> inspect.Type | None:
 
 
 @cache
-def _type_of(body_type: type[msgspec.Struct]) -> inspect.Type:
+def _body_type_info(body_type: type[msgspec.Struct]) -> inspect.Type:
     """Return the type of a body, which takes milliseconds to compute."""
     return inspect.type_info(body_type)
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 class RouteProvider(Protocol):
-    """The side of a `Part` that the REST server uses."""
+    """A server feature that provides REST routes."""
 
     def rest(self, streams: RestStreams) -> RestRoutes | None:
         """Return the REST routes."""
@@ -60,7 +60,7 @@ class RestOptions:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RestDependencies:
-    """The parts with their routes, and the metrics registry."""
+    """The REST server's inputs: the features with their routes, and the metrics registry."""
 
     parts: Sequence[RouteProvider]
     version: str

@@ -51,21 +51,21 @@ def headers_of(scope: Scope) -> Mapping[bytes, bytes]:
 def prefers_html(headers: Mapping[bytes, bytes]) -> bool:
     """Return whether a client prefers HTML to JSON, as browsers do; `*/*` prefers neither."""
     accept = headers.get(b"accept", b"*/*").decode("latin-1").lower()
-    return _quality(accept, "text/html") > _quality(accept, "application/json")
+    return _accept_quality(accept, "text/html") > _accept_quality(accept, "application/json")
 
 
-def _quality(accept: str, media_type: str) -> float:
+def _accept_quality(accept: str, media_type: str) -> float:
     """Return the `q` of the most specific media range that matches, or 0 (RFC 9110, 12.5.1)."""
     ranges = ("*/*", f"{media_type.partition('/')[0]}/*", media_type)
     best = (-1, 0.0)
     for element in accept.split(","):
         name, *parameters = (part.strip() for part in element.split(";"))
         if name in ranges:
-            best = max(best, (ranges.index(name), _weight(parameters)))
+            best = max(best, (ranges.index(name), _parse_q_value(parameters)))
     return best[1]
 
 
-def _weight(parameters: list[str]) -> float:
+def _parse_q_value(parameters: list[str]) -> float:
     quality = next((parameter[2:] for parameter in parameters if parameter.startswith("q=")), "1")
     try:
         return float(quality)

@@ -118,7 +118,7 @@ class RestMiddleware:
             self._hosts.validate(headers.get(b"host"), scope["http_version"])
             scope = recorder.scope = await self._resolve_web_session(scope, headers)
             recorder.use_websocket_if_requested(self._cors)
-            if (mounted := self._mounted_app(scope)) is not None:
+            if (mounted := self._find_mounted_app(scope)) is not None:
                 recorder.is_mounted = True
                 await mounted(scope, receive, recorder.send_from_mount)
                 return
@@ -158,7 +158,7 @@ class RestMiddleware:
             headers[b"authorization"] = credential.authorization
         return {**with_peer_identity(scope, credential.facts), "headers": list(headers.items())}
 
-    def _mounted_app(self, scope: HTTPScope) -> ASGIApp | None:
+    def _find_mounted_app(self, scope: HTTPScope) -> ASGIApp | None:
         """Return the application mounted at the path's prefix, and strip that prefix."""
         prefix = "/" + scope["path"][1:].partition("/")[0]
         app = self._mounts.get(prefix)
@@ -228,7 +228,7 @@ class _ResponseRecorder:
                 self.body = b"" if message.get("more_body") else message["body"]
             if message.get("more_body"):
                 # Downloads are checked too. A revoked stream sends an empty chunk for this check.
-                await self._recheck()
+                await self._recheck_access()
         await self._send(message)
 
     async def send_from_mount(self, message: Message) -> None:
@@ -237,7 +237,7 @@ class _ResponseRecorder:
             message["headers"] = [*message["headers"], *self._headers]
         await self._send(message)
 
-    async def _recheck(self) -> None:
+    async def _recheck_access(self) -> None:
         if self._is_revoked:
             return
         try:
@@ -277,11 +277,7 @@ class HostValidator:
         if not _HOST.fullmatch(host):
             message = f"header host {quoted(decoded)} is not a host with an optional port"
             raise HttpError(_BAD_REQUEST, "invalid", message, field="host")
-        if (
-            self._is_loopback
-            and host
-            and not self._is_loopback_name(_without_port(decoded).lower())
-        ):
+        if self._is_loopback and host and not self._is_loopback_name(_strip_port(decoded).lower()):
             raise HttpError(
                 _MISDIRECTED_REQUEST,
                 "wrong_host",
@@ -295,7 +291,7 @@ class HostValidator:
         return name in self._names or name.endswith(".localhost") or Address(name, 0).is_loopback
 
 
-def _without_port(host: str) -> str:
+def _strip_port(host: str) -> str:
     if host.startswith("["):
         return host[1:].partition("]")[0]
     return host.rpartition(":")[0] if host.count(":") == 1 else host

@@ -58,7 +58,7 @@ class ETags:
     def __init__(self, field: bytes, value: bytes) -> None:
         """Read the value. Raises `HttpError`."""
         self.is_any = value.strip() == _ANY
-        self.values = frozenset[str]() if self.is_any else _read_tags(field, value)
+        self.values = frozenset[str]() if self.is_any else _parse_etags(field, value)
 
     def match(self, tag: str) -> bool:
         """Return whether an unquoted ETag matches."""
@@ -76,23 +76,23 @@ def read_tags(headers: Mapping[bytes, bytes], field: bytes) -> ETags | None:
     return None if value is None else ETags(field, value)
 
 
-def _read_tags(field: bytes, value: bytes) -> frozenset[str]:
+def _parse_etags(field: bytes, value: bytes) -> frozenset[str]:
     tags: set[str] = set()
     position = 0
     while position < len(value):
         element = _ELEMENT.match(value, position)
         if element is None:
-            raise _malformed(field, value)
+            raise _malformed_etag_error(field, value)
         tag = element["bare"] if element["tag"] is None else element["tag"]
         if tag is not None:
             tags.add(_ENCODING.sub("", tag.decode("latin-1")))
         position = element.end()
     if not tags:
-        raise _malformed(field, value)
+        raise _malformed_etag_error(field, value)
     return frozenset(tags)
 
 
-def _malformed(field: bytes, value: bytes) -> HttpError:
+def _malformed_etag_error(field: bytes, value: bytes) -> HttpError:
     name = "If-Match" if field == IF_MATCH else "If-None-Match"
     text = quoted(value.decode("latin-1"))
     message = f'{name} {text} is not a list of ETags like "12", nor *'
@@ -112,7 +112,7 @@ def reject_unsupported_preconditions(scope: Scope, method: str) -> None:
 
 
 def precondition_failed(message: str, **details: object) -> HttpError:
-    """Return the error of a condition that does not hold."""
+    """Return the error for a request whose precondition, such as `If-Match`, failed."""
     return HttpError(_PRECONDITION_FAILED, "precondition_failed", message, **details)
 
 
@@ -130,14 +130,14 @@ class ConditionalRead:
     async def send(self, message: Message) -> None:
         """Send a message of the response, unless another response replaces it."""
         if message["type"] == "http.response.start" and message["status"] == _OK:
-            response = self._replacement(cast("Any", message)["headers"])
+            response = self._replacement_response(cast("Any", message)["headers"])
             if response is not None:
                 self._is_replaced = True
                 await response(self._scope, self._receive, self._send)
         if not self._is_replaced:
             await self._send(message)
 
-    def _replacement(self, headers: list[tuple[bytes, bytes]]) -> Response | None:
+    def _replacement_response(self, headers: list[tuple[bytes, bytes]]) -> Response | None:
         etag = next((value for name, value in headers if name == b"etag"), None)
         if etag is None:
             return None
@@ -177,7 +177,7 @@ class WriteCondition:
         if self.excluded is None and (self.expected is None or len(self.expected) == 1):
             return await write("".join(self.expected or ()))
         for _ in range(ATTEMPTS_MAX):
-            current = await _current_version(read)
+            current = await _read_resource_version(read)
             if self.expected is not None and current not in (*self.expected, _ABSENT):
                 return await write(max(self.expected, key=int))
             if self.excluded is not None and current != _ABSENT and self.excluded.match(current):
@@ -214,7 +214,7 @@ def read_condition(scope: Scope, *versions: str) -> WriteCondition:
     return WriteCondition(given_versions or expected, read_tags(headers, IF_NONE_MATCH))
 
 
-async def _current_version(read: Callable[[], Awaitable[Resource]]) -> str:
+async def _read_resource_version(read: Callable[[], Awaitable[Resource]]) -> str:
     try:
         return str((await read()).metadata.resource_version)
     except NotFound:

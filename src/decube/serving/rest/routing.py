@@ -151,7 +151,7 @@ class Endpoint:
         self.return_type: Any = hints.pop("return")
         self._takes_scope = hints.pop("scope", None) is not None
         body_hint = hints.pop("body", None)
-        self.body_type: Any = _without_none(body_hint)
+        self.body_type: Any = _unwrap_optional(body_hint)
         self.is_body_optional = self.body_type is not body_hint
         has_json_body = self.body_type not in (None, bytes)
         self._body_reader = BodyReader(self.body_type) if has_json_body else None
@@ -227,7 +227,7 @@ async def _always_allowed(_: Scope) -> None:
 
 
 def _never_revoked(_: Scope) -> Revocation:
-    """Return a revocation that never resolves; the default without access control."""
+    """Return a future that never completes: without access control no stream is revoked."""
     return asyncio.get_running_loop().create_future()
 
 
@@ -261,7 +261,7 @@ def endpoints_of(instance: object) -> Iterator[Endpoint]:
 
 def _argument(route: Route, keyword: str, hint: Any) -> Argument:  # noqa: ANN401 - an annotation
     """Return the declaration of an argument. Without `Annotated`, the path decides its location."""
-    hint = _without_none(hint)
+    hint = _unwrap_optional(hint)
     if get_origin(hint) is Annotated:
         hint, parameter = get_args(hint)
     else:
@@ -276,7 +276,7 @@ def _has_path_parameter(route: Route, name: str) -> bool:
     return f"{{{name}}}" in route.path or f"{{{name}:" in route.path
 
 
-def _without_none(hint: Any) -> Any:  # noqa: ANN401 - an annotation
+def _unwrap_optional(hint: Any) -> Any:  # noqa: ANN401 - an annotation
     """Return `T` for the annotation `T | None`."""
     if get_origin(hint) not in (Union, UnionType):
         return hint

@@ -33,12 +33,12 @@ class Drain:
             callback()
 
     async def wait_until_begun(self) -> None:
-        """Wait for `begin`."""
+        """Wait until the server begins to shut down."""
         await self._begun.wait()
 
     @contextmanager
     def calls(self, callback: Callable[[], None]) -> Iterator[None]:
-        """Call `callback` if the drain begins during the block, or soon if it has begun."""
+        """Call `callback` if shutdown begins during the `with` block, or soon if it has begun."""
         self._callbacks.add(callback)
         if self._begun.is_set():
             asyncio.get_running_loop().call_soon(callback)

@@ -98,26 +98,26 @@ class WebSocket:
 
     async def send_text(self, text: str) -> None:
         """Send a text message."""
-        await self._write(_frame(_TEXT, text.encode()))
+        await self._write_frame(_encode_frame(_TEXT, text.encode()))
 
     async def send_bytes(self, content: bytes) -> None:
         """Send a binary message."""
-        await self._write(_frame(_BINARY, content))
+        await self._write_frame(_encode_frame(_BINARY, content))
 
     async def ping(self) -> None:
         """Send a ping, so that proxies and the client keep the connection open."""
-        await self._write(_frame(_PING, b""))
+        await self._write_frame(_encode_frame(_PING, b""))
 
     async def close(self, code: int, reason: str = "") -> None:
         """Close the connection, and wait a moment for the client to do the same."""
         encoded = reason.encode()[:_REASON_BYTES_MAX].decode(errors="ignore").encode()
         self._is_closing = True
-        await self._write(_frame(_CLOSE, code.to_bytes(2, "big") + encoded))
+        await self._write_frame(_encode_frame(_CLOSE, code.to_bytes(2, "big") + encoded))
         await asyncio.wait({self._reader}, timeout=_CLOSE_S_MAX)
         self._reader.cancel()
         abort_connection(self._scope)
 
-    async def _write(self, content: bytes) -> None:
+    async def _write_frame(self, content: bytes) -> None:
         await self._send({"type": "http.response.body", "body": content, "more_body": True})
 
     async def _read_frames(self) -> None:
@@ -125,16 +125,16 @@ class WebSocket:
         with contextlib.suppress(DecubeError):
             await self._reply_to_pings()
             if not self._is_closing:
-                await self._write(_frame(_CLOSE, NORMAL.to_bytes(2, "big")))
+                await self._write_frame(_encode_frame(_CLOSE, NORMAL.to_bytes(2, "big")))
         abort_connection(self._scope)
 
     async def _reply_to_pings(self) -> None:
         content = bytearray()
         while data := await self._received.get():
             content += data
-            for frame in _frames(content):
+            for frame in _pop_complete_frames(content):
                 if frame.opcode == _PING:
-                    await self._write(_frame(_PONG, frame.payload))
+                    await self._write_frame(_encode_frame(_PONG, frame.payload))
                 elif frame.opcode == _CLOSE:
                     return
             if len(content) > _MESSAGE_BYTES_MAX:
@@ -174,17 +174,17 @@ class StreamSocket:
                 await self._socket.close(NORMAL)
 
 
-class _Frame(NamedTuple):
+class _WebSocketFrame(NamedTuple):
     opcode: int
     payload: bytes
 
 
 def is_offered(scope: Scope, protocol: bytes) -> bool:
     """Return whether the client offers a subprotocol."""
-    return protocol in _offered(headers_of(scope))
+    return protocol in _offered_subprotocols(headers_of(scope))
 
 
-def _offered(headers: Mapping[bytes, bytes]) -> list[bytes]:
+def _offered_subprotocols(headers: Mapping[bytes, bytes]) -> list[bytes]:
     return [protocol.strip() for protocol in headers.get(_PROTOCOL, b"").split(b",")]
 
 
@@ -193,7 +193,7 @@ def move_headers_from_subprotocols(headers: dict[bytes, bytes]) -> None:
 
     Browsers cannot add headers to a handshake, so Kubernetes' clients encode the token this way.
     """
-    offered = _offered(headers)
+    offered = _offered_subprotocols(headers)
     header_by_prefix = {
         _TOKEN_PROTOCOL: (b"authorization", b"Bearer "),
         _ACCEPT_PROTOCOL: (b"accept", b""),
@@ -210,7 +210,7 @@ def move_headers_from_subprotocols(headers: dict[bytes, bytes]) -> None:
         headers[_PROTOCOL] = b", ".join(offered)
 
 
-def _frame(opcode: int, payload: bytes) -> bytes:
+def _encode_frame(opcode: int, payload: bytes) -> bytes:
     size = len(payload)
     if size <= _SHORT_MAX:
         length = bytes([size])
@@ -221,7 +221,7 @@ def _frame(opcode: int, payload: bytes) -> bytes:
     return bytes([_FINAL | opcode]) + length + payload
 
 
-def _frames(content: bytearray) -> Iterator[_Frame]:
+def _pop_complete_frames(content: bytearray) -> Iterator[_WebSocketFrame]:
     """Remove and yield the complete frames at the start of a buffer."""
     while len(content) > 1:
         size, start = content[1] & ~_MASKED, 2
@@ -230,7 +230,7 @@ def _frames(content: bytearray) -> Iterator[_Frame]:
             size = int.from_bytes(content[2:start], "big")
         end = start + 4 + size
         if not content[1] & _MASKED:
-            yield _Frame(_CLOSE, b"")  # a client must mask what it sends
+            yield _WebSocketFrame(_CLOSE, b"")  # a client must mask what it sends
             return
         if len(content) < end:
             return
@@ -238,7 +238,7 @@ def _frames(content: bytearray) -> Iterator[_Frame]:
         payload = bytes(
             byte ^ mask[index % 4] for index, byte in enumerate(content[start + 4 : end])
         )
-        yield _Frame(content[0] & 0x0F, payload)
+        yield _WebSocketFrame(content[0] & 0x0F, payload)
         del content[:end]
 
 

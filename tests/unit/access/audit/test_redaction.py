@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from decube.access.audit.redaction import MASK, safe_body, safe_text
+from decube.access.audit.redaction import MASK, redact_body, redact_text
 
 PEM = "-----BEGIN RSA PRIVATE KEY-----\nMIIE\n-----END RSA PRIVATE KEY-----"
 
@@ -29,25 +29,25 @@ PEM = "-----BEGIN RSA PRIVATE KEY-----\nMIIE\n-----END RSA PRIVATE KEY-----"
     ],
 )
 def test_secret_fields_are_masked_by_name(name: str) -> None:
-    masked = json.loads(bytes(safe_body(json.dumps({"a": [{name: ["x"]}]}).encode())))
+    masked = json.loads(bytes(redact_body(json.dumps({"a": [{name: ["x"]}]}).encode())))
     assert masked == {"a": [{name: MASK}]}
 
 
 def test_other_fields_stay() -> None:
     body = {"name": "web", "labels": {"tier": "front"}, "replicas": 3, "on": True, "none": None}
-    assert json.loads(bytes(safe_body(json.dumps(body).encode()))) == body
+    assert json.loads(bytes(redact_body(json.dumps(body).encode()))) == body
 
 
 def test_an_environment_variable_is_masked_by_its_name() -> None:
     env = [{"name": "DB_PASSWORD", "value": "x"}, {"name": "MODE", "value": "fast"}]
-    masked = json.loads(bytes(safe_body(json.dumps({"env": env}).encode())))
+    masked = json.loads(bytes(redact_body(json.dumps({"env": env}).encode())))
     assert [each["value"] for each in masked["env"]] == [MASK, "fast"]
 
 
 def test_fields_that_repeat_the_whole_object_are_left_out() -> None:
     last = "kubectl.kubernetes.io/last-applied-configuration"
     body = {"metadata": {"annotations": {last: '{"x":"y"}', "a": "b"}, "managedFields": [1]}}
-    masked = json.loads(bytes(safe_body(json.dumps(body).encode())))
+    masked = json.loads(bytes(redact_body(json.dumps(body).encode())))
     assert masked == {"metadata": {"annotations": {"a": "b"}}}
 
 
@@ -66,4 +66,4 @@ def test_fields_that_repeat_the_whole_object_are_left_out() -> None:
     ],
 )
 def test_secrets_in_texts_are_masked_by_their_form(text: str, safe: str) -> None:
-    assert safe_text(text) == safe
+    assert redact_text(text) == safe

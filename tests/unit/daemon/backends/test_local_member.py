@@ -11,8 +11,8 @@ from decube.config.load import load
 from decube.daemon.backends.cluster_options import (
     client_tls,
     derive_certificates,
+    manager_dependencies,
     manager_options,
-    surroundings,
 )
 from decube.daemon.backends.local_member import LocalMember, find_local_member
 from decube.kit.exit_codes import StartFailure
@@ -81,6 +81,6 @@ def test_the_settings_reach_etcd_and_gossip(tmp_path: Path) -> None:
     assert (options.size, options.restore, options.dead_after_s) == (3, "never", 90)
     assert options.binary == Path("/opt/etcd/etcd")
     assert options.binaries == ("/opt/etcd-*/etcd",)
-    around = surroundings(settings, own, tmp_path, client_tls(settings, certificates))
+    around = manager_dependencies(settings, own, tmp_path, client_tls(settings, certificates))
     assert around.gossip.advertise == "198.51.100.2:7980"
     assert len(around.gossip.keys) == 2

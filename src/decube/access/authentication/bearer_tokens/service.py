@@ -22,8 +22,8 @@ from decube.access.authentication.bearer_tokens.types import (
     Token,
     TokenSpec,
     TokenStatus,
-    digest_of,
-    seconds_of,
+    to_unix_time,
+    token_sha256,
 )
 from decube.access.users import ANONYMOUS, User
 from decube.kit.errors import Corrupt, DecubeError, Invalid, NotFound, Unauthenticated
@@ -68,7 +68,7 @@ class NewToken(NamedTuple):
 
 
 class CachedToken(msgspec.Struct, frozen=True):
-    """The cache's view of a token: its user and digest."""
+    """A bearer token in the watch cache: its user and the SHA-256 of its secret."""
 
     user: User
     digest: bytes
@@ -83,7 +83,7 @@ class BearerTokens:
         self._clock = clock
         self._ids = ids
         self.objects = Objects(store, TOKENS, unreadable, clock=clock, ids=ids)
-        self.cache = Cache(store, TOKENS.scope(), view=_view_of, clock=clock)
+        self.cache = Cache(store, TOKENS.scope(), view=_decode_cached_token, clock=clock)
 
     async def create(self, spec: TokenSpec, duration: timedelta | None = None) -> NewToken:
         """Create a token, which expires after `duration`. Raises `Invalid`.
@@ -99,7 +99,9 @@ class BearerTokens:
             raise Invalid("expiry is too far in the future", field="expires_at") from error
         token_id = Name(self._ids.request_id()[-ID_LENGTH:])
         text = f"{PREFIX}{token_id}_{self._ids.token()}"
-        stored = msgspec.structs.replace(spec, expires_at=expires_at, digest=digest_of(text).hex())
+        stored = msgspec.structs.replace(
+            spec, expires_at=expires_at, digest=token_sha256(text).hex()
+        )
         token = await self.objects.create(Token(ObjectMeta(name=token_id), stored))
         await self._wait_for_cache(token.metadata.resource_version)
         return NewToken(token, text)
@@ -122,17 +124,17 @@ class BearerTokens:
 
         Raises `Unauthenticated` for a malformed token and for a wrong secret.
         """
-        entry = self.cache.get(_key_of(text))
-        return None if entry is None else _verify(entry.view, text)
+        entry = self.cache.get(_token_store_key(text))
+        return None if entry is None else _verify_token(entry.view, text)
 
     async def fetch_user(self, text: str) -> User:
         """Return the user of an uncached token by reading the store. Raises `Unauthenticated`."""
-        token_id = _key_of(text).removeprefix(_ROOT).decode()
+        token_id = _token_store_key(text).removeprefix(_ROOT).decode()
         try:
-            cached = _to_cached(await self.objects.get("", token_id))
+            cached = _to_cached_token(await self.objects.get("", token_id))
         except (NotFound, Corrupt) as error:
             raise Unauthenticated(_UNKNOWN) from error
-        return _verify(cached, text)
+        return _verify_token(cached, text)
 
     def is_cached(self, token_id: str) -> bool:
         """Return whether the cache has a token with this id, which was not revoked."""
@@ -147,7 +149,7 @@ class BearerTokens:
     async def exists(self, token_id: str) -> bool:
         """Return whether the store has a token with this id, which was not revoked."""
         try:
-            return bool(_to_cached(await self.objects.get("", token_id)).digest)
+            return bool(_to_cached_token(await self.objects.get("", token_id)).digest)
         except (NotFound, Corrupt):
             return False
 
@@ -159,29 +161,29 @@ class BearerTokens:
                     await self.cache.wait_until(Revision(revision))
 
 
-def _key_of(text: str) -> bytes:
+def _token_store_key(text: str) -> bytes:
     match = _PATTERN.fullmatch(text)
     if match is None:
         raise Unauthenticated("the token is rejected: it is incomplete or has other characters")
     return _ROOT + match[1].encode()
 
 
-def _verify(cached: CachedToken, text: str) -> User:
-    if not compare_digest(cached.digest, digest_of(text)):
+def _verify_token(cached: CachedToken, text: str) -> User:
+    if not compare_digest(cached.digest, token_sha256(text)):
         raise Unauthenticated(_UNKNOWN)
     return cached.user
 
 
-def _view_of(row: KeyValue) -> CachedToken:
-    """Decode a row for the cache. Raises `Corrupt`."""
+def _decode_cached_token(row: KeyValue) -> CachedToken:
+    """Decode a stored bearer token for the watch cache. Raises `Corrupt`."""
     try:
-        return _to_cached(_DECODER.decode(row.value))
+        return _to_cached_token(_DECODER.decode(row.value))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"stored token {escaped(row.key)} is unreadable: {error}") from error
 
 
-def _to_cached(token: Token) -> CachedToken:
-    """Return the cache's view of a token. Raises `Corrupt`."""
+def _to_cached_token(token: Token) -> CachedToken:
+    """Reduce a bearer token to the fields that the watch cache keeps. Raises `Corrupt`."""
     is_deleted = token.metadata.deletion_timestamp is not None
     try:
         digest = b"" if is_deleted else bytes.fromhex(token.spec.digest)
@@ -199,7 +201,7 @@ class LastUseRecorder:
         self._used: set[str] = set()
 
     def record(self, token_id: str) -> None:
-        """Remember that a valid token was used."""
+        """Remember that a valid token was used, for the next write of its `lastUsedAt`."""
         self._used.add(token_id)
 
     async def run(self) -> None:
@@ -212,7 +214,7 @@ class LastUseRecorder:
             used, self._used = self._used, set()
             for token_id in used - recorded.keys():
                 try:
-                    await self._write(token_id, now)
+                    await self._write_last_used(token_id, now)
                 except NotFound:  # it was revoked
                     continue
                 except DecubeError as error:
@@ -220,10 +222,10 @@ class LastUseRecorder:
                     continue
                 recorded[token_id] = now
 
-    async def _write(self, token_id: str, now: datetime) -> None:
+    async def _write_last_used(self, token_id: str, now: datetime) -> None:
         def used(token: Token) -> Token:
             last = token.status.last_used_at
-            if last and now.timestamp() - seconds_of(last) < PRECISION.total_seconds():
+            if last and now.timestamp() - to_unix_time(last) < PRECISION.total_seconds():
                 return token
             return msgspec.structs.replace(token, status=TokenStatus(last_used_at=rfc3339(now)))
 

@@ -12,7 +12,7 @@ from typing import Final
 
 import msgspec
 
-from decube.access.users import User, groups_of_user, name_error
+from decube.access.users import User, groups_of_user, user_name_error
 from decube.kit.errors import Invalid
 from decube.model.metadata import Resource
 from decube.objects.kind import ROOT, Kind
@@ -53,7 +53,7 @@ class Token(Resource, frozen=True, rename="camel", omit_defaults=True):
             groups=groups_of_user(self.spec.groups),
             method="token",
             credential=self.metadata.name,
-            expires_at_s=seconds_of(expires_at) if expires_at else 0.0,
+            expires_at_s=to_unix_time(expires_at) if expires_at else 0.0,
         )
 
 
@@ -61,7 +61,7 @@ def validate_token(token: Token) -> None:
     """Validate a token's user, groups and note. Raises `Invalid`."""
     spec = token.spec
     for field, name in (("user", spec.user), *(("groups", group) for group in spec.groups)):
-        if error := name_error(name):
+        if error := user_name_error(name):
             raise Invalid(f"{field} {error}", field=field)
     if len(spec.note) > NOTE_LENGTH_MAX:
         raise Invalid(f"note has more than {NOTE_LENGTH_MAX} characters", field="note")
@@ -69,12 +69,12 @@ def validate_token(token: Token) -> None:
         raise Invalid("note has characters that cannot be printed", field="note")
 
 
-def digest_of(token: str) -> bytes:
+def token_sha256(token: str) -> bytes:
     """Return the SHA-256 of a token, which the store keeps instead of the token."""
     return sha256(token.encode()).digest()
 
 
-def seconds_of(timestamp: str) -> float:
+def to_unix_time(timestamp: str) -> float:
     """Return a stored timestamp in seconds since 1970. Raises `ValueError`."""
     return datetime.strptime(timestamp, "%Y-%m-%dT%H:%M:%SZ").replace(tzinfo=UTC).timestamp()
 

@@ -146,14 +146,14 @@ def read_configuration(path: Path) -> AuthenticationConfiguration:
     """Read and validate the file. Raises `Invalid` with the first invalid field."""
     try:
         content = parse_document(read_text(path))
-        config = msgspec.convert(content, AuthenticationConfiguration, dec_hook=_read_duration)
+        config = msgspec.convert(content, AuthenticationConfiguration, dec_hook=_parse_duration)
     except OSError as error:
         raise Invalid(f"cannot read {path}: {error.strerror}") from error
     except YamlError as error:
         raise Invalid(f"{path} is not valid YAML: {error}") from error
     except (msgspec.ValidationError, ValueError) as error:
         raise Invalid(f"{path}: {error}") from error
-    for field, reason in _validate(config):
+    for field, reason in _find_config_errors(config):
         raise Invalid(f"{path}: {field} {reason}", field=field)
     # Relative to the file, so that the directory of the server does not matter.
     return msgspec.structs.replace(
@@ -172,7 +172,7 @@ def _with_absolute_path(authenticator: JwtAuthenticator, directory: Path) -> Jwt
     return msgspec.structs.replace(authenticator, issuer=issuer)
 
 
-def _read_duration(kind: type, value: object) -> object:
+def _parse_duration(kind: type, value: object) -> object:
     if kind is Duration and isinstance(value, str):
         return parse_duration(value)
     raise ValueError("expected a duration like 30s")
@@ -191,7 +191,7 @@ def _validate_web_client(
         yield ".webClient.scopes", "has a scope that is empty or has characters that none can have"
 
 
-def _validate(config: AuthenticationConfiguration) -> Iterator[tuple[str, str]]:
+def _find_config_errors(config: AuthenticationConfiguration) -> Iterator[tuple[str, str]]:
     """Yield the path and problem of each invalid or unsupported field."""
     if config.api_version not in VERSIONS:
         yield "apiVersion", f"is unknown: write {VERSIONS[0]}"
@@ -222,7 +222,7 @@ def _validate_issuer(issuer: Issuer) -> Iterator[tuple[str, str]]:
         ("discoveryURL", issuer.discovery_url),
         ("keysURL", issuer.keys_url),
     ):
-        if (url or name == "url") and (problem := url_error(url)):
+        if (url or name == "url") and (problem := issuer_url_error(url)):
             yield f".{name}", problem
     if not issuer.audiences or "" in issuer.audiences:
         yield ".audiences", "needs the names for which tokens are accepted"
@@ -265,7 +265,7 @@ def _validate_rules(entry: JwtAuthenticator) -> Iterator[tuple[str, str]]:
             yield f"userValidationRules[{index}].expression", f"(CEL) {_UNSUPPORTED}"
 
 
-def url_error(url: str) -> str:
+def issuer_url_error(url: str) -> str:
     """Return why a URL is not valid for an issuer, as in Kubernetes; "" if it is valid."""
     try:
         parts = urlsplit(url)

@@ -68,7 +68,7 @@ class IssuerKeys:
         return self._keys if is_valid else None
 
     async def find(self, key_id: str) -> KeySet:
-        """Return a key set with this key id, or one that was fetched after this call.
+        """Fetch the issuer's key set until it has this key id or is newer than this call.
 
         A read that is already in progress can lack a new key. Raises `Unavailable`.
         """
@@ -79,11 +79,11 @@ class IssuerKeys:
                 return keys
 
     async def refresh(self) -> KeySet:
-        """Fetch the keys again. Raises `Unavailable` if that fails."""
+        """Fetch the issuer's public keys again. Raises `Unavailable` if that fails."""
         if self._waiting >= WAITING_MAX:
-            raise _unavailable("too many requests wait for the keys of its issuer")
+            raise _unavailable_error("too many requests wait for the keys of its issuer")
         if self._fetch_task is None:
-            self._fetch_task = asyncio.create_task(self._fetch(), name="decube-issuer-keys")
+            self._fetch_task = asyncio.create_task(self._fetch_key_set(), name="decube-issuer-keys")
         self._waiting += 1
         try:
             # A request that is cancelled does not cancel the read for the others.
@@ -92,7 +92,7 @@ class IssuerKeys:
             self._waiting -= 1
         keys = self.current()
         if self._failure or keys is None:
-            raise _unavailable("the keys of its issuer cannot be read")
+            raise _unavailable_error("the keys of its issuer cannot be read")
         return keys
 
     async def run(self) -> None:
@@ -107,15 +107,15 @@ class IssuerKeys:
             if self._fetch_task is not None:
                 self._fetch_task.cancel()
 
-    async def _fetch(self) -> None:
+    async def _fetch_key_set(self) -> None:
         try:
-            await self._clock.sleep(self._next_s() - self._clock.monotonic_s())
+            await self._clock.sleep(self._next_fetch_time_s() - self._clock.monotonic_s())
             self._started_s = self._clock.monotonic_s()
             try:
                 content, self._refresh_s = await read_key_document(self._issuer)
                 keys = KeySet(content)
             except (Unavailable, ValueError) as error:
-                self._report(str(error))
+                self._log_fetch_failure(str(error))
                 return
             # The same object as before keeps verified tokens valid.
             if self._keys is None or keys.document != self._keys.document:
@@ -126,14 +126,14 @@ class IssuerKeys:
         finally:
             self._fetch_task = None
 
-    def _next_s(self) -> float:
+    def _next_fetch_time_s(self) -> float:
         """Return when the next fetch may start, with exponential backoff."""
         is_quiet = self._clock.monotonic_s() - self._started_s >= READ_INTERVAL_S
         doubled_s = min(2 * self._interval_s, READ_INTERVAL_S, self._refresh_s)
         self._interval_s = _READ_INTERVAL_S_MIN if is_quiet else doubled_s
         return self._started_s + self._interval_s
 
-    def _report(self, failure: str) -> None:
+    def _log_fetch_failure(self, failure: str) -> None:
         """Log a failed fetch, unless the last one failed for the same reason."""
         if failure != self._failure:
             _log.warning(
@@ -142,13 +142,13 @@ class IssuerKeys:
         self._failure = failure
 
 
-def _unavailable(reason: str) -> Unavailable:
+def _unavailable_error(reason: str) -> Unavailable:
     return Unavailable(
         f"the token cannot be checked now, because {reason}", retry_after_s=READ_INTERVAL_S
     )
 
 
-class _Document(msgspec.Struct):
+class _JwksDocument(msgspec.Struct):
     keys: list[dict[str, Any]]
 
 
@@ -158,13 +158,13 @@ class KeySet:
     def __init__(self, document: bytes) -> None:
         """Read a document. Raises `ValueError` if there is no usable key in it."""
         try:
-            entries = msgspec.json.decode(document, type=_Document).keys
+            entries = msgspec.json.decode(document, type=_JwksDocument).keys
         except msgspec.DecodeError as error:
             raise ValueError(f"not a JSON Web Key Set: {error}") from error
         if len(entries) > KEYS_MAX:
             raise ValueError(f"more than {KEYS_MAX} keys")
         self.document = document
-        self._keys = [key for entry in entries if (key := _public_key(entry)) is not None]
+        self._keys = [key for entry in entries if (key := _import_public_key(entry)) is not None]
         if not self._keys:
             raise ValueError("no RSA or EC key for signatures")
 
@@ -184,7 +184,7 @@ class KeySet:
         )
 
 
-def _public_key(members: Mapping[str, Any]) -> RSAKey | ECKey | None:
+def _import_public_key(members: Mapping[str, Any]) -> RSAKey | ECKey | None:
     """Import the public part of a JWK; None if it cannot verify signatures."""
     if members.get("use", "sig") != "sig":
         return None

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from decube.access.authentication.issuers.keys import IssuerKeys
 from decube.access.authentication.jwt import token_error
 from decube.access.authentication.token_cache import VerifiedToken
-from decube.access.users import User, groups_of_user, name_error
+from decube.access.users import User, groups_of_user, user_name_error
 
 if TYPE_CHECKING:
     from decube.access.authentication.issuers.configuration import (
@@ -40,22 +40,22 @@ class Issuers:
 
     def verify(self, token: Jwt) -> VerifiedToken | None:
         """Return the user of a token; None if its key is not known. Raises `Unauthenticated`."""
-        trusted = self._issuer_of(token)
+        trusted = self._find_token_issuer(token)
         keys = trusted.keys.current()
         if keys is None or not keys.has(token.key_id):
             return None
         # The issuer may have new keys without ids.
         if not token.key_id and not keys.has_signed(token):
             return None
-        return self._verified(token, trusted, keys)
+        return self._verify_with_keys(token, trusted, keys)
 
     async def verify_uncached(self, token: Jwt) -> VerifiedToken:
         """Return the user of a token after reading the keys of its issuer again.
 
         Raises `Unauthenticated`, and `Unavailable` if the keys cannot be read.
         """
-        trusted = self._issuer_of(token)
-        return self._verified(token, trusted, await trusted.keys.find(token.key_id))
+        trusted = self._find_token_issuer(token)
+        return self._verify_with_keys(token, trusted, await trusted.keys.find(token.key_id))
 
     async def run(self) -> None:
         """Keep the keys of all issuers current."""
@@ -63,13 +63,13 @@ class Issuers:
             for url, trusted in self._issuers.items():
                 tasks.create_task(trusted.keys.run(), name=f"keys of {url}")
 
-    def _issuer_of(self, token: Jwt) -> _TrustedIssuer:
+    def _find_token_issuer(self, token: Jwt) -> _TrustedIssuer:
         trusted = self._issuers.get(token.string_claim("iss"))
         if trusted is None:
             raise token_error("its issuer (iss) is not configured")
         return trusted
 
-    def _verified(self, token: Jwt, trusted: _TrustedIssuer, keys: KeySet) -> VerifiedToken:
+    def _verify_with_keys(self, token: Jwt, trusted: _TrustedIssuer, keys: KeySet) -> VerifiedToken:
         if not keys.has_signed(token):
             raise token_error("its signature is wrong, or its issuer has replaced the key")
         user = _user_from_claims(token, trusted.config, self._clock.now().timestamp())
@@ -110,6 +110,6 @@ def _validated_name(name: str, kind: str) -> str:
     """Return a user or group name, unless it is invalid or reserved for DeCube."""
     if name.startswith(_SYSTEM):
         raise token_error(f"its {kind} begins with {_SYSTEM}, which is for DeCube's own users")
-    if error := name_error(name):
+    if error := user_name_error(name):
         raise token_error(f"its {kind} {error}")
     return name

@@ -16,7 +16,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from decube.access.authentication.issuers.configuration import url_error
+from decube.access.authentication.issuers.configuration import issuer_url_error
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
@@ -39,7 +39,7 @@ _MAX_AGE: Final = re.compile(r"\bmax-age=(\d{1,9})")
 _CHUNK_BYTES: Final = 64 * 1024
 
 
-class _Discovery(msgspec.Struct):
+class _DiscoveryDocument(msgspec.Struct):
     issuer: str
     jwks_uri: str
 
@@ -52,19 +52,19 @@ class KeyDocument(NamedTuple):
 
 
 async def read_key_document(issuer: Issuer) -> KeyDocument:
-    """Return the key set. Raises `Unavailable` with the reason."""
+    """Read an issuer's JSON Web Key Set. Raises `Unavailable` with the reason."""
     try:
         async with asyncio.timeout(READ_S_MAX):
             if issuer.keys_file:
                 return KeyDocument(
-                    await asyncio.to_thread(_read_file, Path(issuer.keys_file)), FRESH_S_MIN
+                    await asyncio.to_thread(_read_key_set_file, Path(issuer.keys_file)), FRESH_S_MIN
                 )
-            return await in_network_thread(lambda: _download(issuer))
+            return await in_network_thread(lambda: _download_key_set(issuer))
     except TimeoutError as error:
         raise Unavailable(f"it takes more than {READ_S_MAX:.0f} s") from error
 
 
-def _read_file(path: Path) -> bytes:
+def _read_key_set_file(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
             return decode(file.read(DOCUMENT_BYTES_MAX)).encode()
@@ -85,17 +85,17 @@ def discovery_address(issuer: Issuer) -> str:
 
 def is_on_own_host(issuer: Issuer, url: str) -> bool:
     """Return whether a discovered URL is on one of the issuer's configured hosts."""
-    hosts = (_host(discovery_address(issuer)), _host(issuer.url))
-    return not url_error(url) and _host(url) in hosts
+    hosts = (_host_of_url(discovery_address(issuer)), _host_of_url(issuer.url))
+    return not issuer_url_error(url) and _host_of_url(url) in hosts
 
 
-def _download(issuer: Issuer) -> KeyDocument:
+def _download_key_set(issuer: Issuer) -> KeyDocument:
     tls = tls_context_for(issuer)
     if issuer.keys_url:
-        return _get(tls, issuer.keys_url)
+        return _http_get(tls, issuer.keys_url)
     url = discovery_address(issuer)
     try:
-        discovery = msgspec.json.decode(_get(tls, url).content, type=_Discovery)
+        discovery = msgspec.json.decode(_http_get(tls, url).content, type=_DiscoveryDocument)
     except msgspec.DecodeError as error:
         raise Unavailable(f"{url} is not a discovery document: {error}") from error
     if discovery.issuer != issuer.url:
@@ -105,10 +105,10 @@ def _download(issuer: Issuer) -> KeyDocument:
             f"{url} names keys on another host: if {discovery.jwks_uri!a} is right, set it as"
             " keysURL of the issuer"
         )
-    return _get(tls, discovery.jwks_uri)
+    return _http_get(tls, discovery.jwks_uri)
 
 
-def _get(tls: ssl.SSLContext, url: str) -> KeyDocument:
+def _http_get(tls: ssl.SSLContext, url: str) -> KeyDocument:
     """Read a URL, with limits for the time and the size."""
     deadline_s = time.monotonic() + REQUEST_S_MAX
     headers = {"Accept": "application/json"}
@@ -116,18 +116,18 @@ def _get(tls: ssl.SSLContext, url: str) -> KeyDocument:
         with open_url(url, headers=headers, tls=tls, timeout_s=REQUEST_S_MAX) as response:
             if not is_success(response.status):
                 raise Unavailable(f"{url} responds with {response.status}")
-            return KeyDocument(_body(response, deadline_s), _fresh_s(response))
+            return KeyDocument(_read_http_body(response, deadline_s), _cache_lifetime_s(response))
     except (OSError, ValueError) as error:
         raise Unavailable(f"cannot read {url}: {error}") from error
 
 
-def _fresh_s(response: HTTPResponse) -> float:
+def _cache_lifetime_s(response: HTTPResponse) -> float:
     """Return how long to cache a response: its `max-age` within limits, else a second."""
     max_age = _MAX_AGE.search(response.headers.get("Cache-Control", ""))
     return min(max(float(max_age[1]), FRESH_S_MIN), FRESH_S_MAX) if max_age else FRESH_S_MIN
 
 
-def _body(response: HTTPResponse, deadline_s: float) -> bytes:
+def _read_http_body(response: HTTPResponse, deadline_s: float) -> bytes:
     body = b""
     while chunk := response.read1(_CHUNK_BYTES):
         body += chunk
@@ -138,6 +138,6 @@ def _body(response: HTTPResponse, deadline_s: float) -> bytes:
     return body
 
 
-def _host(url: str) -> tuple[str | None, int | None]:
+def _host_of_url(url: str) -> tuple[str | None, int | None]:
     parts = urlsplit(url)
     return parts.hostname, parts.port or 443

@@ -51,7 +51,7 @@ _log = structlog.get_logger("decube.access")
 
 
 class SigningKeySpec(msgspec.Struct, frozen=True, rename="camel", omit_defaults=True):
-    """The public key in PEM. It is empty in a row of an earlier version."""
+    """The public key in PEM. It is empty if an earlier DeCube version stored the key."""
 
     public_key: str = ""
 
@@ -91,7 +91,7 @@ class SigningKeys:
         self._private_key: LoadedKey | None = None
         self._creating = asyncio.Lock()
         self.objects = Objects(store, SIGNING_KEYS, unreadable, clock=clock, ids=ids)
-        self.cache = Cache(store, SIGNING_KEYS.scope(), view=_view_of, clock=clock)
+        self.cache = Cache(store, SIGNING_KEYS.scope(), view=_decode_cached_key, clock=clock)
 
     def find(self, key_id: str) -> LoadedKey | None:
         """Return a public key from the cache."""
@@ -103,7 +103,7 @@ class SigningKeys:
         if not _NAME.fullmatch(key_id):
             return None
         try:
-            return _key_of(await self.objects.get("", key_id))
+            return _load_public_key(await self.objects.get("", key_id))
         except (NotFound, Corrupt):
             return None
 
@@ -123,8 +123,8 @@ class SigningKeys:
             pause_s = _INTERVAL_S
             try:
                 # First, because a full store still deletes.
-                await self._delete_obsolete()
-                await self._ensure_private_key(self._today())
+                await self._delete_obsolete_keys()
+                await self._ensure_private_key(self._current_date())
             except DecubeError as error:
                 _log.debug("the keys of signed tokens are not renewed", error=error.message)
                 pause_s = _RETRY_S
@@ -141,40 +141,40 @@ class SigningKeys:
                 and (self.find(current.name) or await self.fetch(current.name))
             ):
                 return current
-            name = f"{self._today()}-{self._ids.request_id()[-8:]}"
+            name = f"{self._current_date()}-{self._ids.request_id()[-8:]}"
             key = ECKey.generate_key(_CURVE)
             spec = SigningKeySpec(key.as_pem(private=False).decode())
             await self.objects.create(SigningKey(ObjectMeta(name=Name(name)), spec))
             self._private_key = LoadedKey(name, SIGNING_KEYS_PREFIX + name.encode(), key)
             return self._private_key
 
-    async def _delete_obsolete(self) -> None:
+    async def _delete_obsolete_keys(self) -> None:
         newest_first = sorted(self.cache.entries(), key=lambda entry: -entry.row.create_revision)
         usable = [entry.view for entry in newest_first if entry.view is not None]
-        days = list(dict.fromkeys(map(_day_of, usable)))[:DAYS_MAX]
-        kept = {key.row_key for key in usable[:_KEYS_MAX] if _day_of(key) in days}
+        days = list(dict.fromkeys(map(_key_creation_day, usable)))[:DAYS_MAX]
+        kept = {key.row_key for key in usable[:_KEYS_MAX] if _key_creation_day(key) in days}
         for entry in newest_first:
             if entry.row.key not in kept:
                 await self._store.txn(Txn(success=(Delete(KeyRange(entry.row.key)),)))
 
-    def _today(self) -> str:
+    def _current_date(self) -> str:
         return f"{self._clock.now():%Y-%m-%d}"
 
 
-def _day_of(key: LoadedKey) -> str:
+def _key_creation_day(key: LoadedKey) -> str:
     return key.name.rpartition("-")[0]
 
 
-def _view_of(row: KeyValue) -> LoadedKey | None:
-    """Decode a row for the cache. Raises `Corrupt`."""
+def _decode_cached_key(row: KeyValue) -> LoadedKey | None:
+    """Decode a stored signing key for the watch cache. Raises `Corrupt`."""
     try:
-        return _key_of(_DECODER.decode(row.value))
+        return _load_public_key(_DECODER.decode(row.value))
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise Corrupt(f"stored signing key {escaped(row.key)} is unreadable") from error
 
 
-def _key_of(stored: SigningKey) -> LoadedKey | None:
-    """Return the public key, or None for a row of an earlier version. Raises `Corrupt`."""
+def _load_public_key(stored: SigningKey) -> LoadedKey | None:
+    """Parse a stored public key; None if an earlier version stored none. Raises `Corrupt`."""
     name = stored.metadata.name
     if not stored.spec.public_key:
         return None

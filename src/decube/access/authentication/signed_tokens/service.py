@@ -47,7 +47,7 @@ _EXCHANGEABLE: Final = frozenset({"token", "certificate", "socket"})
 """The kinds of credentials that can be exchanged. Others are short-lived themselves."""
 
 
-class _Provenance(NamedTuple):
+class _TokenOrigin(NamedTuple):
     """The key that signed a token, and the id of its parent bearer token, or ""."""
 
     key: LoadedKey
@@ -106,7 +106,7 @@ class SignedTokens:
         key = self.keys.find(token.key_id)
         if key is None:
             return None
-        verified = self._verified(token, key, audience)
+        verified = self._verify_with_key(token, key, audience)
         return verified if self.trusts(verified.key) else None
 
     async def verify_uncached(self, token: Jwt, audience: str = AUDIENCE) -> VerifiedToken:
@@ -114,21 +114,21 @@ class SignedTokens:
         key = await self.keys.fetch(token.key_id)
         if key is None:
             raise token_error("its signature is wrong, or its key was deleted")
-        verified = self._verified(token, key, audience)
+        verified = self._verify_with_key(token, key, audience)
         parent = token.string_claim("parent")
         if parent and not await self._bearer_tokens.exists(parent):
             raise token_error("the token from which it came was revoked")
         return verified
 
     def trusts(self, key: object) -> bool:
-        """Return whether the caches have the key and the bearer token of a verified token."""
+        """Return whether a verified JWT's signing key and parent bearer token are still cached."""
         return (
-            isinstance(key, _Provenance)
+            isinstance(key, _TokenOrigin)
             and self.keys.trusts(key.key)
             and (not key.parent or self._bearer_tokens.is_cached(key.parent))
         )
 
-    def _verified(self, token: Jwt, key: LoadedKey, audience: str) -> VerifiedToken:
+    def _verify_with_key(self, token: Jwt, key: LoadedKey, audience: str) -> VerifiedToken:
         if not token.is_signed_by(key.key):
             raise token_error("its signature is wrong, or its key was deleted")
         if token.string_list_claim("aud") != [audience]:
@@ -140,7 +140,7 @@ class SignedTokens:
             credential=token.string_claim("jti"),
             expires_at_s=token.end_s(self._clock.now().timestamp(), LEEWAY_S),
         )
-        return VerifiedToken(user, self, _Provenance(key, token.string_claim("parent")))
+        return VerifiedToken(user, self, _TokenOrigin(key, token.string_claim("parent")))
 
 
 def _max_ttl_s(origin: User, now_s: int) -> int:

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-from decube.access.users import AUTHENTICATED, User, name_error
+from decube.access.users import AUTHENTICATED, User, user_name_error
 from decube.kit.errors import Invalid
 
 AUDIENCE: Final = "decube"
@@ -44,7 +44,7 @@ def validate_request(request: SignedTokenRequest) -> None:
     names = [("user", request.user), ("audience", request.audience)]
     names += [("groups", group) for group in request.groups if group != AUTHENTICATED]
     for field, name in names:
-        if error := name_error(name):
+        if error := user_name_error(name):
             raise Invalid(f"{field} {error}", field=field)
     if not TTL_S_MIN <= request.ttl_s <= TTL_S_MAX:
         raise Invalid(

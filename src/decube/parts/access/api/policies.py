@@ -162,7 +162,7 @@ class _GrantRoutes:
         self, scope: Scope, *, role: RoleName = "", user: str = "", group: str = "", namespace: str
     ) -> Granted:
         """Give a role to a user or a group."""
-        subject = _grant_subject(scope, role, user, group)
+        subject = _validated_subject(scope, role, user, group)
         await self._policies.grant(
             acting_user(self._control, user_of(scope)), role, subject, namespace
         )
@@ -172,11 +172,11 @@ class _GrantRoutes:
         self, scope: Scope, *, role: RoleName = "", user: str = "", group: str = "", namespace: str
     ) -> Revoked:
         """Take a role from a user or a group."""
-        subject = _grant_subject(scope, role, user, group)
+        subject = _validated_subject(scope, role, user, group)
         return Revoked(await self._policies.revoke(role, subject, namespace))
 
 
-def _grant_subject(scope: Scope, role: str, user: str, group: str) -> Subject:
+def _validated_subject(scope: Scope, role: str, user: str, group: str) -> Subject:
     """Validate a grant, name it in the audit log, and return its subject. Raises `Invalid`."""
     if not role:
         raise Invalid("role is required, such as view, edit or admin", field="role")

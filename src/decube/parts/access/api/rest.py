@@ -139,7 +139,7 @@ class AccessRoutes:
         Asking about another user needs the permission to create subjectaccessreviews.
         """
         subject = self._reviews.subject(user_of(scope), user, _split_groups(groups))
-        permission = _permission(verb, resource, api_group, path)
+        permission = _reviewed_permission(verb, resource, api_group, path)
         return await self._reviews.can(subject, Attributes(permission, namespace, name, path))
 
     @get(
@@ -170,7 +170,7 @@ class AccessRoutes:
         path: NonResourcePath = "",
     ) -> AllowedList:
         """List the subjects that may do something."""
-        permission = _permission(verb, resource, api_group, path)
+        permission = _reviewed_permission(verb, resource, api_group, path)
         return AllowedList(
             await self._reviews.who_can(Attributes(permission, namespace, name, path))
         )
@@ -257,7 +257,7 @@ def _split_groups(groups: str) -> tuple[str, ...]:
     return tuple(group for group in groups.split(",") if group)
 
 
-def _permission(verb: str, resource: str, api_group: str, path: str) -> Permission:
+def _reviewed_permission(verb: str, resource: str, api_group: str, path: str) -> Permission:
     """Return the permission that an access review asks about. Raises `Invalid`."""
     if not verb:
         raise Invalid("verb is required, such as get or create", field="verb")

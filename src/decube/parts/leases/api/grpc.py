@@ -87,7 +87,7 @@ class LeaseCalls:
 
 
 def message_of(lease: LeaseView) -> pb.Lease:
-    """Return the message for a lease."""
+    """Convert a lease to its protobuf message."""
     return pb.Lease(
         id=lease.id,
         holder=lease.holder,

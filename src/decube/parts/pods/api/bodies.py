@@ -10,7 +10,7 @@ from msgspec import UNSET, UnsetType
 from decube.parts.pods.types import PodView
 
 
-class _ReadOnly(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class _ServerSetFields(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Fields that the server sets. Clients may send them back unchanged."""
 
     created_at: str | UnsetType = UNSET
@@ -19,7 +19,7 @@ class _ReadOnly(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields
     generation: int | UnsetType = UNSET
 
 
-class PodCreation(_ReadOnly, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class PodCreation(_ServerSetFields, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A pod to create. `resource_version` must be absent or empty."""
 
     name: str = ""
@@ -31,7 +31,7 @@ class PodCreation(_ReadOnly, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     resource_version: str = ""
 
 
-class PodUpdate(_ReadOnly, frozen=True, kw_only=True, forbid_unknown_fields=True):
+class PodUpdate(_ServerSetFields, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Fields of a pod to set. Absent fields stay, and maps are replaced as a whole.
 
     `name` and `namespace` must be those in the URL or absent. With `resource_version`, the update

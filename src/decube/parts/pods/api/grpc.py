@@ -34,7 +34,7 @@ class PodCalls:
         """Create a pod."""
         try:
             pod = await self._pods.create(
-                await offload(_weight(request.pod), _draft_of, request.pod)
+                await offload(_count_metadata_entries(request.pod), _to_pod_draft, request.pod)
             )
         except EXPECTED as error:
             return pb.CreatePodResponse(**describe(error))
@@ -52,7 +52,7 @@ class PodCalls:
         """Read a page of pods. Its response has no error field, so that errors end the call."""
         page = await self._pods.list(
             request.namespace,
-            _selector_of(request),
+            _to_label_selector(request),
             limit=request.limit,
             continue_token=request.continuation_token,
             local=request.local,
@@ -75,7 +75,7 @@ class PodCalls:
             pod = await self._pods.update(
                 desired.namespace,
                 desired.name,
-                await offload(_weight(desired), _change_of, request),
+                await offload(_count_metadata_entries(desired), _to_pod_change, request),
                 resource_version=desired.resource_version,
                 user=caller.user,
             )
@@ -100,7 +100,7 @@ class PodCalls:
 
 
 def message_of(pod: Pod) -> pb.Pod:
-    """Return the message for a pod."""
+    """Convert a pod to its protobuf message."""
     meta = pod.metadata
     return pb.Pod(
         name=meta.name,
@@ -118,14 +118,14 @@ def message_of(pod: Pod) -> pb.Pod:
 
 
 async def _offloaded_message_of(pod: Pod) -> pb.Pod:
-    return await offload(_weight(pod.metadata), message_of, pod)
+    return await offload(_count_metadata_entries(pod.metadata), message_of, pod)
 
 
-def _weight(metadata: pb.Pod | ObjectMeta) -> int:
+def _count_metadata_entries(metadata: pb.Pod | ObjectMeta) -> int:
     return len(metadata.labels) + len(metadata.annotations)
 
 
-def _draft_of(pod: pb.Pod) -> PodDraft:
+def _to_pod_draft(pod: pb.Pod) -> PodDraft:
     if pod.resource_version not in ("", "0"):
         raise Invalid(
             "resource_version must be empty: a new pod has none",
@@ -141,7 +141,7 @@ def _draft_of(pod: pb.Pod) -> PodDraft:
     )
 
 
-def _change_of(request: pb.UpdatePodRequest) -> PodChange:
+def _to_pod_change(request: pb.UpdatePodRequest) -> PodChange:
     pod = request.pod
     paths = list(request.update_mask.paths)
     if not paths:
@@ -165,7 +165,7 @@ def _change_of(request: pb.UpdatePodRequest) -> PodChange:
     )
 
 
-def _selector_of(request: pb.ListPodsRequest) -> Selector:
+def _to_label_selector(request: pb.ListPodsRequest) -> Selector:
     """Return the selector that combines `labels` and `label_selector`."""
     if not request.labels and not request.label_selector:
         return EVERYTHING

@@ -77,17 +77,17 @@ class WatchStream:
                 self._streams.revocation_of(scope),
             }
             try:
-                await self._stream(changes, interrupts, send)
+                await self._stream_events(changes, interrupts, send)
             except DecubeError as error:
-                await self._write(send, [ErrorLine("ERROR", error_detail(error))])
+                await self._write_lines(send, [ErrorLine("ERROR", error_detail(error))])
             except Exception:  # noqa: BLE001 - the status was already sent
                 _log.exception("watch failed")
-                await self._write(send, [ErrorLine("ERROR", error_detail(_INTERNAL_ERROR))])
+                await self._write_lines(send, [ErrorLine("ERROR", error_detail(_INTERNAL_ERROR))])
             finally:
                 await cancel_and_wait(*interrupts)
             await send({"type": "http.response.body", "body": b"", "more_body": False})
 
-    async def _stream(
+    async def _stream_events(
         self,
         changes: AsyncIterator[ObjectEventBatch[Pod]],
         interrupts: set[asyncio.Future[Any]],
@@ -108,23 +108,23 @@ class WatchStream:
                 )
                 if done & interrupts:
                     # Raises the reason if the user may not read any more.
-                    await self._write(send, [])
+                    await self._write_lines(send, [])
                     return
                 if next_batch in done:
                     batch = next_batch.result()
                     if batch is None:
                         return
-                    lines = self._lines(batch)
+                    lines = self._encode_event_lines(batch)
                     next_batch = asyncio.ensure_future(anext(changes, None))
                 else:
                     lines = self._bookmark_if_due()
                 if lines:
-                    await self._write(send, lines)
+                    await self._write_lines(send, lines)
         finally:
             await cancel_and_wait(next_batch)
 
-    def _lines(self, batch: ObjectEventBatch[Pod]) -> list[msgspec.Struct]:
-        lines: list[msgspec.Struct] = [_line(change) for change in batch.changes]
+    def _encode_event_lines(self, batch: ObjectEventBatch[Pod]) -> list[msgspec.Struct]:
+        lines: list[msgspec.Struct] = [_encode_json_line(change) for change in batch.changes]
         if batch.resource_version is None:
             return lines
         ends_initial_list = self._sent_version is None
@@ -138,13 +138,13 @@ class WatchStream:
             return []
         return [BookmarkLine("BOOKMARK", self._sent_version)]
 
-    async def _write(self, send: Send, lines: list[msgspec.Struct]) -> None:
+    async def _write_lines(self, send: Send, lines: list[msgspec.Struct]) -> None:
         self._last_write_s = _now_s()
         body = _encode_lines(lines)
         await send({"type": "http.response.body", "body": body, "more_body": True})
 
 
-def _line(change: ObjectEvent[Pod]) -> PodChangeLine:
+def _encode_json_line(change: ObjectEvent[Pod]) -> PodChangeLine:
     view = view_of(change.item)
     return PodChangeLine(change.type.value, view.resource_version, view)
 

@@ -55,7 +55,7 @@ class SnapshotCalls:
     async def restore_snapshot(
         self, request: pb.RestoreSnapshotRequest
     ) -> pb.RestoreSnapshotResponse:
-        """Restore a snapshot in place. The response contains the errors of `NOT_RESTORED`."""
+        """Restore a snapshot into the running store. The response contains expected errors."""
         try:
             revision = await self._snapshots.restore(
                 request.snapshot_id, skip_hash_check=request.skip_hash_check
@@ -74,7 +74,7 @@ class SnapshotCalls:
 
 
 def message_of(snapshot: SnapshotView) -> pb.Snapshot:
-    """Return a snapshot as a message."""
+    """Convert a snapshot to its protobuf message."""
     return pb.Snapshot(
         id=snapshot.id,
         name=snapshot.name,

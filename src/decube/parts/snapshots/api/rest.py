@@ -197,7 +197,7 @@ class SnapshotRoutes:
         _validate_archive_type(scope)
 
         async def store_while_receiving(scope: Scope, receive: Receive, send: Send) -> None:
-            snapshot = await self._snapshots.upload(snapshot_id, _body_chunks(receive))
+            snapshot = await self._snapshots.upload(snapshot_id, _request_body_chunks(receive))
             await json_response(201, SnapshotCreated(snapshot))(scope, receive, send)
 
         return store_while_receiving
@@ -218,7 +218,7 @@ class _ArchiveResponse:
             wait_for_disconnect(receive), name="archive-client-disconnect"
         )
         try:
-            await self._stream(send, disconnect)
+            await self._stream_archive(send, disconnect)
         except DecubeError:
             if not self._has_started:
                 raise
@@ -227,7 +227,7 @@ class _ArchiveResponse:
         finally:
             await cancel_and_wait(disconnect)
 
-    async def _stream(self, send: Send, disconnect: asyncio.Task[None]) -> None:
+    async def _stream_archive(self, send: Send, disconnect: asyncio.Task[None]) -> None:
         download = self._download
         name = f'attachment; filename="{download.id}.tar"'.encode()
         headers = [
@@ -248,7 +248,7 @@ class _ArchiveResponse:
         await send({"type": "http.response.body", "body": b"", "more_body": False})
 
 
-async def _body_chunks(receive: Receive) -> AsyncIterator[bytes]:
+async def _request_body_chunks(receive: Receive) -> AsyncIterator[bytes]:
     while True:
         message = await receive()
         if message["type"] == "http.disconnect":

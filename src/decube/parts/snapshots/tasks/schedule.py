@@ -41,7 +41,7 @@ _log = structlog.get_logger("decube.snapshots")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SchedulePlan:
-    """The interval, and the number of automatic snapshots to keep.
+    """The interval between automatic snapshots, and how many of them to keep.
 
     Without an interval none are created. No other server writes to an `exclusive` location.
     """
@@ -79,8 +79,8 @@ class SnapshotSchedule:
         self._skipped_at: datetime | None = None
         interval_s = plan.interval_s or CLEANUP_INTERVAL_S
         self._interval_s = interval_s
-        self._intervals = _jittered(interval_s)
-        self._polls = _jittered(min(POLL_INTERVAL_S_MAX, interval_s))
+        self._intervals = _jittered_delays(interval_s)
+        self._polls = _jittered_delays(min(POLL_INTERVAL_S_MAX, interval_s))
         retry_s = min(RETRY_S_MIN, interval_s)
         self._retries = Backoff(
             BackoffPolicy(initial_s=retry_s, max_s=max(retry_s, min(RETRY_S_MAX, interval_s)))
@@ -110,8 +110,8 @@ class SnapshotSchedule:
         try:
             if now_s >= self._cleanup_due_s:
                 self._cleanup_due_s = now_s + CLEANUP_INTERVAL_S
-                await self._remove_unfinished()
-            remaining_s = await self._create_if_due()
+                await self._remove_unfinished_snapshots()
+            remaining_s = await self._create_snapshot_if_due()
         except (Closed, NotLeader):
             raise
         except DecubeError as error:
@@ -127,7 +127,7 @@ class SnapshotSchedule:
             delay_s = remaining_s
         self._due_s = self._clock.monotonic_s() + delay_s
 
-    async def _create_if_due(self) -> float:
+    async def _create_snapshot_if_due(self) -> float:
         """Create a snapshot if it is due; return the time until the location is listed again."""
         if self._plan.interval_s is None:
             return CLEANUP_INTERVAL_S
@@ -138,11 +138,11 @@ class SnapshotSchedule:
         cluster_id = f"{status.cluster_id:016x}"
         manifests = [manifest for manifest in manifests if manifest.cluster_id == cluster_id]
         automatic = [manifest for manifest in manifests if manifest.kind == "automatic"]
-        remaining_s = self._seconds_until_due(self._newest(automatic))
+        remaining_s = self._seconds_until_due(self._newest_snapshot(automatic))
         # A jittered wait can end a little early.
         if remaining_s > self._interval_s * JITTER:
             return remaining_s - self._interval_s * JITTER + self._polls.next_delay_s()
-        newest = self._newest(manifests)
+        newest = self._newest_snapshot(manifests)
         if newest is not None and newest.etcd_revision == str(status.revision):
             self._service.metrics.skipped()
             self._skipped_at = self._clock.now()
@@ -156,10 +156,10 @@ class SnapshotSchedule:
         except DecubeError:
             return self._retries.next_delay_s()  # the service has logged it
         self._retries.reset()
-        await self._delete_old(_expired_ids(automatic, self._plan.retention_count - 1))
+        await self._delete_old_snapshots(_expired_ids(automatic, self._plan.retention_count - 1))
         return self._intervals.next_delay_s()
 
-    async def _delete_old(self, ids: Sequence[str]) -> None:
+    async def _delete_old_snapshots(self, ids: Sequence[str]) -> None:
         """Delete old snapshots. The next run deletes those that are being read.
 
         Credentials for backups are often not allowed to delete. Then rules of the bucket do it, and
@@ -178,26 +178,26 @@ class SnapshotSchedule:
             if deleted:
                 _log.info("an old automatic snapshot was deleted", id=snapshot_id)
 
-    def _newest(self, manifests: Sequence[Manifest]) -> Manifest | None:
+    def _newest_snapshot(self, manifests: Sequence[Manifest]) -> Manifest | None:
         """Return the newest snapshot, None without any.
 
         A time in the future comes from a wrong clock, here or on another server, and is ignored.
         """
         now = self._clock.now()
-        past = [manifest for manifest in manifests if _created_at(manifest) <= now]
-        return max(past, key=_created_at, default=None)
+        past = [manifest for manifest in manifests if _creation_time(manifest) <= now]
+        return max(past, key=_creation_time, default=None)
 
     def _seconds_until_due(self, newest: Manifest | None) -> float:
         """Return the time until the next snapshot is due, at most one interval."""
         now = self._clock.now()
-        timestamps = [self._started_at if newest is None else _created_at(newest)]
+        timestamps = [self._started_at if newest is None else _creation_time(newest)]
         if self._skipped_at is not None:
             timestamps.append(self._skipped_at)
         past = [timestamp for timestamp in timestamps if timestamp <= now]
         since = max(past, default=min(self._started_at, now))
         return min(self._interval_s - (now - since).total_seconds(), self._interval_s)
 
-    async def _remove_unfinished(self) -> None:
+    async def _remove_unfinished_snapshots(self) -> None:
         """Remove unfinished snapshots. A failure must not prevent new ones."""
         try:
             removed = await self._unfinished.remove_abandoned(lambda: self._service.own_ids)
@@ -216,7 +216,7 @@ def _expired_ids(manifests: Sequence[Manifest], kept: int) -> list[str]:
     Neither order is reliable alone: clocks can be wrong, and an etcd that was restored continues at
     a lower revision with the same cluster id. So a snapshot stays if it is new by either order.
     """
-    orders = (_created_at, _revision)
+    orders = (_creation_time, _snapshot_revision)
     new = {
         manifest.id
         for order in orders
@@ -225,14 +225,14 @@ def _expired_ids(manifests: Sequence[Manifest], kept: int) -> list[str]:
     return [manifest.id for manifest in manifests if manifest.id not in new]
 
 
-def _created_at(manifest: Manifest) -> datetime:
+def _creation_time(manifest: Manifest) -> datetime:
     return datetime.fromisoformat(manifest.created_at)
 
 
-def _revision(manifest: Manifest) -> int:
+def _snapshot_revision(manifest: Manifest) -> int:
     return int(manifest.etcd_revision)
 
 
-def _jittered(seconds: float) -> Backoff:
+def _jittered_delays(seconds: float) -> Backoff:
     """Return a source of delays of about this length, with jitter."""
     return Backoff(BackoffPolicy(initial_s=seconds, max_s=seconds, factor=1.0, jitter=JITTER))

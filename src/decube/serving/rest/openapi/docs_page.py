@@ -93,13 +93,13 @@ class DocsRoutes:
         """Serve Swagger UI. Redirect from `/docs/`, where its relative links would break."""
         if scope["raw_path"].endswith(b"/"):
             return Response(_TEMPORARY_REDIRECT, b"", ((b"location", b"../docs"),))
-        page = _PAGE if _asset("swagger-ui-bundle.js") else PAGE_WITHOUT_FILES
+        page = _PAGE if _read_static_file("swagger-ui-bundle.js") else PAGE_WITHOUT_FILES
         return Response(_OK, page, ((b"content-type", _HTML), _POLICY))
 
     @_get("/docs/{file}", PUBLIC_ROUTE)
     async def asset(self, file: str) -> ASGIApp:
         """Serve a static file of Swagger UI. Browsers revalidate it each time."""
-        body = _START if file == _START_SCRIPT else _asset(file)
+        body = _START if file == _START_SCRIPT else _read_static_file(file)
         if body is None:
             raise HttpError(_NOT_FOUND, "not_found", "the page of the API has no such file")
         media_type = ASSETS.get(file, ASSETS["swagger-ui-bundle.js"])
@@ -109,7 +109,7 @@ class DocsRoutes:
 
 
 @functools.cache
-def _asset(name: str) -> bytes | None:
+def _read_static_file(name: str) -> bytes | None:
     """Return a file of the page, or None if it is unknown or was not built."""
     if name not in ASSETS:
         return None

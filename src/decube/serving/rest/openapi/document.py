@@ -72,9 +72,9 @@ def openapi_json(version: str, parts: Sequence[RestRoutes]) -> bytes:
     for part in parts:
         for endpoint in part.endpoints:
             if (route := endpoint.route).documented:
-                paths.setdefault(route.path, {})[route.method.lower()] = _operation(endpoint)
+                paths.setdefault(route.path, {})[route.method.lower()] = _build_operation(endpoint)
     types: dict[type, None] = {}
-    paths = _resolve_types(paths, types)
+    paths = _replace_types_by_refs(paths, types)
     _, schemas = msgspec.json.schema_components(types, ref_template="#/components/schemas/{name}")
     for part in parts:
         if part.refine_schemas is not None:
@@ -101,12 +101,12 @@ def openapi_json(version: str, parts: Sequence[RestRoutes]) -> bytes:
     )
 
 
-def _operation(endpoint: Endpoint) -> Schema:
+def _build_operation(endpoint: Endpoint) -> Schema:
     """Return the OpenAPI operation object of an endpoint."""
     route = endpoint.route
     first_line, *paragraphs = (inspect.getdoc(endpoint.handler) or "").split("\n\n")
     summary = first_line.removesuffix(".")
-    parameters = [_parameter(argument) for argument in endpoint.arguments]
+    parameters = [_openapi_parameter(argument) for argument in endpoint.arguments]
     errors = {*_COMMON_ERRORS, *route.errors}
     if route.conditional:
         parameters += [_IF_MATCH, _IF_NONE_MATCH]
@@ -118,26 +118,26 @@ def _operation(endpoint: Endpoint) -> Schema:
         errors.update(_JSON_BODY_ERRORS)
     success = _success_response(route, summary, route.response or endpoint.return_type)
     operation = {
-        "operationId": route.operation_id or _camel_case(endpoint.handler.__name__),
+        "operationId": route.operation_id or _to_camel_case(endpoint.handler.__name__),
         "summary": summary,
         "description": "\n\n".join(paragraph.replace("\n", " ") for paragraph in paragraphs),
         "parameters": parameters,
-        "requestBody": _request_body(endpoint),
+        "requestBody": _openapi_request_body(endpoint),
         "responses": {
             **{str(status): success for status in (route.status, *route.other_statuses)},
             **{str(status): _error_response(status) for status in sorted(errors)},
         },
     }
-    return _without_empty(operation)
+    return _drop_empty_values(operation)
 
 
-def _parameter(argument: Argument) -> Schema:
+def _openapi_parameter(argument: Argument) -> Schema:
     parameter = argument.parameter
     schema = parameter.schema or _TYPE_SCHEMAS[argument.type]
     if parameter.maximum is not None:
         schema = {**schema, "maximum": parameter.maximum}
     is_in_path = isinstance(parameter, Path)
-    return _without_empty(
+    return _drop_empty_values(
         {
             "name": argument.name,
             "in": "path" if is_in_path else "query",
@@ -149,12 +149,12 @@ def _parameter(argument: Argument) -> Schema:
     )
 
 
-def _request_body(endpoint: Endpoint) -> Schema | None:
+def _openapi_request_body(endpoint: Endpoint) -> Schema | None:
     if endpoint.route.binary_body:
         return {"required": True, "content": {"application/octet-stream": {"schema": BINARY}}}
     if endpoint.body_type is None:
         return None
-    content = _without_empty({"schema": endpoint.body_type, "example": endpoint.route.example})
+    content = _drop_empty_values({"schema": endpoint.body_type, "example": endpoint.route.example})
     return {"required": not endpoint.is_body_optional, "content": {"application/json": content}}
 
 
@@ -182,22 +182,22 @@ def _error_response(status: int) -> Schema:
     return response
 
 
-def _resolve_types(node: Any, types: dict[type, None]) -> Any:  # noqa: ANN401 - JSON
+def _replace_types_by_refs(node: Any, types: dict[type, None]) -> Any:  # noqa: ANN401 - JSON
     """Replace each class in a JSON tree by a `$ref`, and add the class to `types`."""
     if isinstance(node, type):
         types[node] = None
         return {"$ref": f"#/components/schemas/{node.__name__}"}
     if isinstance(node, dict):
-        return {key: _resolve_types(value, types) for key, value in node.items()}
+        return {key: _replace_types_by_refs(value, types) for key, value in node.items()}
     if isinstance(node, list):
-        return [_resolve_types(value, types) for value in node]
+        return [_replace_types_by_refs(value, types) for value in node]
     return node
 
 
-def _without_empty(fields: Schema) -> Schema:
+def _drop_empty_values(fields: Schema) -> Schema:
     return {name: value for name, value in fields.items() if value}
 
 
-def _camel_case(snake_case: str) -> str:
+def _to_camel_case(snake_case: str) -> str:
     first, *rest = snake_case.split("_")
     return first + "".join(word.capitalize() for word in rest)

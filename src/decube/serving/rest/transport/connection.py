@@ -74,13 +74,13 @@ class ReceiveQueue(asyncio.Queue[bytes]):
         self._flow = flow
 
     def put_nowait(self, item: bytes) -> None:
-        """Add a chunk."""
+        """Queue a chunk of received bytes."""
         super().put_nowait(item)
         if self.qsize() >= _CHUNKS_MAX:
             self._flow.pause_reading()
 
     async def get(self) -> bytes:
-        """Return the next chunk."""
+        """Wait for the next chunk of received bytes."""
         chunk = await super().get()
         if self.qsize() < _CHUNKS_MAX // 2:
             self._flow.resume_reading()
@@ -107,18 +107,18 @@ def address_of(scope: Scope) -> str:
 
 def certificate_of(scope: Scope) -> bytes | None:
     """Return the client's certificate in DER, which the handshake has verified."""
-    certificate: bytes | None = _extensions(scope).get(_CERTIFICATE)
+    certificate: bytes | None = _asgi_extensions(scope).get(_CERTIFICATE)
     return certificate
 
 
 def is_owner(scope: Scope) -> bool:
     """Return whether the client used the Unix socket in the data directory."""
-    return _IS_OWNER in _extensions(scope)
+    return _IS_OWNER in _asgi_extensions(scope)
 
 
 def peer_identity_of(scope: Scope) -> dict[str, Any]:
     """Return the extensions that identify the peer, to act on its behalf later."""
-    extensions = _extensions(scope)
+    extensions = _asgi_extensions(scope)
     return {name: extensions[name] for name in (_CERTIFICATE, _IS_OWNER) if name in extensions}
 
 
@@ -126,11 +126,11 @@ def with_peer_identity(scope: HTTPScope, identity: Mapping[str, Any]) -> HTTPSco
     """Return a scope with the peer identity of another connection."""
     unrelated = {
         name: value
-        for name, value in _extensions(scope).items()
+        for name, value in _asgi_extensions(scope).items()
         if name not in (_CERTIFICATE, _IS_OWNER)
     }
     return {**scope, "extensions": {**unrelated, **identity}}
 
 
-def _extensions(scope: Scope) -> dict[str, Any]:
+def _asgi_extensions(scope: Scope) -> dict[str, Any]:
     return scope.get("extensions") or {}

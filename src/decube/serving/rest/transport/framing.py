@@ -51,7 +51,7 @@ def framing_error(method: bytes, version: str, headers: HeaderList) -> ProtocolE
     return None
 
 
-def malformed(error: httptools.HttpParserError) -> ProtocolError:
+def malformed_request_error(error: httptools.HttpParserError) -> ProtocolError:
     """Return the error for bytes that are not an HTTP request, with the parser's reason."""
     reason = str(error)
     if "PRI" in reason:
@@ -81,11 +81,11 @@ def origin_form(url: bytes, headers: HeaderList) -> bytes:
 
 
 def needs_closing(cycle: RequestResponseCycle) -> bool:
-    """Return whether the connection may have to close after the response; see `closing`."""
+    """Return whether the connection may have to close afterwards; see `close_if_required`."""
     return cycle.waiting_for_100_continue or cycle.scope["http_version"] == "1.0"
 
 
-def closing(cycle: RequestResponseCycle, app: ASGIApp) -> ASGIApp:
+def close_if_required(cycle: RequestResponseCycle, app: ASGIApp) -> ASGIApp:
     """Wrap an application so that the connection closes where HTTP requires it."""
     is_unbounded = False
 

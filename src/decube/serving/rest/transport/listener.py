@@ -57,7 +57,7 @@ class HttpListener:
     def __init__(self, app: Callable[..., Awaitable[None]], options: ListenerOptions) -> None:
         self._app = app
         self._options = options
-        self._server: _Server | None = None
+        self._server: _UvicornServer | None = None
         self._serving: asyncio.Task[None] | None = None
         self._handshakes: Handshakes | None = None
         if options.certificate is not None:
@@ -70,7 +70,7 @@ class HttpListener:
         options = self._options
         config = uvicorn.Config(
             self._app,
-            http=self._protocol(),
+            http=self._protocol_factory(),
             ws="none",
             lifespan="off",
             log_config=None,
@@ -82,12 +82,12 @@ class HttpListener:
         )
         config.load()
         listener = listen_on(options.listen)
-        self._server = _Server(config, self._owner_listener())
+        self._server = _UvicornServer(config, self._open_owner_socket())
         self._serving = asyncio.create_task(self._server.serve([listener]), name="http-server")
         await self._server.wait_until_started(self._serving)
         return Address(options.listen.host, listener.getsockname()[1])
 
-    def _protocol(self) -> type[asyncio.Protocol]:
+    def _protocol_factory(self) -> type[asyncio.Protocol]:
         """Return uvicorn's protocol factory."""
         make_protocol = functools.partial(BoundedHttpProtocol, self._options.limits)
         handshakes = self._handshakes
@@ -99,7 +99,7 @@ class HttpListener:
 
         return cast("type[asyncio.Protocol]", make_secure)
 
-    def _owner_listener(self) -> _OwnerListener | None:
+    def _open_owner_socket(self) -> _OwnerListener | None:
         """Open the owner's Unix socket, or log a warning if the file system has no sockets."""
         path = self._options.owner_socket
         if path is None:
@@ -133,7 +133,7 @@ class _OwnerListener(NamedTuple):
     protocol: Callable[..., asyncio.Protocol]
 
 
-class _ServerState(ServerState):
+class _UvicornServerState(ServerState):
     """uvicorn's shared state, with a `Date` header that is computed lazily."""
 
     def __init__(self) -> None:
@@ -155,12 +155,12 @@ class _ServerState(ServerState):
         self._headers = headers
 
 
-class _Server(uvicorn.Server):
+class _UvicornServer(uvicorn.Server):
     """uvicorn's server without signal handlers, and without its timer of ten ticks a second."""
 
     def __init__(self, config: uvicorn.Config, owner: _OwnerListener | None) -> None:
         super().__init__(config)
-        self.server_state = _ServerState()
+        self.server_state = _UvicornServerState()
         self._owner = owner
         self._listening = asyncio.Event()
         self._should_stop = asyncio.Event()
@@ -190,7 +190,7 @@ class _Server(uvicorn.Server):
         self._listening.set()
 
     async def wait_until_started(self, serving: asyncio.Task[None]) -> None:
-        """Wait until it listens. Raises the error if it fails."""
+        """Wait until uvicorn listens. Raises its error if it fails to start."""
         listening = asyncio.create_task(self._listening.wait())
         await asyncio.wait({listening, serving}, return_when=asyncio.FIRST_COMPLETED)
         if not listening.done():

@@ -36,9 +36,9 @@ from decube.serving.rest.transport.connection import (
 )
 from decube.serving.rest.transport.framing import (
     ProtocolError,
-    closing,
+    close_if_required,
     framing_error,
-    malformed,
+    malformed_request_error,
     needs_closing,
     origin_form,
     without_upgrade,
@@ -104,7 +104,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
     # The connection
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
-        """Limit the number of connections."""
+        """Accept a new connection, unless the limit of open connections is reached."""
         transport = cast("asyncio.Transport", transport)
         if len(self.connections) >= self._limits.connections_max:
             self.transport = transport
@@ -113,9 +113,9 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         super().connection_made(transport)
         self._extensions = {
             **peer_extensions(transport),
-            ABORT: self._close,
-            RESPOND: self._respond,
-            TAKE_OVER: self._take_over,
+            ABORT: self._close_when_flushed,
+            RESPOND: self._write_response,
+            TAKE_OVER: self._hijack_connection,
             IS_CLOSING: transport.is_closing,
             ON_DISCONNECT: self._set_on_disconnect,
         }
@@ -123,11 +123,11 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         self._start_request_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Cancel the timers."""
+        """Cancel the connection's timeouts when it closes."""
         self._cancel_request_timer()
         self._cancel_write_timer()
         self._extensions = {}  # they refer to this connection
-        self._enqueue_received(b"")
+        self._enqueue_received_bytes(b"")
         if self._on_disconnect is not None:
             self._on_disconnect()
         super().connection_lost(exc)
@@ -135,18 +135,18 @@ class BoundedHttpProtocol(HttpToolsProtocol):
     # Reading
 
     def data_received(self, data: bytes) -> None:
-        """Parse, and set a deadline for the rest of an unfinished request."""
+        """Parse received bytes, and set a deadline for the rest of an unfinished request."""
         if self._received is not None:
-            self._enqueue_received(data)
+            self._enqueue_received_bytes(data)
             return
         if self._in_head:
             self._head_bytes += len(data)
         self._unset_keepalive_if_required()
-        self._parse(data)
+        self._parse_request_bytes(data)
         if self.transport.is_closing():
             return
         if self._in_head and self._head_bytes > self._limits.header_bytes_max:
-            self._reject(self._headers_too_large())
+            self._reject_request(self._headers_too_large())
         elif not self._in_message:
             self._cancel_request_timer()
         else:
@@ -154,7 +154,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
                 self._cancel_request_timer()
             self._start_request_timer()
 
-    def _parse(self, data: bytes) -> None:
+    def _parse_request_bytes(self, data: bytes) -> None:
         while data:
             try:
                 self.parser.feed_data(data)
@@ -164,7 +164,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
                 head = without_upgrade(self.parser, self.url, self.headers)
                 data = head + data[upgrade.args[0] :]
             except httptools.HttpParserError as error:
-                self._reject(self._protocol_error or malformed(error))
+                self._reject_request(self._protocol_error or malformed_request_error(error))
                 return
             else:
                 return
@@ -208,10 +208,10 @@ class BoundedHttpProtocol(HttpToolsProtocol):
     def _start_asgi_task(self, cycle: RequestResponseCycle, app: ASGIApp) -> None:  # type: ignore[override]
         self._current_cycle = cycle
         if needs_closing(cycle):
-            app = closing(cycle, app)
+            app = close_if_required(cycle, app)
         super()._start_asgi_task(cycle, app)  # type: ignore[arg-type]  # the same type, defined twice
 
-    def _respond(self, status: int, headers: HeaderList, body: bytes) -> bool:
+    def _write_response(self, status: int, headers: HeaderList, body: bytes) -> bool:
         return self._current_cycle is not None and write_response(
             self._current_cycle, status, headers, body
         )
@@ -222,7 +222,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
             431, "too_large", f"request line and headers have more than {limit} bytes"
         )
 
-    def _reject(self, error: ProtocolError) -> None:
+    def _reject_request(self, error: ProtocolError) -> None:
         """Send an error and close, but not before the responses to earlier requests."""
         cycle = cast("RequestResponseCycle | None", self.cycle)
         if self._in_head and cycle is not None and not cycle.response_complete:
@@ -230,7 +230,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         elif self.pipeline:
             self._start_request_timer()
         elif self._is_responding():
-            self._close()
+            self._close_when_flushed()
         else:
             self._respond_and_close(*error)
 
@@ -242,10 +242,10 @@ class BoundedHttpProtocol(HttpToolsProtocol):
             self._start_request_timer()
             return
         if not self._in_message or self._is_responding():
-            self._close()
+            self._close_when_flushed()
             return
         timeout_s = self._limits.timeout_s
-        self._reject(
+        self._reject_request(
             ProtocolError(408, "timeout", f"the request did not arrive within {timeout_s:g} s")
         )
 
@@ -267,7 +267,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
     def _set_on_disconnect(self, callback: Callable[[], None] | None) -> None:
         self._on_disconnect = callback
 
-    def _take_over(self) -> asyncio.Queue[bytes]:
+    def _hijack_connection(self) -> asyncio.Queue[bytes]:
         cycle = self.cycle
         cycle.chunked_encoding = False
         # uvicorn compares the body with this length.
@@ -275,7 +275,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         self._received = ReceiveQueue(self.flow)
         return self._received
 
-    def _enqueue_received(self, data: bytes) -> None:
+    def _enqueue_received_bytes(self, data: bytes) -> None:
         if self._received is None:
             return
         self._received.put_nowait(data)
@@ -300,7 +300,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
 
     def timeout_keep_alive_handler(self) -> None:
         """Close an idle connection."""
-        self._close()
+        self._close_when_flushed()
 
     def _start_write_timer(self) -> None:
         self._unwritten = self.transport.get_write_buffer_size()
@@ -334,9 +334,9 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         if status == 503:  # noqa: PLR2004 - the status is its own name
             head.append(b"retry-after: %d\r\n" % RETRY_AFTER_S)
         self.transport.write(b"".join([*head, b"\r\n", body]))
-        self._close()
+        self._close_when_flushed()
 
-    def _close(self) -> None:
+    def _close_when_flushed(self) -> None:
         """Close when everything is sent, or abort if the client accepts nothing."""
         if not self.transport.is_closing():
             self.transport.close()

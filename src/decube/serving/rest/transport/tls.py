@@ -39,7 +39,7 @@ _CLOCK: Final = SystemClock()
 
 
 def _plain_http_response() -> bytes:
-    """Return the response to plain HTTP."""
+    """Return the error response for a client that sent plain HTTP to a TLS port."""
     return (
         b"HTTP/1.1 400 Bad Request\r\ndate: %b\r\ncontent-type: application/json\r\n"
         b"connection: close\r\ncontent-length: %d\r\n\r\n%b"
@@ -81,8 +81,8 @@ class TlsProtocol(asyncio.Protocol):
         self._deadline = loop.call_later(self._handshakes.timeout_s, self._raw_transport.abort)
 
     def connection_lost(self, exc: Exception | None) -> None:
-        """Notify the HTTP protocol, if there is one."""
-        self._end_handshake()
+        """Tell the HTTP protocol, if there is one yet, that the connection has closed."""
+        self._end_tls_handshake()
         if self._app_protocol is not None:
             self._app_protocol.connection_lost(exc)
 
@@ -99,7 +99,7 @@ class TlsProtocol(asyncio.Protocol):
         self._incoming.write(data)
         try:
             if self._app_protocol is None:
-                self._do_handshake()
+                self._continue_tls_handshake()
             self.deliver_plaintext()
         except ssl.SSLWantReadError:
             pass
@@ -116,12 +116,12 @@ class TlsProtocol(asyncio.Protocol):
         """Let the transport close. HTTP detects an incomplete message itself."""
 
     def pause_writing(self) -> None:
-        """Notify the HTTP protocol, because the buffer is the socket's."""
+        """Tell the HTTP protocol to stop writing, because the socket's buffer is full."""
         if self._app_protocol is not None:
             self._app_protocol.pause_writing()
 
     def resume_writing(self) -> None:
-        """Notify the HTTP protocol."""
+        """Tell the HTTP protocol that it can write again."""
         if self._app_protocol is not None:
             self._app_protocol.resume_writing()
 
@@ -147,19 +147,19 @@ class TlsProtocol(asyncio.Protocol):
         if self._outgoing.pending:
             self._raw_transport.write(self._outgoing.read())
 
-    def _do_handshake(self) -> None:
+    def _continue_tls_handshake(self) -> None:
         try:
             self._tls.do_handshake()
         except ssl.SSLWantReadError:
             self.flush()
             raise
-        self._end_handshake()
+        self._end_tls_handshake()
         self.flush()
         self._transport = _TlsTransport(self, self._raw_transport, self._tls)
         self._app_protocol = cast("asyncio.Protocol", self._make_protocol())
         self._app_protocol.connection_made(self._transport)
 
-    def _end_handshake(self) -> None:
+    def _end_tls_handshake(self) -> None:
         self._handshakes.running.discard(self)
         if self._deadline is not None:
             self._deadline.cancel()
@@ -206,7 +206,7 @@ class _TlsTransport(asyncio.Transport):
         self._raw_transport.close()
 
     def abort(self) -> None:
-        """Close immediately."""
+        """Close the connection immediately, discarding unsent data."""
         self._raw_transport.abort()
 
     def is_closing(self) -> bool:

@@ -8,7 +8,7 @@ import msgspec
 
 from decube.kit.errors import Compacted, Invalid
 from decube.model.metadata import ResourceVersion
-from decube.objects.continue_token import ListCursor, listing_digest, read_token, write_token
+from decube.objects.continue_token import ListCursor, decode_cursor, encode_cursor, listing_digest
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
 from decube.parts.orchestrator.registry.storage.selection import SelectionPredicate, view_of
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
@@ -120,7 +120,7 @@ class ListIterator:
                 if result.more or index + 1 < len(result.kvs):
                     last = row.key.decode(errors="surrogateescape")
                     position = ListCursor(ResourceVersion(self.revision), last)
-                    self.token = write_token(position, self._digest)
+                    self.token = encode_cursor(position, self._digest)
                     if selection.is_everything:
                         self.remaining = result.count - index - 1
                 return rows
@@ -171,7 +171,7 @@ class ListIterator:
             return StatusError("Expired", _REVISION_EXPIRED)
         error = StatusError("Expired", _CONTINUE_EXPIRED)
         latest = ListCursor(ResourceVersion(LATEST), self._continue_from.last_key)
-        error.metadata["continue"] = write_token(latest, self._digest)
+        error.metadata["continue"] = encode_cursor(latest, self._digest)
         return error
 
 
@@ -186,6 +186,6 @@ async def read_page(store: Store, kind: ResourceKind, query: ListParameters) -> 
 
 def _parse_continue_token(token: str, digest: str) -> ListCursor:
     try:
-        return read_token(token, digest)
+        return decode_cursor(token, digest)
     except Invalid as error:
         raise bad_request(f"continue key is not valid: {error.message}") from error
