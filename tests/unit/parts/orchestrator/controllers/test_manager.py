@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 import pkgutil
+import re
 from importlib import import_module
 from pathlib import Path
 
@@ -44,7 +45,7 @@ def test_only_the_manager_starts_controllers() -> None:
     sources = {str(path.relative_to(root)): path.read_text() for path in root.rglob("*.py")}
 
     def users_of(name: str) -> set[str]:
-        return {path for path, source in sources.items() if name in source}
+        return {path for path, source in sources.items() if re.search(rf"\b{name}\b", source)}
 
     runner = "controllers/runtime/runner.py"
     assert users_of("ReconcileLoop") == {runner}
