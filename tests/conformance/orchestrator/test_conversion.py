@@ -72,6 +72,7 @@ def definition(webhooks: WebhookServer) -> dict[str, Any]:
                     "name": version,
                     "served": True,
                     "storage": version == "v1",
+                    "selectableFields": [{"jsonPath": f".spec.{name}"} for name in properties],
                     "schema": {
                         "openAPIV3Schema": {
                             "type": "object",
@@ -131,6 +132,13 @@ async def test_objects_are_converted_for_reads_and_writes(
         await own.send(Request("PATCH", f"{NEW}/a", {"spec": {"height": 6}}, MERGE))
         change = json.loads(await anext(lines))
         assert (change["type"], change["object"]["spec"]) == ("MODIFIED", {"size": "3x6"})
+        await lines.aclose()
+        lines = await own.watch(OLD, "watch=1&fieldSelector=spec.size%3D3x7")
+        assert await anext(lines) == b""
+        for height, event_type in ((7, "ADDED"), (6, "DELETED")):
+            await own.send(Request("PATCH", f"{NEW}/a", {"spec": {"height": height}}, MERGE))
+            change = json.loads(await anext(lines))
+            assert (change["type"], change["object"]["spec"]) == (event_type, {"size": "3x7"})
         await lines.aclose()
         key = b"/decube/kubernetes/example.com/boxes/default/a"
         (row,) = (await store.range(RangeRequest(range=KeyRange(key)))).kvs

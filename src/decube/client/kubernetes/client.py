@@ -112,6 +112,7 @@ class KubernetesClient:
         parameters = {**query, "limit": str(_PAGE_SIZE)}
         while True:
             page = await self.call("GET", f"{path}?{urlencode(parameters)}", accept=accept)
+            _set_type_meta_of_items(page)
             yield page
             if not (token := page["metadata"].get("continue")):
                 return
@@ -210,3 +211,10 @@ class KubernetesClient:
             return False
         self._authorization = None
         return True
+
+
+def _set_type_meta_of_items(page: dict[str, Any]) -> None:
+    """Give the items of a list the `kind` and `apiVersion` that API servers leave out."""
+    for item in page.get("items") or ():
+        if "kind" not in item and "kind" in page:
+            item |= {"kind": page["kind"].removesuffix("List"), "apiVersion": page["apiVersion"]}

@@ -281,7 +281,8 @@ def _decode_and_default(
 ) -> Object:
     """Decode and default a new object, as mutating admission sees it. Raises `StatusError`."""
     item = decode_request_object(kind, body, options)
-    if item["metadata"].pop("resourceVersion", ""):
+    # In Kubernetes this is an error of the storage, which a dry run does not reach.
+    if not options.is_dry_run and item["metadata"].pop("resourceVersion", "") not in ("", "0"):
         raise StatusError(
             "InternalError", "resourceVersion should not be set on objects to be created"
         )

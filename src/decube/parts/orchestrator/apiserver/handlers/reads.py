@@ -28,10 +28,12 @@ from decube.parts.orchestrator.registry.storage.listing import ListIterator, Lis
 from decube.parts.orchestrator.registry.storage.rows import (
     decode_stored_object,
     read_key_value_or_raise,
+    stored_object_to_json_without_type_meta,
     stored_object_to_response_json,
 )
 from decube.parts.orchestrator.registry.storage.selection import (
     SelectionPredicate,
+    decode_indexed_fields,
     parse_selection_predicate,
 )
 from decube.parts.orchestrator.registry.storage.unreadable import unreadable_object_message
@@ -61,6 +63,8 @@ _BOOKMARK_INTERVAL_S: Final = 60.0
 _DEFAULT_WATCH_TIMEOUT_S: Final = 1800
 _CHUNK_BYTES: Final = 256 * 1024
 _UNREADABLE_WARNINGS_MAX: Final = 20
+_OWN_USER_AGENT: Final = "decube"
+"""Released agents and commands read the `kind` of list items, for example to decode Secrets."""
 
 
 class ReadHandler:
@@ -252,19 +256,36 @@ class _WatchEncoder:
             return b""
         if self._representation == "object":
             return event.encode(event_type)
-        entry = event.before if event.after is None else event.after
-        return b"" if entry is None else self._encode_object_event(event_type, entry.row)
+        return self._encode_object_event(event_type, event.row_for_event_type(event_type))
 
     async def _encode_event_in_requested_version(self, event: WatchEvent) -> bytes:
-        """Encode an event after conversion to the requested version. Raises `StatusError`."""
-        event_type = event.event_type_for_selectors(self.selection)
-        entry = event.before if event.after is None else event.after
-        if not event_type or entry is None:
+        """Encode an event after conversion to the requested version. Raises `StatusError`.
+
+        Selectors apply to the converted object: its fields and labels can differ by version.
+        """
+        if self.selection.matches_everything:
+            event_type = event.event_type_for_selectors(self.selection)
+            row = await self._convert_row(event.row_for_event_type(event_type))
+            return self._encode_object_event(event_type, row)
+        before, after = [
+            None if entry is None else await self._convert_row_if_selected(entry.row)
+            for entry in (event.before, event.after)
+        ]
+        if after is not None:
+            return self._encode_object_event("ADDED" if before is None else "MODIFIED", after)
+        if before is None:
             return b""
-        row = msgspec.structs.replace(entry.row, mod_revision=event.revision)
+        row = msgspec.structs.replace(before, mod_revision=event.revision)
+        return self._encode_object_event("DELETED", row)
+
+    async def _convert_row_if_selected(self, row: KeyValue) -> KeyValue | None:
+        row = await self._convert_row(row)
+        return row if self.selection.matches(row, decode_indexed_fields(row)) else None
+
+    async def _convert_row(self, row: KeyValue) -> KeyValue:
         converter = self._reads.listers.converter
-        (row,) = await convert_stored_objects(self._target.kind, [row], converter)
-        return self._encode_object_event(event_type, row)
+        (converted,) = await convert_stored_objects(self._target.kind, [row], converter)
+        return converted
 
     def _encode_object_event(self, event_type: str, row: KeyValue) -> bytes:
         kind = self._target.kind
@@ -372,6 +393,13 @@ class _ListEncoder:
         self._representation = representation_from_accept_header(request.header(b"accept"))
         self._include = request.query.get("includeObject", "")
         self._now = now
+        # As in Kubernetes, only the items of custom resources repeat `kind` and `apiVersion`.
+        has_type_meta = kind.custom is not None or request.header(b"user-agent") == _OWN_USER_AGENT
+        self._encode_item = (
+            stored_object_to_response_json
+            if has_type_meta
+            else stored_object_to_json_without_type_meta
+        )
         self.items_field = b"rows" if self._representation == "Table" else b"items"
 
     def fields_except_items_and_metadata(self) -> dict[str, Any]:
@@ -406,9 +434,7 @@ class _ListEncoder:
                 for row in rows
             ]
             return msgspec.json.encode(items)[1:-1]
-        return b",".join(
-            [stored_object_to_response_json(kind, row.value, row.mod_revision) for row in rows]
-        )
+        return b",".join([self._encode_item(kind, row.value, row.mod_revision) for row in rows])
 
 
 def _encode_without_closing_brace(head: dict[str, Any]) -> bytes:

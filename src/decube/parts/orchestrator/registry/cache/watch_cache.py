@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Final
 
+import msgspec
+
 from decube.kit.errors import Compacted
 from decube.objects.cache import Cache
 from decube.parts.orchestrator.model.errors import StatusError
@@ -69,11 +71,18 @@ class WatchEvent:
             return "MODIFIED" if matches_now else "DELETED"
         return "ADDED" if matches_now else ""
 
+    def row_for_event_type(self, event_type: str) -> KeyValue:
+        """Return the object of a watch event: for DELETED, the last version that matched."""
+        entry = self.before if event_type == "DELETED" else self.after
+        if entry is None:
+            raise ValueError(f"this change cannot be an event of the type {event_type}")
+        return msgspec.structs.replace(entry.row, mod_revision=self.revision)
+
     def encode(self, event_type: str) -> bytes:
         """Return the event as a JSON line of a watch response."""
         line = self._encoded.get(event_type)
         if line is None:
-            entry = self.before if self.after is None else self.after
+            entry = self.before if event_type == "DELETED" else self.after
             value = b"" if entry is None else entry.row.value
             item = stored_object_to_response_json(self._kind, value, self.revision)
             line = b'{"type":"%b","object":%b}\n' % (event_type.encode(), item)

@@ -117,7 +117,8 @@ async def post_review_to_webhook(
     destination = Destination(
         f"{target.name}:{target.port}", target.address, target.port, "", context, None, target.name
     )
-    request = Request("POST", f"{target.path}?timeout={timeout_s}s", msgspec.json.encode(review))
+    path = f"{target.path}?timeout={timeout_s}s"
+    request = Request("POST", path, msgspec.json.encode(review), accept="application/json, */*")
     try:
         async with asyncio.timeout(timeout_s), _open_tunnel_to_pod(target, listers) as tunnel:
             with closing(HttpClient(destination, tunnel)) as client:

@@ -7,6 +7,7 @@ schema may have become stricter since it was stored.
 from __future__ import annotations
 
 import json
+import math
 from typing import TYPE_CHECKING, Any, Final
 
 from decube.kit.documents.limits import shorten_for_message
@@ -248,7 +249,7 @@ def _validate_number(
     factor, minimum, maximum = (
         schema.get(keyword) for keyword in ("multipleOf", "minimum", "maximum")
     )
-    if factor and not float(value / factor).is_integer():
+    if factor and not _is_multiple_of(value, factor):
         errors.invalid(
             field, value, f"{path} in body should be a multiple of {_format_number(factor)}"
         )
@@ -264,6 +265,14 @@ def _validate_number(
         errors.invalid(
             field, value, f"{path} in body should be {relation} {_format_number(maximum)}"
         )
+
+
+def _is_multiple_of(value: float, factor: float) -> bool:
+    """Return whether a number is a multiple, within rounding errors, like `MultipleOf`."""
+    if isinstance(value, int) and float(factor).is_integer():
+        return value % int(factor) == 0
+    quotient = value / factor
+    return math.isfinite(quotient) and math.isclose(quotient, round(quotient), rel_tol=1e-9)
 
 
 def _format_number(number: float) -> str:
