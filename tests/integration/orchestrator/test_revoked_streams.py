@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import http.client
 import json
 import socket
@@ -12,6 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from tests.support.cli import Cli
+from tests.support.network.websocket import CLOSE, PING, PONG, TEXT, websocket_to
 from tests.support.orchestrator.kubernetes_requests import response_of
 from tests.support.orchestrator.server import Orchestrator
 from tests.support.waiting import WAIT_S_MAX, wait_until
@@ -90,6 +92,29 @@ def test_a_watch_ends_with_its_token(server: Server) -> None:
             server.revoke(bob)
         server.create("Secret", "later")
         assert any(b'"later"' in line for line in other)
+
+
+async def test_a_websocket_watch_has_a_message_per_event_until_its_token_ends(
+    server: Server,
+) -> None:
+    """fabric8 hung, because the server ignored the upgrade."""
+    for name in ("first", "second"):
+        server.create("ConfigMap", name, data={"text": "ä\n" * 100})
+    erin = server.editor("erin")
+    token = base64.urlsafe_b64encode(erin["token"].encode()).decode().rstrip("=")
+    offered = f"base64url.bearer.authorization.k8s.io.{token}, base64.binary.k8s.io"
+    path = "/api/v1/namespaces/default/configmaps?watch=1&fieldSelector=metadata.name!%3D"
+    headers = {"Sec-WebSocket-Protocol": offered, "Origin": "http://localhost"}
+    async with websocket_to(f"{server.api}{path}kube-root-ca.crt", **headers) as watch:
+        assert watch.protocol == "base64.binary.k8s.io"
+        for name in ("first", "second"):
+            opcode, event = await watch.read()
+            assert (opcode, json.loads(event)["object"]["metadata"]["name"]) == (TEXT, name)
+        await watch.send(PING, b"there?")
+        assert await watch.read() == (PONG, b"there?")
+        server.revoke(erin)
+        assert json.loads((await watch.read()).payload)["object"]["code"] == 401
+        assert await watch.read() == (CLOSE, (1000).to_bytes(2, "big"))
 
 
 def test_a_watch_ends_with_its_permission(server: Server) -> None:

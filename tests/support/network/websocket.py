@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
+import asyncio
 import os
+from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import urlsplit
+
+from tests.support.network.http1 import Connection
+from tests.support.waiting import WAIT_S_MAX
+
+from decube.client.tls import insecure_tls_context
 
 if TYPE_CHECKING:
-    from tests.support.network.http1 import Connection
+    from collections.abc import AsyncIterator
 
-TEXT, CLOSE, PING, PONG = 1, 8, 9, 10
+TEXT, BINARY, CLOSE, PING, PONG = 1, 2, 8, 9, 10
 KEY, ACCEPT = "dGhlIHNhbXBsZSBub25jZQ==", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
 """The example of RFC 6455, 1.3."""
 
@@ -21,7 +29,8 @@ class Frame(NamedTuple):
 class WebSocketClient:
     """The frames of an open connection."""
 
-    def __init__(self, connection: Connection) -> None:
+    def __init__(self, connection: Connection, protocol: str = "") -> None:
+        self.protocol = protocol
         self._connection = connection
 
     async def read(self) -> Frame:
@@ -52,3 +61,19 @@ def handshake(path: str, host: str, **headers: str) -> bytes:
     }
     lines = "".join(f"{name}: {value}\r\n" for name, value in fields.items())
     return f"GET {path} HTTP/1.1\r\n{lines}\r\n".encode()
+
+
+@asynccontextmanager
+async def websocket_to(url: str, **headers: str) -> AsyncIterator[WebSocketClient]:
+    """Open a WebSocket to an `https` URL, without verifying the certificate."""
+    parts = urlsplit(url)
+    tls = insecure_tls_context()
+    connection = Connection(*await asyncio.open_connection(parts.hostname, parts.port, ssl=tls))
+    try:
+        await connection.send(handshake(f"{parts.path}?{parts.query}", parts.netloc, **headers))
+        status, fields, body = await connection.response()
+        assert (status, fields.get("sec-websocket-accept")) == (101, ACCEPT), body
+        async with asyncio.timeout(WAIT_S_MAX):
+            yield WebSocketClient(connection, fields.get("sec-websocket-protocol", ""))
+    finally:
+        connection.writer.transport.abort()

@@ -117,7 +117,7 @@ class RestMiddleware:
             scope["state"][HEADERS_KEY] = headers
             self._hosts.validate(headers.get(b"host"), scope["http_version"])
             scope = recorder.scope = await self._resolve_web_session(scope, headers)
-            recorder.use_websocket_if_requested(self._cors)
+            recorder.use_websocket_if_requested()
             if (mounted := self._find_mounted_app(scope)) is not None:
                 recorder.is_mounted = True
                 await mounted(scope, receive, recorder.send_from_mount)
@@ -210,10 +210,10 @@ class _ResponseRecorder:
         self.body = b""
         self.is_stream = False
 
-    def use_websocket_if_requested(self, cors: Cors) -> None:
+    def use_websocket_if_requested(self) -> None:
         """Send the response as WebSocket messages, if the client requests `decube.stream`."""
         if StreamSocket.is_requested(self.scope):
-            self._send = StreamSocket(self.scope, self._send, cors).send
+            self._send = StreamSocket(self.scope, self._send).send
 
     async def send(self, message: Message) -> None:
         if message["type"] == "http.response.start":

@@ -26,11 +26,13 @@ from decube.serving.rest.responses import STREAMED
 from decube.serving.rest.transport.connection import abort_connection, take_over_connection
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Awaitable, Callable, Iterator, Mapping
 
     from litestar.types import Message, Scope, Send
 
     from decube.serving.rest.cors import Cors
+
+    ChunkSender = Callable[["WebSocket", bytes], Awaitable[None]]
 
 NORMAL: Final = 1000
 GOING_AWAY: Final = 1001
@@ -78,11 +80,14 @@ class WebSocket:
         `protocol` is the selected subprotocol.
         """
         headers = headers_of(scope)
-        if headers.get(b"sec-websocket-version") != _VERSION:
-            raise HttpError(_UPGRADE_REQUIRED, "invalid", "the version of WebSocket must be 13")
-        if not _VALID_KEY.fullmatch(headers[_KEY]):
-            raise HttpError(_BAD_REQUEST, "invalid", "Sec-WebSocket-Key is not valid")
         check_origin(headers.get(b"origin"), headers.get(b"host", b""), cors)
+        return await cls.accept(scope, send, protocol)
+
+    @classmethod
+    async def accept(cls, scope: Scope, send: Send, protocol: bytes) -> WebSocket:
+        """Complete the handshake for any origin. Raises `HttpError`."""
+        headers = dict(scope["headers"])
+        validate_handshake(headers)
         digest = hashlib.sha1(headers[_KEY] + _GUID, usedforsecurity=False).digest()
         socket = cls(scope, send)
         fields = [
@@ -99,6 +104,11 @@ class WebSocket:
     async def send_text(self, text: str) -> None:
         """Send a text message."""
         await self._write_frame(_encode_frame(_TEXT, text.encode()))
+
+    async def send_lines(self, lines: bytes) -> None:
+        """Send each line of UTF-8 text as a text message, all with one write."""
+        frames = [_encode_frame(_TEXT, line) for line in lines.splitlines(keepends=True)]
+        await self._write_frame(b"".join(frames))
 
     async def send_bytes(self, content: bytes) -> None:
         """Send a binary message."""
@@ -142,34 +152,49 @@ class WebSocket:
 
 
 class StreamSocket:
-    """Sends a streamed response as WebSocket messages, for the subprotocol `decube.stream`.
+    """Sends a streamed response as WebSocket messages, which `send_chunk` makes of each chunk.
 
-    A browser opens at most six connections to a server, and each watch takes one; it allows
-    hundreds of WebSockets. The request is the same GET with the same checks, and each message is a
-    chunk of the body. Errors are normal responses, so that the handshake fails.
+    The request is the same GET with the same checks. Errors are normal responses, so that the
+    handshake fails. The caller has checked the origin.
+
+    The default is the subprotocol `decube.stream` of the web page: a browser opens at most six
+    connections to a server, and each watch takes one, but it allows hundreds of WebSockets.
     """
 
-    def __init__(self, scope: Scope, send: Send, cors: Cors) -> None:
+    def __init__(
+        self,
+        scope: Scope,
+        send: Send,
+        protocol: bytes = PROTOCOL,
+        send_chunk: ChunkSender = WebSocket.send_bytes,
+        *,
+        starts_with_empty_message: bool = False,
+    ) -> None:
         self._scope = scope
         self._send = send
-        self._cors = cors
+        self._protocol = protocol
+        self._send_chunk = send_chunk
+        self._starts_with_empty_message = starts_with_empty_message
         self._socket: WebSocket | None = None
 
     @staticmethod
     def is_requested(scope: Scope) -> bool:
-        """Return whether the client requests the subprotocol, and no proxy removed the upgrade."""
-        has_upgrade = b"upgrade" in headers_of(scope).get(b"connection", b"").lower()
-        return has_upgrade and is_offered(scope, PROTOCOL)
+        """Return whether the client requests `decube.stream`, and no proxy removed the upgrade."""
+        headers = headers_of(scope)
+        has_upgrade = b"upgrade" in headers.get(b"connection", b"").lower()
+        return has_upgrade and PROTOCOL in offered_subprotocols(headers)
 
     async def send(self, message: Message) -> None:
         """Translate an ASGI message of the application."""
         if message["type"] == "http.response.start" and message["status"] == _OK:
-            self._socket = await WebSocket.open(self._scope, self._send, self._cors, PROTOCOL)
+            self._socket = await WebSocket.accept(self._scope, self._send, self._protocol)
+            if self._starts_with_empty_message:
+                await self._send_chunk(self._socket, b"")
         elif self._socket is None or message["type"] != "http.response.body":
             await self._send(message)
         else:
             if body := message["body"]:
-                await self._socket.send_bytes(body)
+                await self._send_chunk(self._socket, body)
             if not message.get("more_body"):
                 await self._socket.close(NORMAL)
 
@@ -179,12 +204,16 @@ class _WebSocketFrame(NamedTuple):
     payload: bytes
 
 
-def is_offered(scope: Scope, protocol: bytes) -> bool:
-    """Return whether the client offers a subprotocol."""
-    return protocol in _offered_subprotocols(headers_of(scope))
+def validate_handshake(headers: Mapping[bytes, bytes]) -> None:
+    """Raise `HttpError` unless a handshake has the supported version and a valid key."""
+    if headers.get(b"sec-websocket-version") != _VERSION:
+        raise HttpError(_UPGRADE_REQUIRED, "invalid", "the version of WebSocket must be 13")
+    if not _VALID_KEY.fullmatch(headers.get(_KEY, b"")):
+        raise HttpError(_BAD_REQUEST, "invalid", "Sec-WebSocket-Key is not valid")
 
 
-def _offered_subprotocols(headers: Mapping[bytes, bytes]) -> list[bytes]:
+def offered_subprotocols(headers: Mapping[bytes, bytes]) -> list[bytes]:
+    """Return the subprotocols that the client offers, or only b"" if there are none."""
     return [protocol.strip() for protocol in headers.get(_PROTOCOL, b"").split(b",")]
 
 
@@ -193,7 +222,7 @@ def move_headers_from_subprotocols(headers: dict[bytes, bytes]) -> None:
 
     Browsers cannot add headers to a handshake, so Kubernetes' clients encode the token this way.
     """
-    offered = _offered_subprotocols(headers)
+    offered = offered_subprotocols(headers)
     header_by_prefix = {
         _TOKEN_PROTOCOL: (b"authorization", b"Bearer "),
         _ACCEPT_PROTOCOL: (b"accept", b""),

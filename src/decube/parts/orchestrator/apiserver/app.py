@@ -25,6 +25,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     error_response,
     warning_headers,
 )
+from decube.parts.orchestrator.apiserver.http.websockets import read_handshake, wrap_send_for_watch
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.serving.open_streams import OpenStreams, Revocation
@@ -97,7 +98,7 @@ class KubernetesApi:
                     request,
                     response.content,
                     revocation,
-                    audit.wrap_asgi_send_to_record_status(send),
+                    wrap_send_for_watch(request, audit.wrap_asgi_send_to_record_status(send)),
                 )
             else:
                 observed = audit.wrap_asgi_send_to_record_status(
@@ -116,6 +117,8 @@ class KubernetesApi:
         self, request: ApiRequest, audit: RequestAuditContext
     ) -> Response | ChunkedResponse | HijackedResponse:
         try:
+            if request.is_websocket:
+                read_handshake(request)
             return await self._router.route(request)
         except StatusError as error:
             failure = error

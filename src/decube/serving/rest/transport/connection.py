@@ -22,6 +22,7 @@ RESPOND = "decube.respond"
 TAKE_OVER = "decube.take_over"
 IS_CLOSING = "decube.is_closing"
 ON_DISCONNECT = "decube.on_disconnect"
+UPGRADE = "decube.upgrade"
 _CHUNKS_MAX = 64
 _CERTIFICATE: Final = "decube.certificate"
 _IS_OWNER: Final = "decube.owner"
@@ -55,6 +56,12 @@ def on_disconnect(scope: Scope, callback: Callable[[], None] | None) -> None:
     extensions = cast("dict[str, Callable[..., None]]", scope.get("extensions") or {})
     if ON_DISCONNECT in extensions:
         extensions[ON_DISCONNECT](callback)
+
+
+def requested_upgrade(scope: Scope) -> str:
+    """Return the request's `Upgrade` header, such as `websocket`, or "". The headers lack it."""
+    protocol: str = _asgi_extensions(scope).get(UPGRADE, "")
+    return protocol
 
 
 def take_over_connection(scope: Scope) -> asyncio.Queue[bytes]:

@@ -31,6 +31,7 @@ from decube.serving.rest.transport.connection import (
     ON_DISCONNECT,
     RESPOND,
     TAKE_OVER,
+    UPGRADE,
     ReceiveQueue,
     peer_extensions,
 )
@@ -97,6 +98,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         self._write_deadline: asyncio.TimerHandle | None = None
         self._unwritten = 0
         self._extensions: dict[str, Any] = {}
+        self._upgrade = ""
         self._received: asyncio.Queue[bytes] | None = None
         self._on_disconnect: Callable[[], None] | None = None
         self._current_cycle: RequestResponseCycle | None = None
@@ -161,6 +163,7 @@ class BoundedHttpProtocol(HttpToolsProtocol):
             except httptools.HttpParserUpgrade as upgrade:
                 # The parser ends such a request before its body. Java's client sends `Upgrade` with
                 # each request until it knows that the server has no HTTP/2.
+                self._upgrade = dict(self.headers).get(b"upgrade", b"").decode("latin-1")
                 head = without_upgrade(self.parser, self.url, self.headers)
                 data = head + data[upgrade.args[0] :]
             except httptools.HttpParserError as error:
@@ -173,7 +176,10 @@ class BoundedHttpProtocol(HttpToolsProtocol):
         """Record that a request has started."""
         self._in_message = True
         super().on_message_begin()
-        cast("dict[str, Any]", self.scope)["extensions"] = self._extensions
+        extensions = self._extensions
+        if self._upgrade:
+            extensions, self._upgrade = {**extensions, UPGRADE: self._upgrade}, ""
+        cast("dict[str, Any]", self.scope)["extensions"] = extensions
 
     def on_headers_complete(self) -> None:
         """Reject oversized headers and unsupported framing, and normalize the request target."""

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest, parse_query
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.serving.rest.transport.connection import requested_upgrade
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
+    from collections.abc import Awaitable, Callable, Mapping
+
+    from litestar.types import Scope
 
     from decube.access.users import User
     from decube.parts.orchestrator.registry.options import WriteOptions
@@ -27,6 +30,8 @@ class ApiRequest:
         self.method: str = scope["method"]
         self.path = scope["raw_path"].decode("latin-1").partition("?")[0]
         self.query = parse_query(scope["query_string"])
+        self.upgrade = requested_upgrade(cast("Scope", scope))
+        """The protocol to which the client wants to switch, such as `websocket`, or ""."""
         self.user: User | None = None
         """The effective user, set by authentication."""
         self.impersonator: User | None = None
@@ -60,6 +65,17 @@ class ApiRequest:
         """The address at which the client reached the server."""
         host, port = self.scope["server"]
         return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
+
+    @property
+    def is_websocket(self) -> bool:
+        """Whether the request is a WebSocket handshake."""
+        return self.upgrade.lower() == "websocket"
+
+    def replace_headers(self, headers: Mapping[bytes, bytes]) -> None:
+        """Set headers, replacing all their previous values."""
+        kept = [field for field in self.scope["headers"] if field[0] not in headers]
+        self.scope["headers"] = [*kept, *headers.items()]
+        self._headers_by_name.update(headers)
 
     def header(self, name: bytes) -> str:
         """Return the value of a header, with repeated ones joined by commas, or ""."""

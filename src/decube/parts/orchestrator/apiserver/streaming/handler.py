@@ -15,6 +15,10 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     HijackedResponse,
     path_not_found_error,
 )
+from decube.parts.orchestrator.apiserver.http.websockets import (
+    select_log_subprotocol,
+    wrap_send_for_log,
+)
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import (
     pod_identity_fields,
     relay_agent_response_to_client,
@@ -77,7 +81,9 @@ class PodStreamHandler:
 
     async def handle(self, target: ResourceRequest, request: ApiRequest) -> HijackedResponse:
         """Admit a client's request, and relay it to the pod's agent. Raises `StatusError`."""
-        if target.subresource != "log":
+        if target.subresource == "log":
+            select_log_subprotocol(request)
+        else:
             options = WriteOptions(user=request.user, subresource=target.subresource)
             connect_options = _connect_options_for_admission(target, request)
             await self._registry.admit_connect(target.kind, target.key, connect_options, options)
@@ -105,6 +111,12 @@ class PodStreamHandler:
             "headers": headers,
         }
         link = await self._links.open(node, task)
+        if target.subresource == "log":
+            return HijackedResponse(
+                lambda scope, send: relay_agent_response_to_client(
+                    link, scope, wrap_send_for_log(request, send)
+                )
+            )
         return HijackedResponse(partial(relay_agent_response_to_client, link))
 
     async def _reject_pod_on_simulated_node(self, name: str, target: ResourceRequest) -> None:

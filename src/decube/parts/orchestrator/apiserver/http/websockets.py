@@ -1,0 +1,98 @@
+"""Watches and logs as WebSocket messages, for clients such as fabric8 and browsers.
+
+As in kube-apiserver, the origin is not checked on the API's port. The REST port checks it before a
+request gets here.
+"""
+
+from __future__ import annotations
+
+import base64
+from typing import TYPE_CHECKING, Any, Final, cast
+
+from decube.parts.orchestrator.model.errors import bad_request
+from decube.serving.rest.errors import HttpError
+from decube.serving.rest.websocket import (
+    PROTOCOL,
+    StreamSocket,
+    WebSocket,
+    move_headers_from_subprotocols,
+    offered_subprotocols,
+    validate_handshake,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable, Mapping
+
+    from litestar.types import Scope
+    from litestar.types import Send as LitestarSend
+
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.serving.rest.websocket import ChunkSender
+
+    Send = Callable[[dict[str, Any]], Awaitable[None]]
+
+_PROTOCOL_HEADER: Final = b"sec-websocket-protocol"
+
+
+async def _send_base64(socket: WebSocket, chunk: bytes) -> None:
+    await socket.send_text(base64.b64encode(chunk).decode())
+
+
+_LOG_PROTOCOLS: Final[Mapping[bytes, ChunkSender]] = {
+    b"": WebSocket.send_bytes,
+    b"binary.k8s.io": WebSocket.send_bytes,
+    b"base64.binary.k8s.io": _send_base64,
+}
+
+
+def read_handshake(request: ApiRequest) -> None:
+    """Validate a WebSocket handshake, and move a token from its subprotocols to `Authorization`.
+
+    Raises `StatusError`.
+    """
+    try:
+        validate_handshake(dict(request.scope["headers"]))
+    except HttpError as error:
+        raise bad_request(error.message) from error
+    headers = _subprotocol_header(request)
+    move_headers_from_subprotocols(headers)
+    request.replace_headers({name: value for name, value in headers.items() if value})
+
+
+def wrap_send_for_watch(request: ApiRequest, send: Send) -> Send:
+    """Return a `send` that makes each watch event a text message, if the client asks for that."""
+    if not (offered := _offered_subprotocols(request)):
+        return send
+    scope, inner = cast("Scope", request.scope), cast("LitestarSend", send)
+    return cast("Send", StreamSocket(scope, inner, offered[0], WebSocket.send_lines).send)
+
+
+def wrap_send_for_log(request: ApiRequest, send: Send) -> Send:
+    """Return a `send` that streams a log like upstream's `wsstream.Reader`, if the client asks."""
+    if (protocol := select_log_subprotocol(request)) is None:
+        return send
+    scope, inner = cast("Scope", request.scope), cast("LitestarSend", send)
+    socket = StreamSocket(
+        scope, inner, protocol, _LOG_PROTOCOLS[protocol], starts_with_empty_message=True
+    )
+    return cast("Send", socket.send)
+
+
+def select_log_subprotocol(request: ApiRequest) -> bytes | None:
+    """Return the subprotocol of a log request, None without WebSocket. Raises `StatusError`."""
+    offered = _offered_subprotocols(request)
+    protocol = next((name for name in offered if name in _LOG_PROTOCOLS), None)
+    if offered and protocol is None:
+        raise bad_request("logs need the WebSocket protocol binary.k8s.io or base64.binary.k8s.io")
+    return protocol
+
+
+def _offered_subprotocols(request: ApiRequest) -> list[bytes]:
+    """Return the offered subprotocols, or none at all if the response needs no framing here."""
+    offered = offered_subprotocols(_subprotocol_header(request)) if request.is_websocket else []
+    # The REST port frames the web page's streams itself.
+    return [] if PROTOCOL in offered else offered
+
+
+def _subprotocol_header(request: ApiRequest) -> dict[bytes, bytes]:
+    return {_PROTOCOL_HEADER: request.header(_PROTOCOL_HEADER).encode("latin-1")}
