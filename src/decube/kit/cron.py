@@ -1,4 +1,4 @@
-"""Evaluates five-field cron expressions in a time zone, for job schedules and for CronJobs.
+"""Evaluates five-field cron expressions in a time zone, for the schedules of jobs.
 
 Daylight saving time is handled as in Debian's cron, so that a daily job runs once every day:
 

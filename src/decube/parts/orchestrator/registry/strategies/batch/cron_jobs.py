@@ -12,7 +12,7 @@ from decube.parts.orchestrator.registry.strategies.batch.jobs import (
     set_job_spec_defaults,
     validate_job_spec,
 )
-from decube.parts.orchestrator.registry.strategies.batch.schedules import CronJobSchedule
+from decube.parts.orchestrator.registry.strategies.batch.schedules import parse_schedule
 from decube.parts.orchestrator.validation.pod_specs import set_pod_spec_defaults
 from decube.parts.orchestrator.validation.values import validate_enum, validate_non_negative
 
@@ -59,6 +59,13 @@ class CronJobStrategy(Strategy[CronJob]):
         limits = ("successfulJobsHistoryLimit", "failedJobsHistoryLimit")
         validate_non_negative(spec, limits, "spec", errors)
 
+    def validate_update(self, cron_job: CronJob, old: CronJob, errors: FieldErrorList) -> None:
+        """Validate an update. An unchanged schedule may have the syntax of an earlier release."""
+        spec = cron_job["spec"]
+        if spec.get("schedule") == old["spec"].get("schedule"):
+            cron_job = {**cron_job, "spec": {**spec, "schedule": "@daily"}}
+        self.validate(cron_job, errors)
+
     def validate_create(self, cron_job: CronJob, errors: FieldErrorList) -> None:
         """Validate a new CronJob, and that its name leaves room for its Jobs' name suffix."""
         self.validate(cron_job, errors)
@@ -76,7 +83,7 @@ def _validate_schedule(schedule: str, errors: FieldErrorList) -> None:
         errors.invalid(path, schedule, detail)
     else:
         try:
-            CronJobSchedule(schedule)
+            parse_schedule(schedule)
         except ValueError as error:
             errors.invalid(path, schedule, str(error))
 
