@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import base64
+import json
 import stat
 from pathlib import Path
 
@@ -19,6 +21,8 @@ def test_the_file_is_found_and_copied(tmp_path: Path) -> None:
         assert cli("kubeconfig", "--file", str(copy), "-o", "name").stdout == f"{copy}\n"
         assert copy.read_bytes() == server.kubeconfig.read_bytes()
         assert stat.S_IMODE(copy.stat().st_mode) == 0o600
+        key = json.loads(copy.read_bytes())["users"][0]["user"]["client-key-data"]
+        assert b"BEGIN EC PRIVATE KEY" in base64.b64decode(key), "fabric8 needs this form"
         again = cli("kubeconfig", "--file", str(copy))
         assert (again.returncode, "exists already" in again.stderr) == (4, True)
 

@@ -223,8 +223,17 @@ def _certificate_pem(certificate: x509.Certificate) -> bytes:
     return certificate.public_bytes(serialization.Encoding.PEM)
 
 
+def traditional_key_pem(pem: bytes) -> bytes:
+    """Convert a private key to the PEM form whose label names the algorithm: `EC PRIVATE KEY`."""
+    return read_private_key(pem).private_bytes(
+        serialization.Encoding.PEM,
+        serialization.PrivateFormat.TraditionalOpenSSL,
+        serialization.NoEncryption(),
+    )
+
+
 def key_pem(key: CertificateIssuerPrivateKeyTypes) -> bytes:
-    """Return a private key in PEM."""
+    """Return a private key in PEM, as PKCS #8."""
     return key.private_bytes(
         serialization.Encoding.PEM,
         serialization.PrivateFormat.PKCS8,

@@ -24,6 +24,7 @@ from decube.kit.crypto.ca import (
     Validity,
     derive_root_ca,
     issue_certificate,
+    traditional_key_pem,
 )
 from decube.kit.crypto.certificates import certificate_info, read_certificates
 from decube.kit.files import replace_file
@@ -109,7 +110,9 @@ class CredentialFileWriter:
             for_etcd = self._issue_certificate(request, now, self._etcd_ca)
             replace_file(self.admin_key, for_etcd.private_key)
             replace_file(self.admin_certificate, for_etcd.certificate)
-        replace_file(self.kubeconfig, kubeconfig(address, ca_pem, issued, user=_ADMINISTRATOR))
+        # Java's fabric8 client takes every key in PKCS #8 for an RSA key.
+        client = issued.certificate, traditional_key_pem(issued.private_key)
+        replace_file(self.kubeconfig, kubeconfig(address, ca_pem, client, user=_ADMINISTRATOR))
         return certificate_info(read_certificates(issued.certificate)[0])
 
     def _issue_certificate(
