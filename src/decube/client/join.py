@@ -7,7 +7,6 @@ the token only to a server that has a certificate of that CA.
 from __future__ import annotations
 
 import hashlib
-import ssl
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -19,6 +18,7 @@ from decube.client.rest import RestClient
 from decube.client.servers import ca_fingerprint
 from decube.client.tls import insecure_tls_context
 from decube.kit.clock import Clock, SystemClock
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import AlreadyExists, Conflict, Denied, Invalid, NotFound
 from decube.model.joining import JOIN_ROUTE, JoinRequest, JoinResponse
 
@@ -95,7 +95,7 @@ async def connect_with_token(destination: Destination, token: str) -> tuple[Clie
             f"{destination.address} is not the server that created this token",
             hint="check the address, or create a new token with `decube nodes token create`",
         )
-    trusted = ssl.create_default_context(cadata=ca.decode())
+    trusted = client_context(ca.decode())
     return ClientConfig(destination._replace(context=trusted), token, ""), ca
 
 

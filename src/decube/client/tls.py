@@ -23,7 +23,7 @@ class ClientTls:
     def context(self) -> ssl.SSLContext:
         """Return the TLS context for connections. Raises `Invalid`."""
         from decube.kit.crypto.pem import (  # noqa: PLC0415 - only with TLS
-            client_context,
+            client_context_from_file,
             load_key_pair,
         )
 
@@ -37,7 +37,7 @@ class ClientTls:
             if path:
                 _validate_pem_file(field, path)
         try:
-            context = client_context(self.cacert)
+            context = client_context_from_file(self.cacert)
         except (OSError, ssl.SSLError) as error:
             raise _unusable_file_error("cacert", self.cacert, error) from error
         if self.cert and self.key_file:

@@ -11,7 +11,7 @@ import asyncio
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING, Final
 
-from decube.kit.crypto.pem import client_context, load_key_pair
+from decube.kit.crypto.pem import client_context_from_file, load_key_pair
 from decube.kit.errors import Unavailable
 from decube.pb.etcd import rpc_pb2 as rpc
 
@@ -168,7 +168,7 @@ def _encode_hpack_string(text: str) -> bytes:
 
 
 def _create_tls_context(tls: TlsOptions | None) -> ssl.SSLContext:
-    context = client_context(None if tls is None else tls.ca_file)
+    context = client_context_from_file(None if tls is None else tls.ca_file)
     if tls is not None and tls.cert_file is not None:
         load_key_pair(context, tls.cert_file, tls.key_file)
     context.set_alpn_protocols(["h2"])

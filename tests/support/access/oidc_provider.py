@@ -81,6 +81,8 @@ class OidcProvider(OidcIssuer):
         secret = base64.b64encode(f"{CLIENT}:{SECRET.replace(' ', '+')}".encode()).decode()
         if request.headers.get("authorization") != f"Basic {secret}":
             return 401, {"error": "invalid_client"}
+        if "client_id" in form:  # As Okta, which takes it for a second method.
+            return 401, {"error": "invalid_request"}
         nonce = None
         if form["grant_type"] == "refresh_token":
             if form["refresh_token"] != self._refresh_token:

@@ -52,17 +52,21 @@ class Jwt(NamedTuple):
         return True
 
     def string_claim(self, claim: str) -> str:
-        """Return a string claim, or "" if it is missing. Raises `Unauthenticated`."""
-        value = self.claims.get(claim, "")
+        """Return a string claim, or "" if it is missing or null. Raises `Unauthenticated`."""
+        value = self.claims.get(claim)
+        if value is None:
+            return ""
         if not isinstance(value, str):
             raise token_error(f"its claim {claim} is not a string")
         return value
 
     def string_list_claim(self, claim: str) -> list[str]:
-        """Return a claim that is a string or a list of strings. Raises `Unauthenticated`."""
-        value = self.claims.get(claim, [])
-        texts = [value] if isinstance(value, str) else value
-        if not isinstance(texts, list) or not all(isinstance(text, str) for text in texts):
+        """Return a claim of one or several strings, without nulls. Raises `Unauthenticated`."""
+        value = self.claims.get(claim)
+        texts = [
+            text for text in (value if isinstance(value, list) else [value]) if text is not None
+        ]
+        if not all(isinstance(text, str) for text in texts):
             raise token_error(f"its claim {claim} is not a list of strings")
         return texts
 

@@ -1,6 +1,5 @@
 """`decube login`, `logout` and `whoami`: the user's saved token and identity."""
 
-import ssl
 import sys
 from typing import Annotated, Any
 
@@ -16,6 +15,7 @@ from decube.client.local_token import as_owner
 from decube.client.logins import Login, delete_login, find_login, save_login
 from decube.client.rest import DEFAULT_ADDRESS, RestClient
 from decube.client.routes import ACCESS, USER, WEB_CODES
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Invalid, Unauthenticated
 
 Web = Annotated[bool, Parameter(negative="", help="Print a code for the web page.")]
@@ -155,7 +155,7 @@ def _unauthenticated_client(server: Server, ca_pem: str) -> tuple[RestClient, st
     """Return a client for a new token, and the address by which that token is saved."""
     timeout_s = server.timeout.seconds
     if ca_pem:
-        client = RestClient(server.address, timeout_s, ssl.create_default_context(cadata=ca_pem))
+        client = RestClient(server.address, timeout_s, client_context(ca_pem))
     elif (saved := _find_login(server)) is not None:
         return server.client(), saved.address
     else:

@@ -18,6 +18,7 @@ from cyclopts import App, Parameter
 from decube.cli.options import ObjectOutput
 from decube.cli.terminal.output import print_line, print_object
 from decube.cli.terminal.table import print_table
+from decube.client.tls import insecure_tls_context
 from decube.kit.crypto.pem import read_pem
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import AlreadyExists, Denied, Invalid, Unavailable, system_reason
@@ -307,10 +308,7 @@ def _fetch_certificates(target: str) -> "list[x509.Certificate]":
         address = parse_address(target.removeprefix("https://").rstrip("/"))
     except ValueError as error:
         raise Invalid(f'"{target}" is neither a file nor HOST:PORT', field="place") from error
-    context = ssl.create_default_context()
-    # The certificate is only shown, so it is not verified.
-    context.check_hostname = False
-    context.verify_mode = ssl.CERT_NONE
+    context = insecure_tls_context()  # The certificate is only shown.
     try:
         with (
             socket.create_connection((address.host, address.port), _TIMEOUT_S) as plain,

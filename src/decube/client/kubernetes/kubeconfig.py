@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.kubernetes.failover import find_relay_config
+from decube.kit.crypto.trust import client_context
 from decube.kit.documents.go_base64 import decode_base64
 from decube.kit.documents.yaml_reader import parse_document
 from decube.kit.errors import Invalid, system_reason
@@ -182,7 +183,7 @@ class _MergedKubeconfig:
 
 def _create_tls_context(cluster: _Entry, user: _Entry) -> ssl.SSLContext:
     ca = _pem(cluster, "certificate-authority")
-    context = ssl.create_default_context(cadata=ca.decode() if ca else None)
+    context = client_context(ca.decode() if ca else None)
     if cluster.fields.get("insecure-skip-tls-verify"):
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     certificate, key = _client_certificate(user)

@@ -8,7 +8,6 @@ connection, and while it has connections. If it fails, they are closed, and the 
 from __future__ import annotations
 
 import asyncio
-import ssl
 from contextlib import closing, suppress
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
@@ -17,6 +16,7 @@ from decube.client.destination import Destination, FailoverList, ServerAddress
 from decube.client.http_client import HttpClient
 from decube.client.kubernetes.client import READINESS_PROBE
 from decube.kit.clock import SystemClock
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Unavailable
 from decube.kit.net.addresses import parse_address
 from decube.kit.tasks import wait_for_any
@@ -43,7 +43,7 @@ class Relay:
         addresses = [
             ServerAddress(server.host, server.port) for server in map(parse_address, servers)
         ]
-        context = ssl.create_default_context(cadata=ca_pem)
+        context = client_context(ca_pem)
         self._probes = {
             server: HttpClient(Destination(server.host, *server, "", context, None))
             for server in addresses

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ssl
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
@@ -15,10 +14,12 @@ from decube.client.http_client import HttpClient, Request
 from decube.client.kubernetes.kubeconfig import load_client_certificate
 from decube.daemon.peer_files import protocol
 from decube.kit.clock import SystemClock
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import NotFound, Unavailable
 from decube.kit.net.addresses import parse_address
 
 if TYPE_CHECKING:
+    import ssl
     from collections.abc import Sequence
 
     from decube.model.servers import ServerInfo
@@ -61,7 +62,7 @@ class PeerFileClients:
 
 
 def _client_context(material: LoadedCertificate) -> ssl.SSLContext:
-    context = ssl.create_default_context(cadata=(material.ca_pem or b"").decode())
+    context = client_context((material.ca_pem or b"").decode())
     load_client_certificate(context, material.certificate_pem, material.private_key_pem)
     return context
 

@@ -23,12 +23,12 @@ def read_pem(path: Path) -> bytes:
     return "".join(f"{line.strip()}\n" for line in lines).encode()
 
 
-def client_context(ca_file: Path | None) -> ssl.SSLContext:
+def client_context_from_file(ca_file: Path | None) -> ssl.SSLContext:
     """Return a context that trusts a file's CAs, or the system's. Raises `OSError`."""
-    import ssl  # noqa: PLC0415 - only with TLS
+    from decube.kit.crypto.trust import client_context  # noqa: PLC0415 - only with TLS
 
     with _normalized_pem_path(ca_file) as plain:
-        return ssl.create_default_context(cafile=plain)
+        return client_context(ca_file=plain)
 
 
 def load_key_pair(context: ssl.SSLContext, cert_file: Path, key_file: Path | None) -> None:

@@ -12,6 +12,8 @@ from typing import TYPE_CHECKING
 from urllib import request
 from urllib.error import URLError
 
+from decube.kit.crypto.trust import client_context
+
 if TYPE_CHECKING:
     import ssl
     from collections.abc import Iterator, Mapping
@@ -35,7 +37,8 @@ def open_url(  # noqa: PLR0913 - the parts of a request
     """
     opener = request.OpenerDirector()
     opener.add_handler(request.ProxyHandler())
-    opener.add_handler(request.HTTPSHandler(context=tls))
+    if url.lower().startswith("https:"):
+        opener.add_handler(request.HTTPSHandler(context=tls or client_context()))
     opener.add_handler(request.UnknownHandler())
     if tls is None:
         opener.add_handler(request.HTTPHandler())

@@ -99,6 +99,7 @@ class OidcClient:
             if _BASIC in methods or _POST not in methods:
                 pair = f"{quote_plus(self.client.client_id)}:{quote_plus(secret)}"
                 headers["Authorization"] = f"Basic {base64.b64encode(pair.encode()).decode()}"
+                del fields["client_id"]  # Okta takes it for a second authentication method.
             else:
                 fields["client_secret"] = secret
         url = self.client.token_url or endpoints.token_endpoint

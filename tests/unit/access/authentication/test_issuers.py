@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import pytest
 from joserfc import jwt
 from joserfc.jwk import ECKey, KeySet, RSAKey
+from msgspec.structs import replace
 from tests.support.access.authentication import authenticating
 from tests.support.access.oidc_issuer import DISCOVERY, KEYS, oidc_issuer
 from tests.support.store.backends import embedded
@@ -19,6 +20,7 @@ from tests.support.waiting import WAIT_S_MAX, wait_until
 
 from decube.access.authentication.issuers import keys
 from decube.access.authentication.issuers.configuration import (
+    NO_SYSTEM_GROUPS,
     AuthenticationConfiguration,
     Claim,
     ClaimMappings,
@@ -26,10 +28,11 @@ from decube.access.authentication.issuers.configuration import (
     Issuer,
     JwtAuthenticator,
     PrefixedClaim,
+    UserRule,
 )
 from decube.access.authentication.issuers.keys import KEYS_VALID_S, READ_INTERVAL_S
-from decube.access.authentication.issuers.source import FRESH_S_MAX
-from decube.access.authentication.jwt import ALGORITHMS, parse_jwt
+from decube.access.authentication.issuers.source import FRESH_S_MAX, FRESH_S_MIN
+from decube.access.authentication.jwt import ALGORITHMS, Jwt, parse_jwt
 from decube.access.users import AUTHENTICATED
 from decube.kit.errors import Unauthenticated, Unavailable
 
@@ -111,8 +114,6 @@ async def test_claims_describe_the_user(issuer: OidcIssuer) -> None:
         ({"sub": None}, "sub is missing"),
         ({"sub": ["ada"]}, "sub is not a string"),
         ({"sub": "a\nb"}, "cannot be seen"),
-        ({"groups": ["a", "system:masters"]}, "group begins with system:"),
-        ({"groups": ["system:authenticated", "system:masters"]}, "group begins with system:"),
         ({"groups": {"a": 1}}, "groups is not a list"),
     ],
 )
@@ -123,6 +124,35 @@ async def test_a_token_that_breaks_a_rule_is_rejected(
         token = issuer.token(server.clock.now(), **({"tenant": "one"} | claims))
         with pytest.raises(Unauthenticated, match=reason):
             await server.user(token)
+
+
+async def test_odd_groups_do_not_reject_a_token(issuer: OidcIssuer) -> None:
+    """One of them, or null, locked the user out."""
+    kept = ["CN=" + "a" * 300, "trailing ", "no\u00a0break"]
+    left_out = ["", None, "system:masters", " system:masters", "a\r\nb"]
+    async with serving(trusting(issuer)) as server:
+        token = issuer.token(server.clock.now(), tenant="one", groups=left_out + kept, jti=7)
+        assert (await server.user(token)).groups == (*kept, AUTHENTICATED)
+    assert Jwt("", "", {"groups": None}).string_list_claim("groups") == []
+
+
+async def test_the_rule_against_system_groups_rejects_a_token(issuer: OidcIssuer) -> None:
+    lenient = trusting(issuer)
+    rules = (UserRule(expression=NO_SYSTEM_GROUPS),)
+    strict = replace(lenient, jwt=(replace(lenient.jwt[0], user_validation_rules=rules),))
+    async with serving(strict) as server:
+        token = issuer.token(server.clock.now(), tenant="one", groups=["a", "system:masters"])
+        with pytest.raises(Unauthenticated, match="group begins with system:"):
+            await server.user(token)
+
+
+async def test_keys_that_may_not_be_cached_are_not_read_every_second(issuer: OidcIssuer) -> None:
+    """Keycloak got two requests a second from each server."""
+    issuer.headers = {"Cache-Control": "no-cache"}
+    async with serving(trusting(issuer)) as server:
+        issuer.requests.clear()
+        await server.pass_time(FRESH_S_MIN - 1)
+        assert issuer.requests == []
 
 
 async def test_another_issuer_cannot_name_system_users(issuer: OidcIssuer) -> None:
@@ -286,8 +316,8 @@ async def test_only_so_many_requests_wait_for_keys(
     [
         ({"Cache-Control": "max-age=60, must-revalidate"}, 60),
         ({"Cache-Control": "max-age=86400"}, FRESH_S_MAX),
-        ({"Cache-Control": "no-cache"}, 1),
-        ({}, 1),
+        ({"Cache-Control": "no-cache"}, FRESH_S_MIN),
+        ({}, FRESH_S_MIN),
     ],
 )
 async def test_a_removed_key_is_noticed_after_the_age_that_its_issuer_allows(

@@ -13,9 +13,9 @@
 https://kubernetes.io/docs/reference/access-authn-authz/authentication/#using-authentication-configuration
 
 Beyond Kubernetes, an issuer can have `keysURL`, `keysFile`, `clockLeeway` and `webClient`. Not
-supported: CEL expressions, `extra`, `anonymous`, `egressSelectorType` and distributed claims. Names
-and groups that begin with `system:` are always rejected, so both rules of Kubernetes' documentation
-for that are accepted. An unsupported field is rejected by name.
+supported: CEL expressions, `extra`, `anonymous`, `egressSelectorType` and distributed claims. An
+issuer never names users or groups that begin with `system:`, and both rules of Kubernetes'
+documentation for that are accepted. An unsupported field is rejected by name.
 """
 
 from __future__ import annotations
@@ -41,12 +41,8 @@ VERSIONS: Final = tuple(
 )
 ISSUERS_MAX: Final = 64
 LEEWAY_MAX: Final = parse_duration("10m")
-ALWAYS_APPLIED: Final = frozenset(
-    {
-        "!user.username.startsWith('system:')",
-        "user.groups.all(group, !group.startsWith('system:'))",
-    }
-)
+NO_SYSTEM_GROUPS: Final = "user.groups.all(group, !group.startsWith('system:'))"
+_SUPPORTED_USER_RULES: Final = ("!user.username.startsWith('system:')", NO_SYSTEM_GROUPS)
 _UNSUPPORTED: Final = "is not supported"
 
 
@@ -261,7 +257,7 @@ def _validate_rules(entry: JwtAuthenticator) -> Iterator[tuple[str, str]]:
         if not rule.claim:
             yield f"{path}.claim", "is missing"
     for index, condition in enumerate(entry.user_validation_rules):
-        if condition.expression not in ALWAYS_APPLIED:
+        if condition.expression not in _SUPPORTED_USER_RULES:
             yield f"userValidationRules[{index}].expression", f"(CEL) {_UNSUPPORTED}"
 
 

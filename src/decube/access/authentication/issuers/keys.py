@@ -19,7 +19,7 @@ import structlog
 from joserfc.errors import JoseError
 from joserfc.jwk import ECKey, RSAKey
 
-from decube.access.authentication.issuers.source import FRESH_S_MIN, read_key_document
+from decube.access.authentication.issuers.source import FILE_FRESH_S, read_key_document
 from decube.kit.errors import Unavailable
 
 if TYPE_CHECKING:
@@ -48,7 +48,7 @@ class IssuerKeys:
     def __init__(self, issuer: Issuer, clock: Clock) -> None:
         self._issuer = issuer
         self._clock = clock
-        self._refresh_s = FRESH_S_MIN
+        self._refresh_s = FILE_FRESH_S
         self._keys: KeySet | None = None
         # When the last successful fetch and the last fetch started.
         self._fetched_at_s = 0.0

@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import re
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.access.authentication.issuers.configuration import NO_SYSTEM_GROUPS
 from decube.access.authentication.issuers.keys import IssuerKeys
 from decube.access.authentication.jwt import token_error
 from decube.access.authentication.token_cache import VerifiedToken
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
 
 _SYSTEM: Final = "system:"
 _EMAIL: Final = "email"
+_UNUSABLE_CHARACTER: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\ud800-\udfff]")
+"""Control characters, and halves of surrogate pairs, which UTF-8 cannot encode."""
 
 
 class _TrustedIssuer(NamedTuple):
@@ -93,23 +97,39 @@ def _user_from_claims(token: Jwt, config: JwtAuthenticator, now_s: float) -> Use
     name = token.string_claim(claim)
     if not name:
         raise token_error(f"its claim {claim} is missing, which names the user")
-    groups = token.string_list_claim(mappings.groups.claim) if mappings.groups.claim else []
+    token_id = token.claims.get("jti")
     return User(
-        name=_validated_name(f"{mappings.username.prefix or ''}{name}", "name"),
-        groups=groups_of_user(
-            _validated_name(f"{mappings.groups.prefix or ''}{group}", "group") for group in groups
-        ),
+        name=_validated_name(f"{mappings.username.prefix or ''}{name}"),
+        groups=groups_of_user(_groups_from_claims(token, config)),
         uid=token.string_claim(mappings.uid.claim) if mappings.uid.claim else "",
         method="jwt",
-        credential=f"{issuer.url} {token.string_claim('jti')}".rstrip(),
+        credential=f"{issuer.url} {token_id}".rstrip() if isinstance(token_id, str) else issuer.url,
         expires_at_s=expires_at_s,
     )
 
 
-def _validated_name(name: str, kind: str) -> str:
-    """Return a user or group name, unless it is invalid or reserved for DeCube."""
+def _groups_from_claims(token: Jwt, config: JwtAuthenticator) -> list[str]:
+    """Return the groups of a token, like `getGroups`. Raises `Unauthenticated`.
+
+    Users cannot choose the groups of their directory, so a reserved or unusable name is only left
+    out. Without a group, a user never has more permissions.
+    """
+    mapping = config.claim_mappings.groups
+    names = token.string_list_claim(mapping.claim) if mapping.claim else []
+    groups = [f"{mapping.prefix or ''}{name}" for name in names]
+    # Headers, which pass groups to extension API servers, lose their surrounding white space.
+    unreserved = [group for group in groups if not group.lstrip().startswith(_SYSTEM)]
+    if unreserved != groups and any(
+        rule.expression == NO_SYSTEM_GROUPS for rule in config.user_validation_rules
+    ):
+        raise token_error(f"its group begins with {_SYSTEM}, which is for DeCube's own users")
+    return [group for group in unreserved if group and not _UNUSABLE_CHARACTER.search(group)]
+
+
+def _validated_name(name: str) -> str:
+    """Return a user name, unless it is invalid or reserved for DeCube."""
     if name.startswith(_SYSTEM):
-        raise token_error(f"its {kind} begins with {_SYSTEM}, which is for DeCube's own users")
+        raise token_error(f"its name begins with {_SYSTEM}, which is for DeCube's own users")
     if error := user_name_error(name):
-        raise token_error(f"its {kind} {error}")
+        raise token_error(f"its name {error}")
     return name

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import ssl
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -17,6 +16,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from decube.access.authentication.issuers.configuration import issuer_url_error
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Unavailable, system_reason
 from decube.kit.http.messages import is_success
 from decube.kit.http.urls import open_url
@@ -24,6 +24,7 @@ from decube.kit.tasks import run_in_network_thread
 from decube.kit.text import decode
 
 if TYPE_CHECKING:
+    import ssl
     from http.client import HTTPResponse
 
     from decube.access.authentication.issuers.configuration import Issuer
@@ -33,7 +34,9 @@ DOCUMENT_BYTES_MAX: Final = 1 << 20
 REQUEST_S_MAX: Final = 10.0
 READ_S_MAX: Final = 20.0
 """The limit for all requests, also if an issuer sends each byte of a header slowly."""
-FRESH_S_MIN: Final = 1.0
+FILE_FRESH_S: Final = 1.0
+FRESH_S_MIN: Final = 60.0
+"""Also for `no-cache`, which Keycloak sends. A token with a new key does not wait for this."""
 FRESH_S_MAX: Final = 300.0
 _MAX_AGE: Final = re.compile(r"\bmax-age=(\d{1,9})")
 _CHUNK_BYTES: Final = 64 * 1024
@@ -57,7 +60,8 @@ async def read_key_document(issuer: Issuer) -> KeyDocument:
         async with asyncio.timeout(READ_S_MAX):
             if issuer.keys_file:
                 return KeyDocument(
-                    await asyncio.to_thread(_read_key_set_file, Path(issuer.keys_file)), FRESH_S_MIN
+                    await asyncio.to_thread(_read_key_set_file, Path(issuer.keys_file)),
+                    FILE_FRESH_S,
                 )
             return await run_in_network_thread(lambda: _download_key_set(issuer))
     except TimeoutError as error:
@@ -75,7 +79,7 @@ def _read_key_set_file(path: Path) -> bytes:
 
 def tls_context_for(issuer: Issuer) -> ssl.SSLContext:
     """Return the TLS context for an issuer, which can have its own CA."""
-    return ssl.create_default_context(cadata=issuer.certificate_authority or None)
+    return client_context(issuer.certificate_authority)
 
 
 def discovery_address(issuer: Issuer) -> str:
@@ -122,7 +126,7 @@ def _http_get(tls: ssl.SSLContext, url: str) -> KeyDocument:
 
 
 def _cache_lifetime_s(response: HTTPResponse) -> float:
-    """Return how long to cache a response: its `max-age` within limits, else a second."""
+    """Return how long to cache a response: its `max-age` within limits, else the minimum."""
     max_age = _MAX_AGE.search(response.headers.get("Cache-Control", ""))
     return min(max(float(max_age[1]), FRESH_S_MIN), FRESH_S_MAX) if max_age else FRESH_S_MIN
 

@@ -18,7 +18,8 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from decube.kit.crypto.pem import client_context, load_key_pair
+from decube.kit.crypto.pem import client_context_from_file, load_key_pair
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import (
     Conflict,
     DecubeError,
@@ -107,7 +108,7 @@ class Gateway:
             raise Invalid(f'"{target.url}" is not the URL of an etcd member')
         tls = None
         if parts.scheme == "https":
-            tls = self._tls.context() if self._tls else ssl.create_default_context()
+            tls = self._tls.context() if self._tls else client_context()
         return new_connection(parts.hostname, parts.port, timeout_s=target.timeout_s, tls=tls)
 
 
@@ -238,7 +239,7 @@ class ClientTls:
         return self._context
 
     def _load_tls_context(self) -> ssl.SSLContext:
-        context = client_context(self.ca_file)
+        context = client_context_from_file(self.ca_file)
         if self.cert_file is not None:
             load_key_pair(context, self.cert_file, self.key_file)
         return context

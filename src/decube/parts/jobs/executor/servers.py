@@ -8,7 +8,6 @@ count only while `--server` is the same, so that the token never goes to another
 from __future__ import annotations
 
 import asyncio
-import ssl
 from typing import TYPE_CHECKING, Final
 
 import msgspec
@@ -21,6 +20,7 @@ from decube.client.rest import RestClient
 from decube.client.routes import KUBERNETES
 from decube.client.tokens import validate_token, with_token
 from decube.kit.clock import SystemClock
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, Unimplemented, system_reason
 from decube.kit.files import replace_file
 
@@ -87,7 +87,7 @@ class ServerTracker:
 
     def _new_client(self) -> RestClient:
         options = self._options
-        pinned = ssl.create_default_context(cadata=self._ca_pem) if self._ca_pem else None
+        pinned = client_context(self._ca_pem) if self._ca_pem else None
         return RestClient(options.server, options.timeout_s, pinned or options.tls)
 
     def _find_pinned_ca(self) -> str:

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import smtplib
-import ssl
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlsplit
 
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Invalid, Unavailable, system_reason
 from decube.kit.net.addresses import Address
 from decube.parts.jobs.notifications.errors import ReceiverUnavailable
@@ -57,7 +57,7 @@ class MailServer:
     def _send_over_smtp(self, mail: EmailMessage) -> None:
         parts = urlsplit(self.url)
         host, port = parts.hostname or "", parts.port or _PORTS[parts.scheme]
-        tls = ssl.create_default_context()
+        tls = client_context()
         if parts.scheme == "smtps":
             client: smtplib.SMTP = smtplib.SMTP_SSL(host, port, timeout=_TIMEOUT_S, context=tls)
         else:

@@ -17,6 +17,7 @@ from urllib.parse import urlsplit
 from aiodns import DNSResolver
 from aiodns.error import DNSError
 
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import Denied, Unavailable, system_reason
 from decube.kit.http.messages import MalformedMessage, encode_request_head, read_response_head
 from decube.kit.net.denied_addresses import denial_reason, read_address
@@ -166,4 +167,4 @@ def _redirect_origin(location: str) -> str:
 
 @cache
 def _tls_context() -> ssl.SSLContext:
-    return ssl.create_default_context()
+    return client_context()

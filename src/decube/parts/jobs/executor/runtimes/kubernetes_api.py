@@ -22,6 +22,7 @@ from decube.client.destination import Destination
 from decube.client.http_client import Request, Response
 from decube.client.kubernetes.client import KubernetesClient
 from decube.client.kubernetes.kubeconfig import ClientConfig
+from decube.kit.crypto.trust import verifying_like_go
 from decube.kit.errors import Conflict, DecubeError, Denied, Invalid, NotFound, Unavailable
 
 if TYPE_CHECKING:
@@ -116,7 +117,9 @@ def _client_config(context: SingleConfig) -> ClientConfig:
         host=url.hostname,
         port=url.port,
         base=url.path.rstrip("/"),
-        context=verify_cluster(context.cluster, user, context.abs_file) if is_secure else None,
+        context=verifying_like_go(verify_cluster(context.cluster, user, context.abs_file))
+        if is_secure
+        else None,
         socket=None,
         proxy=_proxy_url_for(url),
         connect_timeout_s=CONNECT_S_MAX,

@@ -27,6 +27,7 @@ import msgspec
 
 from decube.client.destination import Destination
 from decube.client.http_client import HttpClient, Request, Response
+from decube.kit.crypto.trust import client_context
 from decube.kit.errors import DecubeError, system_reason
 from decube.kit.net.denied_addresses import denial_reason, read_address
 from decube.parts.orchestrator.model.kinds import (
@@ -145,20 +146,12 @@ def _open_tunnel_to_pod(
 
 @lru_cache(_TLS_CONTEXTS_MAX)
 def _tls_context(ca_bundle: str) -> ssl.SSLContext:
-    """Return a TLS context that trusts a `caBundle`, or the system's CAs if the bundle is empty.
-
-    Like Go's TLS client, the context accepts certificates that lack some extensions, and a bundle
-    with only the server's own certificate.
-    """
+    """Return a TLS context that trusts a `caBundle`, or the system's CAs if the bundle is empty."""
     try:
-        pem = base64.b64decode(ca_bundle).decode()
-        context = ssl.create_default_context(cadata=pem or None)
+        return client_context(base64.b64decode(ca_bundle).decode())
     except (ValueError, ssl.SSLError) as error:
         message = f"could not get REST client: unable to load root certificates: {error}"
         raise WebhookFailed(message) from error
-    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    return context
 
 
 def _http_error_message(response: Response) -> str:
