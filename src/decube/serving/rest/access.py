@@ -21,6 +21,7 @@ from decube.serving.rest.headers import HEADERS_KEY
 from decube.serving.rest.permissions import attributes_of
 from decube.serving.rest.responses import Deleted, json_response
 from decube.serving.rest.routing import endpoint_of
+from decube.serving.rest.sessions import check_session, session_of
 from decube.serving.rest.transport.connection import (
     address_of,
     certificate_of,
@@ -35,7 +36,6 @@ if TYPE_CHECKING:
     from litestar.types import Scope
 
     from decube.access.audit.policy import Stage
-    from decube.access.web_sessions import WebSessions
 
 _USER_KEY: Final = "decube.user"
 _ATTRIBUTES_KEY: Final = "decube.attributes"
@@ -50,8 +50,6 @@ _VERBS: Final[Mapping[str, Verb]] = {
     "PATCH": "patch",
     "DELETE": "delete",
 }
-_TOKEN_KEY: Final = "decube.web-session"  # noqa: S105 - the name of a field
-_SESSIONS_KEY: Final = "decube.web-sessions"
 
 
 class RestAccess:
@@ -222,20 +220,3 @@ def user_of(scope: Scope) -> User:
     """Return the user of a request: anonymous on open routes without access control."""
     user: User = scope["state"].get(_USER_KEY, ANONYMOUS)
     return user
-
-
-def set_session(scope: Scope, sessions: WebSessions, token: bytes) -> None:
-    """Record the web session of a request. `token` is its `Authorization` header."""
-    scope["state"] |= {_TOKEN_KEY: token, _SESSIONS_KEY: sessions}
-
-
-def session_of(scope: Scope) -> bytes | None:
-    """Return the token of a request's web session, or None."""
-    token: bytes | None = scope.get("state", {}).get(_TOKEN_KEY)
-    return token
-
-
-async def check_session(scope: Scope) -> None:
-    """Raise `Unauthenticated` if the web session of a request has ended."""
-    if (token := session_of(scope)) is not None:
-        await scope["state"][_SESSIONS_KEY].find(token)

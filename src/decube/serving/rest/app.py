@@ -11,12 +11,12 @@ from litestar.types import ASGIApp, Scope
 
 from decube.kit.errors import require
 from decube.serving.rest.bodies import validate_media_type
-from decube.serving.rest.errors import (
-    HttpError,
+from decube.serving.rest.error_responses import (
     allowed_methods,
     exception_handler,
     handler_error_response,
 )
+from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.openapi.docs_page import DocsRoutes
 from decube.serving.rest.preconditions import (

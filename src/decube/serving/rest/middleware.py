@@ -20,12 +20,14 @@ from decube.access.web_sessions import SESSION_START
 from decube.kit.errors import DecubeError
 from decube.kit.net.addresses import Address
 from decube.model.names import quoted
-from decube.serving.rest.access import RestAccess, set_session
+from decube.serving.rest.access import RestAccess
 from decube.serving.rest.cors import Cors
-from decube.serving.rest.errors import REQUEST_ID_KEY, HttpError, error_response
+from decube.serving.rest.error_responses import error_response
+from decube.serving.rest.errors import REQUEST_ID_KEY, HttpError
 from decube.serving.rest.headers import HEADERS_KEY, join_repeated
 from decube.serving.rest.preconditions import IF_MATCH, IF_NONE_MATCH, ConditionalRead
 from decube.serving.rest.responses import STREAMED, Headers, Response
+from decube.serving.rest.sessions import set_session
 from decube.serving.rest.transport.connection import with_peer_identity
 from decube.serving.rest.websocket import (
     StreamSocket,

@@ -15,7 +15,8 @@ from decube.kit.errors import (
     TooLarge,
     Unavailable,
 )
-from decube.serving.rest.errors import HttpError, error_response
+from decube.serving.rest.error_responses import error_response
+from decube.serving.rest.errors import HttpError
 from decube.store.types import QUOTA, QUOTA_HINT
 
 

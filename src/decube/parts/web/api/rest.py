@@ -11,12 +11,13 @@ from decube.access.web_sessions import CODE_S_MAX, Credential, WebSessions
 from decube.kit.errors import Conflict, Denied
 from decube.parts.web.files import compressed, page_file
 from decube.parts.web.types import WebCode, WebSessionCreated, WebSignIn
-from decube.serving.rest.access import session_of, user_of
+from decube.serving.rest.access import user_of
 from decube.serving.rest.errors import HttpError
 from decube.serving.rest.headers import headers_of
 from decube.serving.rest.permissions import PUBLIC_ROUTE, needs
 from decube.serving.rest.responses import Deleted, Response
 from decube.serving.rest.routing import delete, get, post
+from decube.serving.rest.sessions import session_of
 from decube.serving.rest.transport.connection import peer_identity_of
 
 if TYPE_CHECKING:

@@ -41,7 +41,10 @@ _log = structlog.get_logger("decube.api.rest")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ListenerOptions:
-    """The address, limits and certificate of a listener. No certificate means no TLS."""
+    """The address, limits and certificate of a listener. No certificate means no TLS.
+
+    `inherited_socket` already listens on the address; another process has opened it.
+    """
 
     listen: Address
     limits: ConnectionLimits
@@ -49,6 +52,7 @@ class ListenerOptions:
     certificate: ServerCertificate | None = None
     handshake_timeout_s: float = 15.0
     owner_socket: Path | None = None
+    inherited_socket: socket.socket | None = None
 
 
 class HttpListener:
@@ -81,7 +85,7 @@ class HttpListener:
             backlog=BACKLOG,
         )
         config.load()
-        listener = listen_on(options.listen)
+        listener = options.inherited_socket or listen_on(options.listen)
         self._server = _UvicornServer(config, self._open_owner_socket())
         self._serving = asyncio.create_task(self._server.serve([listener]), name="http-server")
         await self._server.wait_until_started(self._serving)

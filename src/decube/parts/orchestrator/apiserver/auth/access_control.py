@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.kinds import built_in_kind
 from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.model.node_users import node_name_of_user
 from decube.serving.open_streams import Permit
-from decube.serving.rest.access import check_session, session_of
+from decube.serving.rest.sessions import check_session, session_of
 from decube.serving.rest.transport.connection import address_of, certificate_of, is_owner
 
 if TYPE_CHECKING:
