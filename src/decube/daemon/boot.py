@@ -22,7 +22,7 @@ from decube.daemon.listeners import Listeners
 from decube.daemon.node_state import NodeState
 from decube.kit.clock import SystemClock
 from decube.kit.imports import import_structlog
-from decube.kit.process.memory import freeze_startup_objects
+from decube.kit.process.memory import SERVER_GC_THRESHOLDS, freeze_startup_objects
 from decube.kit.process.service_manager import notify_systemd
 from decube.kit.tasks import wait_at_most
 
@@ -39,7 +39,6 @@ if TYPE_CHECKING:
     ]
 
 _IMPORT_DELAY_S_MAX = 0.25
-_GC_THRESHOLDS = (5_000, 20, 20)
 
 
 async def run_server(
@@ -148,8 +147,7 @@ async def _announce_ready(
         }
     )
     freeze_startup_objects()
-    # A decoded object has hundreds of containers: the default of 700 would collect on each request.
-    gc.set_threshold(*_GC_THRESHOLDS)
+    gc.set_threshold(*SERVER_GC_THRESHOLDS)
     gc.enable()
     report_ready(info, loaded.settings, directory.path, (await backend.store.status()).backend)
     notify_systemd(f"READY=1\nMAINPID={os.getpid()}")

@@ -27,7 +27,6 @@ from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.clock import Clock, SystemClock
 from decube.kit.errors import DecubeError, Invalid
 from decube.kit.exit_codes import ExitCode, StartFailure
-from decube.kit.ids import RandomIds
 from decube.kit.net.addresses import ALL_INTERFACES, Address, parse_address
 from decube.kit.net.ip_families import IPV4, IPV6, first_of_family, ip_family_of
 from decube.kit.net.local_addresses import default_route_sources
@@ -35,6 +34,7 @@ from decube.kit.process.interpreter import python_command
 from decube.kit.process.subprocesses import parent_death_signal
 from decube.kit.supervision import run_supervised
 from decube.kit.tasks import cancel_and_wait
+from decube.parts.orchestrator.apiserver.http.limits import CONNECTION_LIMITS
 from decube.parts.orchestrator.connection_details import ConnectionDetailsPart
 from decube.parts.orchestrator.identity.files import CredentialFileWriter
 from decube.parts.orchestrator.identity.renewal import CertificateRenewer
@@ -43,7 +43,6 @@ from decube.parts.orchestrator.part import KubernetesControlPlanePart
 from decube.serving.part import Task
 from decube.serving.rest.streams import Drain
 from decube.serving.rest.transport.listener import HttpListener, ListenerOptions
-from decube.serving.rest.transport.protocol import ConnectionLimits
 from decube.store.wrappers import QuotaCheckedStore
 
 if TYPE_CHECKING:
@@ -59,9 +58,6 @@ if TYPE_CHECKING:
 
     Work = Callable[[Store], Coroutine[Any, Any, None]]
 
-_HEADER_BYTES_MAX: Final = 64 * 1024
-_CONNECTIONS_MAX: Final = 20_000
-_TIMEOUT_S: Final = 60.0
 _log = structlog.get_logger("decube.kubernetes")
 _ROLE_POLL_S: Final = 1.0
 _AGENT_BACKOFF: Final = BackoffPolicy(initial_s=1.0, max_s=30.0)
@@ -133,7 +129,7 @@ class Orchestrator:
         if settings.manifests_dir:
             directory, name = Path(settings.manifests_dir), node.settings.node.id
             node.part_problems.append(self.part.add_manifest_directory(directory, name))
-        limits, certificate = _connection_limits(), self.certificates.serving
+        limits, certificate = CONNECTION_LIMITS, self.certificates.serving
         options = ListenerOptions(listen=self._listen, limits=limits, certificate=certificate)
         self._listener = HttpListener(PeerFileServer(self.part.api, data_directory), options)
         self._peer_files = PeerFileClients(self.part.servers, certificate)
@@ -341,13 +337,3 @@ class EtcdHealth:
             with suppress(DecubeError):
                 self._is_full = (await self._store.status()).is_full
             await self._clock.sleep(_ALARM_POLL_S)
-
-
-def _connection_limits() -> ConnectionLimits:
-    return ConnectionLimits(
-        timeout_s=_TIMEOUT_S,
-        header_bytes_max=_HEADER_BYTES_MAX,
-        connections_max=_CONNECTIONS_MAX,
-        new_request_id=RandomIds().request_id,
-        streamed_suffixes=(),
-    )

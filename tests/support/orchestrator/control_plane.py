@@ -15,7 +15,7 @@ from tests.support.waiting import WAIT_S_MAX
 
 from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
-from decube.parts.orchestrator.controllers.manager import controller_task_factories
+from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
 from decube.parts.orchestrator.health import ControlPlaneHealthReporter
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions

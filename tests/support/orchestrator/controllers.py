@@ -14,18 +14,16 @@ from decube.kit.clock import SystemClock
 from decube.kit.ids import RandomIds
 from decube.model.timestamps import rfc3339
 from decube.objects.cache_storage import Entries, Entry
-from decube.parts.orchestrator.controllers.manager import (
-    ControllerConfig,
-    controller_task_factories,
-    new_controllers,
-)
+from decube.parts.orchestrator.controllers.api_server import new_api_server_controllers
+from decube.parts.orchestrator.controllers.config import ControllerConfig
+from decube.parts.orchestrator.controllers.manager import new_controllers
 from decube.parts.orchestrator.controllers.runtime.controller import AnyController, Controller
+from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
 from decube.parts.orchestrator.controllers.runtime.snapshot import CachedObject, Snapshot
 from decube.parts.orchestrator.identity.files import derive_ca
 from decube.parts.orchestrator.identity.signers import UserCertificateSigner
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import PODS, ResourceKind, built_in_kind
-from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.cache.watch_cache import INDEXES
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
@@ -43,6 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import AsyncIterator, Callable, Iterator
     from datetime import datetime
 
+    from decube.parts.orchestrator.model.metadata import Object
     from decube.store.protocol import Store
 
 NAMESPACES = built_in_kind("v1", "Namespace")
@@ -60,7 +59,7 @@ def all_controllers(caches: WatchCacheManager) -> list[AnyController]:
         api_servers=tuple,
         usage=ResourceUsageCache(SystemClock()),
     )
-    return new_controllers(caches, config)
+    return new_api_server_controllers(caches, config) + new_controllers(caches, config)
 
 
 def planning_controllers(caches: WatchCacheManager) -> list[Controller[Any]]:
@@ -164,7 +163,7 @@ class Cluster:
 
     async def _serve(self, entry: Entry[IndexedFields]) -> None:
         snapshot = Snapshot(lambda kind: self.caches.for_kind(kind).cache, SystemClock().now())
-        pod = cast(Object, snapshot.decode_full_object(CachedObject(PODS, entry)))
+        pod = cast("Object", snapshot.decode_full_object(CachedObject(PODS, entry)))
         name = pod["metadata"]["name"]
         with suppress(StatusError):
             if pod["metadata"].get("deletionTimestamp"):

@@ -70,7 +70,9 @@ _AUTHENTICATION_READER: Final = {
 _log = structlog.get_logger("decube.kubernetes")
 
 
-async def create_system_objects(registry: Registry, store: Store, pod_tunnel: str) -> None:
+async def create_system_objects(
+    registry: Registry, store: Store, pod_tunnel: str, *, has_dns: bool = True
+) -> None:
     """Create the system namespaces, PriorityClasses, default ServiceCIDR and DNS Service."""
     networks = registry.networks
     require_settings_match_stored_networks(
@@ -83,19 +85,20 @@ async def create_system_objects(registry: Registry, store: Store, pod_tunnel: st
     for name in dict.fromkeys((*SYSTEM_NAMESPACES, *await read_namespaces_with_pods(store))):
         await _create_if_missing(registry, NAMESPACES, {"metadata": {"name": name}})
     await _ensure_service_cidr(registry)
-    await _create_if_missing(registry, SERVICES, _new_kube_dns_service(networks.dns_address))
+    if has_dns:
+        await _create_if_missing(registry, SERVICES, _new_kube_dns_service(networks.dns_address))
     if pod_tunnel:
         await _publish_pod_tunnel(registry, pod_tunnel)
 
 
 async def bootstrap_cluster(
-    registry: Registry, store: Store, clock: Clock, pod_tunnel: str
+    registry: Registry, store: Store, clock: Clock, pod_tunnel: str, *, has_dns: bool = True
 ) -> None:
     """Create all missing system objects, retrying while the store is unavailable or full."""
     backoff = Backoff(clock=clock)
     while True:
         try:
-            await create_system_objects(registry, store, pod_tunnel)
+            await create_system_objects(registry, store, pod_tunnel, has_dns=has_dns)
             await _create_builtin_roles_and_api_services(registry)
         except (Exhausted, Unavailable):
             await backoff.pause()

@@ -28,11 +28,8 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _NAMED_MAX: Final = 5
-_REQUIRED_KEYS: Final = (
-    NAMESPACES.key("", "default"),
-    SERVICE_ACCOUNTS.key("default", "default"),
-    SERVICES.key("default", "kubernetes"),
-)
+_REQUIRED_KEYS: Final = (NAMESPACES.key("", "default"), SERVICES.key("default", "kubernetes"))
+_DEFAULT_ACCOUNT_KEY: Final = SERVICE_ACCOUNTS.key("default", "default")
 _POLL_S: Final = 0.02
 _START_S_MAX: Final = 10.0
 """How long server startup waits for readiness. Without a leader it can take longer."""
@@ -84,8 +81,13 @@ class ApiServerReadinessTracker:
         wait_for_roles: Callable[[], Awaitable[None]],
         clock: Clock,
         server: NodeInfoSource | None = None,
+        *,
+        has_default_account: bool = True,
     ) -> None:
         self.server = server
+        self._required_keys = _REQUIRED_KEYS + (
+            (_DEFAULT_ACCOUNT_KEY,) if has_default_account else ()
+        )
         self._store = store
         self._wait_for_roles = wait_for_roles
         self._clock = clock
@@ -111,7 +113,7 @@ class ApiServerReadinessTracker:
 
     async def _system_objects_exist(self) -> bool:
         try:
-            for key in _REQUIRED_KEYS:
+            for key in self._required_keys:
                 request = RangeRequest(range=KeyRange(key), count_only=True)
                 if not (await self._store.range(request)).count:
                     return False

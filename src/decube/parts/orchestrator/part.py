@@ -21,16 +21,15 @@ from decube.parts.orchestrator.apiserver.router import Router
 from decube.parts.orchestrator.apiserver.streaming.agent_connections import AgentConnectionBroker
 from decube.parts.orchestrator.apiserver.streaming.tunnels import PodTunnelDialer
 from decube.parts.orchestrator.bootstrap import bootstrap_cluster, create_system_objects
-from decube.parts.orchestrator.controllers.manager import (
-    ControllerConfig,
-    controller_task_factories,
-    new_controllers,
-)
+from decube.parts.orchestrator.controllers.api_server import new_api_server_controllers
+from decube.parts.orchestrator.controllers.config import ControllerConfig
 from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
+from decube.parts.orchestrator.controllers.runtime.runner import controller_task_factories
 from decube.parts.orchestrator.health import ApiServerReadinessTracker, ControlPlaneHealthReporter
 from decube.parts.orchestrator.identity.files import ClusterSecretAndCa, derive_ca
 from decube.parts.orchestrator.identity.signers import NodeCertificateSigner, UserCertificateSigner
-from decube.parts.orchestrator.identity.token_key import TokenSigningKey
+from decube.parts.orchestrator.identity.token_key import derive_token_key
+from decube.parts.orchestrator.options import DEFAULT_OPTIONS, SCHEDULER, ControlPlaneOptions
 from decube.parts.orchestrator.registry.cache.listers import ObjectLister
 from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
 from decube.parts.orchestrator.registry.service import Registry
@@ -40,7 +39,6 @@ from decube.parts.orchestrator.scheduler.start import run_scheduler
 from decube.parts.orchestrator.usage.reports import ResourceUsageCache
 from decube.reconcile.supervisor import Supervisor
 from decube.serving.part import Part, Task
-from decube.serving.rest.routing import RestRoutes, RestStreams
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -54,6 +52,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.controllers.runtime.controller import AnyController
     from decube.parts.orchestrator.node_registry.configuration import NodeInventory
     from decube.serving.node_info import NodeInfoSource
+    from decube.serving.rest.routing import RestRoutes, RestStreams
     from decube.serving.rest.streams import Drain
     from decube.store.protocol import Store
 
@@ -69,12 +68,13 @@ class KubernetesControlPlanePart(Part):
         drain: Drain,
         *,
         encryption: Encryption,
-        server: NodeInfoSource,
-        registrar: MachineRegistrar,
+        server: NodeInfoSource | None,
+        registrar: MachineRegistrar | None,
         node_inventory: NodeInventory | None = None,
         node_grace_s: float = NODE_MONITOR_GRACE_S,
         pod_tunnel: str = "",
         networks: ClusterNetworks = DEFAULT_NETWORKS,
+        options: ControlPlaneOptions = DEFAULT_OPTIONS,
     ) -> None:
         """With a `node_inventory`, the REST port also serves Mube's routes.
 
@@ -83,6 +83,7 @@ class KubernetesControlPlanePart(Part):
         self._node_grace_s = node_grace_s
         self._pod_tunnel = pod_tunnel
         self._networks = networks
+        self._options = options
         self._node_inventory = node_inventory
         self._encryption = encryption
         self._identity = identity
@@ -99,15 +100,16 @@ class KubernetesControlPlanePart(Part):
         self._listers = ObjectLister(
             self._leases, self._watch_caches, self._clock, PodTunnelDialer(links)
         )
-        registry = Registry(
-            self._leases, self._clock, RandomIds(), self._leases, self._listers, networks=networks
-        )
-        self._registry = registry
-        self._token_key = TokenSigningKey(identity.secret)
+        registry = self._registry = self._new_registry(self._leases)
+        self._token_key = options.token_key or derive_token_key(identity.secret)
         self._usage = ResourceUsageCache(self._clock)
         self._addresses = NetworkPolicyPeerIpPublisher(self._watch_caches)
         self._readiness = ApiServerReadinessTracker(
-            store, guard.wait_until_ready, self._clock, server
+            store,
+            guard.wait_until_ready,
+            self._clock,
+            server,
+            has_default_account=options.is_controller_enabled("serviceaccount-controller"),
         )
         router = Router(
             self._leases,
@@ -147,6 +149,8 @@ class KubernetesControlPlanePart(Part):
 
     def rest_routes(self, streams: RestStreams) -> RestRoutes:  # noqa: ARG002
         """Return the REST routes that serve the Kubernetes API to the web UI, and the Mube API."""
+        from decube.serving.rest.routing import RestRoutes  # noqa: PLC0415 - envtest has no REST
+
         mounts = {"/kubernetes": cast("ASGIApp", self.api)}
         if self._node_inventory is None:
             return RestRoutes(mounts=mounts)
@@ -210,37 +214,54 @@ class KubernetesControlPlanePart(Part):
         config = ControllerConfig(
             ca_certificate=self._identity.ca_pem,
             token_key=self._token_key,
-            user_certificates=UserCertificateSigner(derive_ca(self._identity.secret).signer),
+            user_certificates=UserCertificateSigner(
+                lambda: derive_ca(self._identity.secret).signer()
+            ),
             api_servers=self.servers.all_addresses,
             usage=self._usage,
             node_grace_s=self._node_grace_s,
             networks=self._networks,
         )
-        return new_controllers(self._watch_caches, config)
+        controllers = new_api_server_controllers(self._watch_caches, config)
+        if self._options.controllers:
+            from decube.parts.orchestrator.controllers.manager import (  # noqa: PLC0415 - only the leader
+                new_controllers,
+            )
+
+            controllers += (
+                controller
+                for controller in new_controllers(self._watch_caches, config)
+                if self._options.is_controller_enabled(controller.name)
+            )
+        return controllers
 
     def _new_registry_for_controllers(self, store: Store) -> Registry:
-        encrypted = EncryptingStore(store, self._encryption)
+        return self._new_registry(EncryptingStore(store, self._encryption))
+
+    def _new_registry(self, store: Store) -> Registry:
         return Registry(
-            encrypted,
+            store,
             self._clock,
             RandomIds(),
             self._leases,
             self._listers,
             networks=self._networks,
+            disabled_plugins=self._options.disabled_plugins,
         )
 
     async def _bootstrap_and_run_controllers(self, registry: Registry, store: Store) -> None:
+        tunnel, has_dns = self._pod_tunnel, self._options.has_dns
         # Before the controllers, so that readiness implies all system objects exist.
         # The task "bootstrap" retries and reports a failure.
         with suppress(Exception):
-            await create_system_objects(registry, store, self._pod_tunnel)
+            await create_system_objects(registry, store, tunnel, has_dns=has_dns)
         # Without the CRDs, the garbage collector could not find owners of custom kinds.
         await self._watch_caches.definitions.cache.wait_until_loaded()
         watch_caches, clock = self._watch_caches, self._clock
-        await self._supervisor.run(
-            {
-                **controller_task_factories(self._new_controllers(), registry, watch_caches, clock),
-                "scheduler": partial(run_scheduler, registry, watch_caches, clock),
-                "bootstrap": lambda _: bootstrap_cluster(registry, store, clock, self._pod_tunnel),
-            }
+        tasks = controller_task_factories(self._new_controllers(), registry, watch_caches, clock)
+        if self._options.is_controller_enabled(SCHEDULER):
+            tasks[SCHEDULER] = partial(run_scheduler, registry, watch_caches, clock)
+        tasks["bootstrap"] = lambda _: bootstrap_cluster(
+            registry, store, clock, tunnel, has_dns=has_dns
         )
+        await self._supervisor.run(tasks)

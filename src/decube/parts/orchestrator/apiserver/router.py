@@ -54,11 +54,7 @@ from decube.parts.orchestrator.apiserver.streaming.handler import (
 )
 from decube.parts.orchestrator.identity.account_tokens import ServiceAccountAuthenticator
 from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
-from decube.parts.orchestrator.identity.token_key import (
-    KEYS_PATH,
-    TokenSigningKey,
-    openid_configuration,
-)
+from decube.parts.orchestrator.identity.token_key import KEYS_PATH, TokenSigningKey
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.networks import NETWORKS_PATH
 from decube.parts.orchestrator.model.version import GIT_VERSION
@@ -278,7 +274,7 @@ class Router:
             keys = json_response(self._token_key.public_jwks())
             return Response(200, keys.body, b"application/jwk-set+json")
         if request.path == "/.well-known/openid-configuration":
-            return json_response(openid_configuration(request.server_address))
+            return json_response(self._token_key.openid_configuration(request.server_address))
         path, accept = request.path, request.header(b"accept")
         response = self._discovery.handle(path, accept)
         encoding = request.header(b"accept-encoding")

@@ -1,12 +1,9 @@
-"""The list of all controllers, like kube-controller-manager's `NewControllerDescriptors`."""
+"""The list of controllers, like kube-controller-manager's `NewControllerDescriptors`."""
 
 from __future__ import annotations
 
-from dataclasses import dataclass
-from functools import partial
 from typing import TYPE_CHECKING
 
-from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.parts.orchestrator.controllers.admission_policy_status import (
     AdmissionPolicyStatusController,
 )
@@ -18,17 +15,10 @@ from decube.parts.orchestrator.controllers.cluster_role_aggregation import (
     ClusterRoleAggregationController,
 )
 from decube.parts.orchestrator.controllers.cron_job import CronJobController
-from decube.parts.orchestrator.controllers.custom_resource_definition import (
-    CustomResourceDefinitionController,
-)
 from decube.parts.orchestrator.controllers.daemon_set.controller import DaemonSetController
 from decube.parts.orchestrator.controllers.deployment.controller import DeploymentController
 from decube.parts.orchestrator.controllers.disruption import DisruptionController
 from decube.parts.orchestrator.controllers.endpoints.controller import EndpointSliceController
-from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import (
-    ApiServerAddress,
-    KubernetesServiceController,
-)
 from decube.parts.orchestrator.controllers.endpoints.mirroring import (
     EndpointSliceMirroringController,
 )
@@ -43,14 +33,13 @@ from decube.parts.orchestrator.controllers.load_balancer import LoadBalancerCont
 from decube.parts.orchestrator.controllers.namespace import NamespaceController
 from decube.parts.orchestrator.controllers.node_ipam import NodeIpamController
 from decube.parts.orchestrator.controllers.node_lifecycle.controller import NodeLifecycleController
-from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
 from decube.parts.orchestrator.controllers.node_lifecycle.monitor import NodeMonitorController
 from decube.parts.orchestrator.controllers.replica_set import (
     ReplicaSetController,
     ReplicationControllerController,
 )
 from decube.parts.orchestrator.controllers.resource_quota import ResourceQuotaController
-from decube.parts.orchestrator.controllers.runtime.runner import run_controller
+from decube.parts.orchestrator.controllers.runtime.controller import BaseController
 from decube.parts.orchestrator.controllers.service_account import (
     RootCaPublisherController,
     ServiceAccountController,
@@ -74,34 +63,13 @@ from decube.parts.orchestrator.controllers.volumes.protection import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Sequence
-
-    from decube.kit.clock import Clock
+    from decube.parts.orchestrator.controllers.config import ControllerConfig
     from decube.parts.orchestrator.controllers.runtime.controller import AnyController
-    from decube.parts.orchestrator.identity.signers import UserCertificateSigner
-    from decube.parts.orchestrator.identity.token_key import TokenSigningKey
     from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
-    from decube.parts.orchestrator.registry.service import Registry
-    from decube.parts.orchestrator.usage.reports import ResourceUsageCache
-    from decube.reconcile.supervisor import Start
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ControllerConfig:
-    """The signing keys, settings and data sources with which the controllers are created."""
-
-    ca_certificate: str
-    """The PEM certificate of the CA that signed the API server's certificate."""
-    token_key: TokenSigningKey
-    user_certificates: UserCertificateSigner
-    api_servers: Callable[[], Sequence[ApiServerAddress]]
-    usage: ResourceUsageCache
-    node_grace_s: float = NODE_MONITOR_GRACE_S
-    networks: ClusterNetworks = DEFAULT_NETWORKS
 
 
 def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list[AnyController]:
-    """Return a new instance of every controller."""
+    """Return a new instance of every controller that is not in `api_server`."""
     return [
         AdmissionPolicyStatusController(),
         AttachDetachController(),
@@ -110,7 +78,6 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         ClaimProtectionController(caches),
         ClusterRoleAggregationController(),
         CronJobController(),
-        CustomResourceDefinitionController(caches.owner_graph),
         DaemonSetController(),
         DeploymentController(),
         DisruptionController(caches.catalogue),
@@ -121,7 +88,6 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
         HorizontalPodAutoscalerController(config.usage),
         JobController(),
         JobPodFinalizerController(),
-        KubernetesServiceController(config.api_servers, config.networks),
         LoadBalancerController(),
         LocalProvisionerController(),
         LocalStorageClassController(),
@@ -142,14 +108,9 @@ def new_controllers(caches: WatchCacheManager, config: ControllerConfig) -> list
     ]
 
 
-def controller_task_factories(
-    controllers: Iterable[AnyController],
-    registry: Registry,
-    caches: WatchCacheManager,
-    clock: Clock,
-) -> dict[str, Start]:
-    """Return the background tasks by name: one per controller, one to cache owner references."""
-    tasks: dict[str, Start] = {"owner-graph": lambda _: caches.owner_graph.run()}
-    for controller in controllers:
-        tasks[controller.name] = partial(run_controller, controller, registry, caches, clock)
-    return tasks
+def controller_names() -> list[str]:
+    """Return the names of the controllers of `new_controllers`, without creating them."""
+    classes = (value for value in globals().values() if isinstance(value, type))
+    return sorted(
+        cls.name for cls in classes if issubclass(cls, BaseController) and cls is not BaseController
+    )

@@ -17,7 +17,6 @@ import msgspec
 
 from decube.access.authentication.jwt import TOKEN_LENGTH_MAX, Jwt, parse_jwt, token_error
 from decube.access.users import User, groups_of_user
-from decube.parts.orchestrator.identity.token_key import ISSUER, TokenSigningKey
 from decube.parts.orchestrator.model.kinds import NODES, PODS, SECRETS, SERVICE_ACCOUNTS
 
 if TYPE_CHECKING:
@@ -25,6 +24,7 @@ if TYPE_CHECKING:
 
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.identity.revocations import TokenRevocationCache
+    from decube.parts.orchestrator.identity.token_key import TokenSigningKey
     from decube.parts.orchestrator.model.api import ServiceAccount
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
@@ -78,17 +78,19 @@ class ServiceAccountAuthenticator:
         self._verified: dict[bytes, Jwt] = {}
 
     async def authenticate_token(
-        self, encoded: str, audiences: Sequence[str] = (ISSUER,)
+        self, encoded: str, audiences: Sequence[str] = ()
     ) -> TokenUserAndAudiences | None:
         """Authenticate a service account token; None for a token of a foreign issuer.
 
-        Raises `Unauthenticated`.
+        The token must be for one of `audiences`, by default the API server's. Raises
+        `Unauthenticated`.
         """
         token = self._parse_and_verify_cluster_jwt(encoded)
         if token is None:
             return None
         claims = token.claims
-        token_audiences = token.string_list_claim("aud") or [ISSUER]
+        audiences = audiences or self.key.audiences
+        token_audiences = token.string_list_claim("aud") or list(self.key.audiences)
         matched = tuple(audience for audience in token_audiences if audience in audiences)
         if not matched:
             raise token_error(
@@ -106,7 +108,7 @@ class ServiceAccountAuthenticator:
         if encoded.count(".") != 2 or len(encoded) > TOKEN_LENGTH_MAX:  # noqa: PLR2004 - as in every JWT
             return None
         token = parse_jwt(encoded)
-        if token.string_claim("iss") not in (ISSUER, _LEGACY_ISSUER):
+        if token.string_claim("iss") not in (self.key.issuer, _LEGACY_ISSUER):
             return None
         if not self.key.is_token_signature_valid(token):
             raise token_error("its signature is wrong")

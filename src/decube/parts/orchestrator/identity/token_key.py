@@ -11,25 +11,38 @@ import hashlib
 from typing import TYPE_CHECKING, Any, Final
 
 from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, rsa
 from joserfc import jwt
-from joserfc.jwk import ECKey
+from joserfc.jwk import ECKey, RSAKey
 
 from decube.kit.crypto.ca import derive_key
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
+
     from decube.access.authentication.jwt import Jwt
 
 ISSUER: Final = "https://kubernetes.default.svc.cluster.local"
 KEYS_PATH: Final = "/openid/v1/jwks"
 _PURPOSE: Final = b"decube service account tokens v1"
-_ALGORITHM: Final = "ES256"
+_ALGORITHMS_BY_CURVE: Final = {"secp256r1": "ES256", "secp384r1": "ES384", "secp521r1": "ES512"}
 
 
 class TokenSigningKey:
-    """Signs service account tokens with ES256, and verifies their signatures."""
+    """Signs the service account tokens of an issuer, and verifies their signatures.
 
-    def __init__(self, secret: str) -> None:
-        key = derive_key(_PURPOSE, secret)
+    `audiences` identify the API server, like `--api-audiences`. Tokens are for them by default.
+    """
+
+    def __init__(
+        self, key: PrivateKeyTypes, issuer: str = ISSUER, audiences: Sequence[str] = ()
+    ) -> None:
+        """Raise `ValueError` if Kubernetes does not sign with this type of key."""
+        self.issuer = issuer
+        self.audiences = tuple(audiences) or (issuer,)
+        self._algorithm = _signing_algorithm(key)
         public = key.public_key().public_bytes(
             serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo
         )
@@ -40,11 +53,15 @@ class TokenSigningKey:
             serialization.PrivateFormat.PKCS8,
             serialization.NoEncryption(),
         )
-        self._key = ECKey.import_key(private, {"use": "sig", "kid": self._id, "alg": _ALGORITHM})
+        key_type = RSAKey if isinstance(key, rsa.RSAPrivateKey) else ECKey
+        self._key: RSAKey | ECKey = key_type.import_key(
+            private, {"use": "sig", "kid": self._id, "alg": self._algorithm}
+        )
 
     def sign(self, claims: dict[str, Any]) -> str:
         """Return a signed JWT with these claims."""
-        return jwt.encode({"alg": _ALGORITHM, "kid": self._id}, claims, self._key)
+        header = {"alg": self._algorithm, "kid": self._id}
+        return jwt.encode(header, claims, self._key, [self._algorithm])
 
     def is_token_signature_valid(self, token: Jwt) -> bool:
         """Return whether a token has a valid signature by this key."""
@@ -54,13 +71,25 @@ class TokenSigningKey:
         """Return the public key as a JWKS."""
         return {"keys": [self._key.as_dict(private=False)]}
 
+    def openid_configuration(self, address: str) -> dict[str, Any]:
+        """Return the OpenID discovery document, for the API at `address`."""
+        return {
+            "issuer": self.issuer,
+            "jwks_uri": f"https://{address}{KEYS_PATH}",
+            "response_types_supported": ["id_token"],
+            "subject_types_supported": ["public"],
+            "id_token_signing_alg_values_supported": [self._algorithm],
+        }
 
-def openid_configuration(address: str) -> dict[str, Any]:
-    """Return the OpenID discovery document, for the API at `address`."""
-    return {
-        "issuer": ISSUER,
-        "jwks_uri": f"https://{address}{KEYS_PATH}",
-        "response_types_supported": ["id_token"],
-        "subject_types_supported": ["public"],
-        "id_token_signing_alg_values_supported": [_ALGORITHM],
-    }
+
+def derive_token_key(secret: str) -> TokenSigningKey:
+    """Derive the cluster's key from the secret that its servers share."""
+    return TokenSigningKey(derive_key(_PURPOSE, secret))
+
+
+def _signing_algorithm(key: PrivateKeyTypes) -> str:
+    if isinstance(key, rsa.RSAPrivateKey):
+        return "RS256"
+    if isinstance(key, ec.EllipticCurvePrivateKey) and key.curve.name in _ALGORITHMS_BY_CURVE:
+        return _ALGORITHMS_BY_CURVE[key.curve.name]
+    raise ValueError("it is neither an RSA key nor an ECDSA key on P-256, P-384 or P-521")

@@ -26,7 +26,6 @@ from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_ma
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
 from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.field_manager import record_managed_fields_of_create
-from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
 from decube.parts.orchestrator.registry.reservations import plan_ip_and_port_reservations
 from decube.parts.orchestrator.registry.storage.rows import (
     encode_for_storage,
@@ -60,6 +59,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.cel_validation import CelValidator
     from decube.parts.orchestrator.registry.options import WriteOptions
+    from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
     from decube.parts.orchestrator.registry.storage.transactions import EventTtlLeaseManager
     from decube.store.protocol import Store
 
@@ -79,6 +79,7 @@ class ObjectCreator:
         *,
         listers: ObjectLister | None,
         admission: AdmissionChain,
+        quotas: QuotaEnforcer,
         cel_validator: CelValidator,
         event_leases: EventTtlLeaseManager,
         networks: ClusterNetworks,
@@ -92,7 +93,7 @@ class ObjectCreator:
         self._admission = admission
         self._cel_validator = cel_validator
         self._event_leases = event_leases
-        self.quotas = QuotaEnforcer(listers, clock)
+        self._quotas = quotas
         self._namespaces = NamespaceLifecycle(store)
 
     async def create(self, kind: ResourceKind, body: Object, options: WriteOptions) -> Object:
@@ -117,7 +118,7 @@ class ObjectCreator:
                 read_all=read_all,
             )
             if options.is_dry_run:
-                async with self.quotas.charge(kind, allocated):
+                async with self._quotas.charge(kind, allocated):
                     pass
                 if (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
                     raise already_exists(kind, metadata["name"])
@@ -257,7 +258,7 @@ class ObjectCreator:
             await self._event_leases.ttl_lease_for_kind(kind),
         )
         read = RangeRequest(range=KeyRange(key))
-        async with self.quotas.charge(kind, item) as charge:
+        async with self._quotas.charge(kind, item) as charge:
             result = await store.txn(
                 Txn(
                     compares=(*extra.compares, *charge.compares),

@@ -49,6 +49,7 @@ from decube.parts.orchestrator.registry.options import (
     WriteOptions,
     encode_delete_options,
 )
+from decube.parts.orchestrator.registry.quotas.enforcer import QuotaEnforcer
 from decube.parts.orchestrator.registry.reservations import (
     operations_to_release_ips_and_ports,
     plan_ip_and_port_reservations,
@@ -87,6 +88,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.api import Binding
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object, ObjectKey
+    from decube.parts.orchestrator.registry.admission.plugin_names import DisabledPlugins
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
     from decube.parts.orchestrator.registry.strategies.base import Strategy
@@ -120,8 +122,10 @@ class Registry:
         listers: ObjectLister | None = None,
         *,
         networks: ClusterNetworks = DEFAULT_NETWORKS,
+        disabled_plugins: DisabledPlugins = frozenset(),
     ) -> None:
         self.networks = networks
+        self.disabled_plugins = disabled_plugins
         self._store = store
         self._leases = leases
         self._listers = listers
@@ -130,7 +134,10 @@ class Registry:
         self._event_leases = EventTtlLeaseManager(store, clock)
         cel = CelEvaluator()
         self._cel_validator = CelValidator(cel)
-        self._admission = AdmissionChain(listers, cel)
+        self._admission = AdmissionChain(listers, cel, disabled_plugins)
+        self._quotas = QuotaEnforcer(
+            None if "ResourceQuota" in disabled_plugins else listers, clock
+        )
         self._deleter = ObjectDeleter(store, clock, self._converter)
         self._creator = ObjectCreator(
             store,
@@ -138,11 +145,11 @@ class Registry:
             ids,
             listers=listers,
             admission=self._admission,
+            quotas=self._quotas,
             cel_validator=self._cel_validator,
             event_leases=self._event_leases,
             networks=networks,
         )
-        self._quotas = self._creator.quotas
 
     @property
     def current_timestamp(self) -> str:

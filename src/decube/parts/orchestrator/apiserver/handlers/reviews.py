@@ -12,7 +12,6 @@ from decube.access.users import AUTHENTICATED, User
 from decube.kit.errors import DecubeError, Denied, Unauthenticated
 from decube.kit.offload import offload
 from decube.parts.orchestrator.identity.account_tokens import TokenUserAndAudiences
-from decube.parts.orchestrator.identity.token_key import ISSUER
 from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
@@ -81,15 +80,17 @@ class AuthReviewHandler:
         token = spec.get("token", "")
         if not token:
             raise bad_request("token is required for TokenReview in authentication")
-        audiences = tuple(spec.get("audiences") or (ISSUER,))
+        api_audiences = self._accounts.key.audiences
+        audiences = tuple(spec.get("audiences") or api_audiences)
         try:
             identified = await self._accounts.authenticate_token(token, audiences)
             if identified is None:
-                if ISSUER not in audiences:
+                matched = tuple(audience for audience in audiences if audience in api_audiences)
+                if not matched:
                     return {"user": {}}
                 result = self._guard.authenticate(RequestCredentials(f"Bearer {token}", None, ""))
                 user = result if isinstance(result, User) else await result
-                identified = TokenUserAndAudiences(user, (ISSUER,))
+                identified = TokenUserAndAudiences(user, matched)
         except DecubeError as error:
             return {"user": {}, "error": error.message}
         user_info = _to_user_info(identified.user)

@@ -11,7 +11,6 @@ from decube.parts.orchestrator.identity.account_tokens import (
     BINDABLE_KINDS,
     service_account_user_name,
 )
-from decube.parts.orchestrator.identity.token_key import ISSUER, TokenSigningKey
 from decube.parts.orchestrator.model.errors import (
     bad_request,
     conflict,
@@ -30,6 +29,7 @@ if TYPE_CHECKING:
     from decube.kit.clock import Clock
     from decube.kit.ids import Ids
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
+    from decube.parts.orchestrator.identity.token_key import TokenSigningKey
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.options import WriteOptions
 
@@ -75,7 +75,7 @@ class TokenRequestHandler:
             _validate_and_complete_request_metadata(request["metadata"], account),
             request["spec"],
         )
-        spec["audiences"] = spec.get("audiences") or [ISSUER]
+        spec["audiences"] = spec.get("audiences") or list(self._key.audiences)
         if spec.get("expirationSeconds") is None:
             spec["expirationSeconds"] = _DEFAULT_EXPIRATION_S
         duration_s = spec["expirationSeconds"]
@@ -92,7 +92,7 @@ class TokenRequestHandler:
         if (
             "pod" in bound
             and duration_s == _PROJECTED_EXPIRATION_S
-            and spec["audiences"] == [ISSUER]
+            and spec["audiences"] == list(self._key.audiences)
         ):
             claims["warnafter"], lifetime_s = issued_s + duration_s, _EXTENDED_EXPIRATION_S
         token = self._key.sign(
@@ -100,7 +100,7 @@ class TokenRequestHandler:
                 "aud": spec["audiences"],
                 "exp": issued_s + lifetime_s,
                 "iat": issued_s,
-                "iss": ISSUER,
+                "iss": self._key.issuer,
                 "jti": self._ids.uid(),
                 "kubernetes.io": claims,
                 "nbf": issued_s,

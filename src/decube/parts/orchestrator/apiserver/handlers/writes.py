@@ -16,7 +16,6 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     json_response,
     success_status,
 )
-from decube.parts.orchestrator.model.api import Binding
 from decube.parts.orchestrator.model.errors import StatusError, bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import LEASES
@@ -39,6 +38,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.apiserver.http.request import ApiRequest
     from decube.parts.orchestrator.apiserver.http.request_info import ResourceRequest
+    from decube.parts.orchestrator.model.api import Binding
     from decube.parts.orchestrator.registry.options import WriteOptions
     from decube.parts.orchestrator.registry.service import Registry
 
@@ -130,11 +130,14 @@ class WriteHandler:
             options.created_name = pod
             await self._registry.admit_eviction_or_binding(kind, obj, options)
             await self._registry.bind_pod_to_node(
-                (target.namespace, pod), cast(Binding, obj), options
+                (target.namespace, pod), cast("Binding", obj), options
             )
             return json_response(success_status(), _CREATED)
         ensure_name_and_namespace_match_url(kind, obj, target.namespace or "default")
-        if kind.group_resource == "nodes":
+        if (
+            kind.group_resource == "nodes"
+            and "TaintNodesByCondition" not in self._registry.disabled_plugins
+        ):
             obj = with_not_ready_taint(obj)
         options.created_name = str(obj["metadata"].get("name") or "")
         created = await self._registry.create(kind, obj, options)

@@ -6,7 +6,9 @@ from collections import Counter
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from decube.kit.ids import RandomIds
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.serving.rest.transport.protocol import ConnectionLimits
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -56,3 +58,12 @@ class InFlightLimiter:
     def _limit_reached_error(state: str) -> StatusError:
         message = f"too many requests: {state}, which is the limit; try again later"
         return StatusError("TooManyRequests", message, retryAfterSeconds=_RETRY_S)
+
+
+CONNECTION_LIMITS: Final = ConnectionLimits(
+    timeout_s=60.0,
+    header_bytes_max=64 * 1024,
+    connections_max=20_000,
+    new_request_id=RandomIds().request_id,
+    streamed_suffixes=(),
+)

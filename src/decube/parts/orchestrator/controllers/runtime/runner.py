@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.service import Registry
     from decube.parts.orchestrator.registry.storage.selection import IndexedFields
     from decube.reconcile.queue import WorkQueue
-    from decube.reconcile.supervisor import ControllerStatus
+    from decube.reconcile.supervisor import ControllerStatus, Start
 
 _DEBOUNCE_OBJECTS_MIN: Final = 50
 _DEBOUNCE_S_PER_OBJECT: Final = 0.0002
@@ -248,3 +248,16 @@ def _keys_to_reconcile(
         # The cache interns views, so the same view means the same labels, owners and node.
         if old is not None and (new is None or old.entry.view is not new.entry.view):
             yield from watch.keys(old, snapshot)
+
+
+def controller_task_factories(
+    controllers: Iterable[AnyController],
+    registry: Registry,
+    caches: WatchCacheManager,
+    clock: Clock,
+) -> dict[str, Start]:
+    """Return the background tasks by name: one per controller, one to cache owner references."""
+    tasks: dict[str, Start] = {"owner-graph": lambda _: caches.owner_graph.run()}
+    for controller in controllers:
+        tasks[controller.name] = partial(run_controller, controller, registry, caches, clock)
+    return tasks

@@ -75,6 +75,10 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.kinds import ResourceKind
     from decube.parts.orchestrator.model.metadata import Object
     from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.admission.plugin_names import (
+        AdmissionPluginName,
+        DisabledPlugins,
+    )
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.cel.evaluator import CelEvaluator
 
@@ -110,22 +114,22 @@ _SYSTEM_METADATA: Final = (
     "managedFields",
 )
 """The metadata fields that mutating webhooks and policies cannot change."""
-_CREATE_PLUGINS: Final[Mapping[str, tuple[Plugin, ...]]] = {
+_CREATE_PLUGINS: Final[Mapping[str, tuple[tuple[AdmissionPluginName, Plugin], ...]]] = {
     "pods": (
-        set_default_container_resources,
-        admit_service_account,
-        admit_priority,
-        admit_runtime_class,
-        validate_pod_limits,
+        ("LimitRanger", set_default_container_resources),
+        ("ServiceAccount", admit_service_account),
+        ("Priority", admit_priority),
+        ("RuntimeClass", admit_runtime_class),
+        ("LimitRanger", validate_pod_limits),
     ),
     "persistentvolumeclaims": (
-        validate_claim_limits,
-        set_default_storage_class,
-        add_pvc_protection_finalizer,
+        ("LimitRanger", validate_claim_limits),
+        ("DefaultStorageClass", set_default_storage_class),
+        ("StorageObjectInUseProtection", add_pvc_protection_finalizer),
     ),
-    "persistentvolumes": (add_pv_protection_finalizer,),
-    "ingresses.networking.k8s.io": (set_default_ingress_class,),
-    "priorityclasses.scheduling.k8s.io": (validate_single_global_default,),
+    "persistentvolumes": (("StorageObjectInUseProtection", add_pv_protection_finalizer),),
+    "ingresses.networking.k8s.io": (("DefaultIngressClass", set_default_ingress_class),),
+    "priorityclasses.scheduling.k8s.io": (("Priority", validate_single_global_default),),
 }
 """The built-in plugins for new objects, in order. Without listers they see no other objects."""
 _SCALE: Final = "scale"
@@ -148,8 +152,9 @@ class MutatingAdmissionPlugin(Protocol):
 class _PolicyAndWebhookChain:
     """Runs the admission plugins that users configure: CEL policies first, then webhooks."""
 
-    def __init__(self, listers: ObjectLister, cel: CelEvaluator) -> None:
+    def __init__(self, listers: ObjectLister, cel: CelEvaluator, disabled: DisabledPlugins) -> None:
         self._listers = listers
+        self._disabled = disabled
         self._webhooks = WebhookDispatcher(listers, cel, _decode_and_default_mutated_object)
         self._mutating_policies = MutatingPolicyDispatcher(
             listers, cel, _decode_and_default_mutated_object
@@ -167,9 +172,14 @@ class _PolicyAndWebhookChain:
     async def mutate(self, attributes: AdmissionAttributes) -> None:
         """Run the mutating policies and webhooks, and reinvoke them if the object changed."""
         exposed = _attributes_with_scale_objects(attributes)
-        mutators: list[tuple[MutatingAdmissionPlugin, ReinvocationContext]] = [
-            (self._mutating_policies, ReinvocationContext()),
-            (self._webhooks, ReinvocationContext()),
+        plugins: dict[AdmissionPluginName, MutatingAdmissionPlugin] = {
+            "MutatingAdmissionPolicy": self._mutating_policies,
+            "MutatingAdmissionWebhook": self._webhooks,
+        }
+        mutators = [
+            (plugin, ReinvocationContext())
+            for name, plugin in plugins.items()
+            if name not in self._disabled
         ]
         is_mutated = False
         for mutator, reinvocation in mutators:
@@ -177,7 +187,7 @@ class _PolicyAndWebhookChain:
         if not is_mutated:
             return
         if attributes.new and attributes.operation == "CREATE":
-            await _run_built_in_plugins_on_create(attributes.kind, attributes.new, self._listers)
+            await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
         for mutator, reinvocation in mutators:
             await mutator.mutate(exposed, reinvocation, is_first_pass=False)
         _copy_replicas_from_mutated_scale(attributes, exposed)
@@ -185,16 +195,21 @@ class _PolicyAndWebhookChain:
     async def validate(self, attributes: AdmissionAttributes) -> None:
         """Run the validating policies and webhooks."""
         exposed = _attributes_with_scale_objects(attributes)
-        await self._validating_policies.validate(exposed)
-        await self._webhooks.validate(exposed)
+        if "ValidatingAdmissionPolicy" not in self._disabled:
+            await self._validating_policies.validate(exposed)
+        if "ValidatingAdmissionWebhook" not in self._disabled:
+            await self._webhooks.validate(exposed)
 
 
 class AdmissionChain:
-    """Runs all admission plugins in kube-apiserver's order."""
+    """Runs all admission plugins in kube-apiserver's order, except the `disabled` ones."""
 
-    def __init__(self, listers: ObjectLister | None, cel: CelEvaluator) -> None:
+    def __init__(
+        self, listers: ObjectLister | None, cel: CelEvaluator, disabled: DisabledPlugins
+    ) -> None:
         self._listers = listers
-        self._dynamic = None if listers is None else _PolicyAndWebhookChain(listers, cel)
+        self._disabled = disabled
+        self._dynamic = None if listers is None else _PolicyAndWebhookChain(listers, cel, disabled)
 
     async def mutate(self, attributes: AdmissionAttributes) -> Object:
         """Run the mutating admission plugins on a request, and return the mutated object.
@@ -203,7 +218,7 @@ class AdmissionChain:
         """
         kind, user = attributes.kind, attributes.options.user
         if attributes.operation == "CREATE":
-            await _run_built_in_plugins_on_create(kind, attributes.new or {}, self._listers)
+            await _run_built_in_plugins_on_create(attributes, self._listers, self._disabled)
         if self._dynamic is not None and await self._dynamic.may_match_write(kind, user):
             await self._dynamic.mutate(attributes)
         return attributes.new or {}
@@ -217,8 +232,13 @@ class AdmissionChain:
         admit_node_restriction(attributes)
         if attributes.options.authorize_grant is not None and attributes.new is not None:
             await attributes.options.authorize_grant(attributes.new, attributes.old)
-        await validate_claim_resize(attributes, self._listers)
-        if attributes.kind.group_resource in POD_SECURITY_KINDS and self._listers is not None:
+        if "PersistentVolumeClaimResize" not in self._disabled:
+            await validate_claim_resize(attributes, self._listers)
+        if (
+            attributes.kind.group_resource in POD_SECURITY_KINDS
+            and self._listers is not None
+            and "PodSecurity" not in self._disabled
+        ):
             await validate_pod_security(attributes, self._listers)
         kind, user = attributes.kind, attributes.options.user
         if self._dynamic is not None and await self._dynamic.may_match_write(kind, user):
@@ -241,11 +261,12 @@ def _decode_and_default_mutated_object(attributes: AdmissionAttributes, patched:
 
 
 async def _run_built_in_plugins_on_create(
-    kind: ResourceKind, item: Object, listers: ObjectLister | None
+    attributes: AdmissionAttributes, listers: ObjectLister | None, disabled: DisabledPlugins
 ) -> None:
     """Run the built-in admission plugins on a new object. Raises `StatusError`."""
-    for plugin in _CREATE_PLUGINS.get(kind.group_resource, ()):
-        await plugin(item, listers)
+    for name, plugin in _CREATE_PLUGINS.get(attributes.kind.group_resource, ()):
+        if name not in disabled:
+            await plugin(attributes.new or {}, listers)
 
 
 def _attributes_with_scale_objects(attributes: AdmissionAttributes) -> AdmissionAttributes:

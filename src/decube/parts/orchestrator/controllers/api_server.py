@@ -1,0 +1,27 @@
+"""The controllers that are part of kube-apiserver, so that they also run without the others."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from decube.parts.orchestrator.controllers.custom_resource_definition import (
+    CustomResourceDefinitionController,
+)
+from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import (
+    KubernetesServiceController,
+)
+
+if TYPE_CHECKING:
+    from decube.parts.orchestrator.controllers.config import ControllerConfig
+    from decube.parts.orchestrator.controllers.runtime.controller import AnyController
+    from decube.parts.orchestrator.registry.cache.watch_caches import WatchCacheManager
+
+
+def new_api_server_controllers(
+    caches: WatchCacheManager, config: ControllerConfig
+) -> list[AnyController]:
+    """Return a new instance of each controller that kube-apiserver runs itself."""
+    return [
+        CustomResourceDefinitionController(caches.owner_graph),
+        KubernetesServiceController(config.api_servers, config.networks),
+    ]

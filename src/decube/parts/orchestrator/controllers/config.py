@@ -1,0 +1,31 @@
+"""What the controllers are created with."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING
+
+from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
+from decube.parts.orchestrator.controllers.node_lifecycle.health import NODE_MONITOR_GRACE_S
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from decube.parts.orchestrator.controllers.endpoints.kubernetes_service import ApiServerAddress
+    from decube.parts.orchestrator.identity.signers import UserCertificateSigner
+    from decube.parts.orchestrator.identity.token_key import TokenSigningKey
+    from decube.parts.orchestrator.usage.reports import ResourceUsageCache
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ControllerConfig:
+    """The signing keys, settings and data sources with which the controllers are created."""
+
+    ca_certificate: str
+    """The PEM certificate of the CA that signed the API server's certificate."""
+    token_key: TokenSigningKey
+    user_certificates: UserCertificateSigner
+    api_servers: Callable[[], Sequence[ApiServerAddress]]
+    usage: ResourceUsageCache
+    node_grace_s: float = NODE_MONITOR_GRACE_S
+    networks: ClusterNetworks = DEFAULT_NETWORKS

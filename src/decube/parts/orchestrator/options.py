@@ -1,0 +1,50 @@
+"""The options of a control plane that kube-apiserver and kube-controller-manager have as flags."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from decube.kit.errors import Invalid
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from decube.parts.orchestrator.identity.token_key import TokenSigningKey
+    from decube.parts.orchestrator.registry.admission.plugin_names import DisabledPlugins
+
+ALL_CONTROLLERS: Final = "*"
+SCHEDULER: Final = "scheduler"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ControlPlaneOptions:
+    """What differs in a control plane for tests. The defaults are those of a cluster."""
+
+    controllers: tuple[str, ...] = (ALL_CONTROLLERS,)
+    """Like `--controllers`: `*`, `NAME` and `-NAME`. kube-apiserver's own ones always run."""
+    disabled_plugins: DisabledPlugins = frozenset()
+    token_key: TokenSigningKey | None = None
+    """None derives the key from the cluster's secret."""
+    has_dns: bool = True
+    """Whether there is the Service `kube-dns`, which agents serve."""
+
+    def is_controller_enabled(self, name: str) -> bool:
+        """Return whether a controller, or the scheduler, runs."""
+        selected = self.controllers
+        return f"-{name}" not in selected and (name in selected or ALL_CONTROLLERS in selected)
+
+
+DEFAULT_OPTIONS: Final = ControlPlaneOptions()
+
+
+def validate_controller_selection(selection: Sequence[str]) -> None:
+    """Raise `Invalid` if a value of `--controllers` has an unknown name."""
+    names = {name.removeprefix("-") for name in selection if name != ALL_CONTROLLERS}
+    if not names:
+        return
+    from decube.parts.orchestrator.controllers.manager import controller_names  # noqa: PLC0415 - slow
+
+    known = sorted((*controller_names(), SCHEDULER))
+    if unknown := sorted(names.difference(known)):
+        raise Invalid(f'there is no controller "{unknown[0]}": the names are {", ".join(known)}')
