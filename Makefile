@@ -14,7 +14,7 @@ PEERS      := tools/peers/bin/benchmark
 GO_FILES   := $(wildcard tools/peers/*/*.go)
 # Without separate modules, which tests build or a generator runs.
 PEER_FILES := $(filter-out tools/peers/kubestorage/% tools/peers/kubetypes/% tools/peers/copier/% \
-  tools/peers/tikv/%,$(GO_FILES))
+  tools/peers/tikv/% tools/peers/controller_runtime/%,$(GO_FILES))
 PYTHON_TEST_NEEDS := build venv peers promtool kubernetes newer-python store-under-test web-tools
 # The data directory of `make up`.
 DATA_DIR   ?= ./.decube
@@ -103,7 +103,7 @@ rust-test: $(VENV)/.synced peers
 python-test: $(PYTHON_TEST_NEEDS)
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
 
-test-slow: build venv peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/csi-provisioner kubernetes programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
@@ -112,7 +112,7 @@ test-slow: build venv peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest too
 store-under-test:
 	cargo build --workspace --locked --features decube-etcd-api/broken --example store_under_test
 
-bench: build venv peers kine redis ## compare with a real etcd; writes docs/benchmarks.md
+bench: build venv peers kine redis tools/peers/bin/envtest-start ## compare with a real etcd; writes docs/benchmarks.md
 	$(UV) sync --frozen --no-install-project --inexact --group bench --python $(PYTHON)
 	$(BIN)/python -m tools.bench
 
@@ -315,6 +315,15 @@ tools/peers/bin/e2e.test: tools/peers/kubernetes_specs/go.mod tools/peers/kubern
 	  go build -o ../bin/ github.com/onsi/ginkgo/v2/ginkgo && \
 	  go test -c -vet=off -ldflags="-s -w" -o ../bin/e2e.test k8s.io/kubernetes/test/e2e
 	@touch $@
+
+# controller-runtime's own suites, and a program that times envtest's start.
+tools/peers/bin/envtest-start: $(wildcard tools/peers/controller_runtime/*)
+	@if ! command -v go >/dev/null; then \
+	  echo "peers: go is not installed, so the stand-ins for envtest are not validated or measured"; \
+	else cd tools/peers/controller_runtime && mkdir -p ../bin && \
+	  go test -c -vet=off -ldflags="-s -w" -o ../bin/controller-runtime/ \
+	    sigs.k8s.io/controller-runtime/pkg/{cache,client,controller/controllerutil,envtest} && \
+	  go build -ldflags="-s -w" -o ../bin/envtest-start . && touch ../bin/envtest-start; fi
 
 # The validation suite of container runtimes, for `make test-slow` only.
 tools/peers/bin/critest: tools/peers/critest/go.mod tools/peers/critest/go.sum

@@ -87,7 +87,7 @@ def expand_aliases(arguments: Sequence[str]) -> Sequence[str]:
     return arguments
 
 
-def _dispatch_command(arguments: Sequence[str]) -> int:
+def _dispatch_command(arguments: Sequence[str]) -> int:  # noqa: PLR0911 - one for each command
     if arguments and arguments[0] == "up":
         _import_msgspec()
         from decube.cli.server.start import parse_simple_options, start_server
@@ -114,6 +114,11 @@ def _dispatch_command(arguments: Sequence[str]) -> int:
         from decube.cli.orchestrator.credential_plugin import print_credential
 
         return print_credential()
+    if arguments and arguments[0] == "__envtest":
+        _import_msgspec()
+        from decube.cli.dev.envtest_stand_ins import run_stand_in
+
+        return run_stand_in(arguments[1:])
     if arguments and arguments[0] == "__complete":
         from decube.cli.completion_candidates import print_candidates
 

@@ -71,3 +71,38 @@ def dev(
     from decube.cli.dev.main import run_dev
 
     return run_dev(options)
+
+
+@app.command(name="envtest-assets")
+def envtest_assets(
+    directory: Annotated[Path, Parameter(help="Where to write the programs.")],
+    /,
+    *,
+    controllers: Annotated[
+        bool, Parameter(negative=(), help="Run all controllers and the scheduler.")
+    ] = False,
+    controller: Annotated[
+        tuple[str, ...],
+        Parameter(negative=(), help="Run the controller with this name; can be repeated."),
+    ] = (),
+) -> None:
+    """Write programs that make DeCube the control plane of controller-runtime's envtest.
+
+    They replace etcd and kube-apiserver, and tests need no change. As with those, no
+    controllers run by default. Prints the directory, for KUBEBUILDER_ASSETS.
+
+    For example:
+
+        KUBEBUILDER_ASSETS=$(decube dev envtest-assets bin/envtest) go test ./...
+        decube dev envtest-assets bin/envtest --controllers
+        decube dev envtest-assets bin/envtest --controller garbage-collector-controller
+    """
+    from decube.cli.dev.envtest_assets import write_envtest_assets
+    from decube.cli.terminal.output import print_line
+    from decube.parts.orchestrator.options import ALL_CONTROLLERS, validate_controller_selection
+
+    selection = (ALL_CONTROLLERS, *controller) if controllers else controller
+    validate_controller_selection(selection)
+    directory = directory.expanduser().absolute()
+    write_envtest_assets(directory, selection)
+    print_line(str(directory))
