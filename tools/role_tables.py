@@ -44,6 +44,21 @@ Pods of the REST and gRPC APIs are Kubernetes' pods. A rule for `pods` does not 
 like `pods/log`.
 
 {kubernetes}
+The roles also have Kubernetes' rules for the former group `extensions`.
+
+## Roles of Kubernetes' programs
+
+With the orchestrator, Kubernetes' other [default
+roles](https://kubernetes.io/docs/reference/access-authn-authz/rbac/#default-roles-and-role-bindings)
+exist too, such as `system:auth-delegator`, `system:kube-scheduler`, `system:monitoring` and
+`system:controller:*`. A server restores them when it starts or becomes the leader.
+
+Their default bindings exist as well, except those for kube-controller-manager and the service
+accounts of its controllers. DeCube's controllers need none, and they would give every permission to
+users who can create service accounts in `kube-system`. For a cloud controller manager with
+`--use-service-account-credentials`, bind the roles that it needs yourself. Nodes have no role: each
+may only use its own objects and those of its pods.
+
 ## Changing the roles
 
 - A ClusterRole with the label `rbac.authorization.k8s.io/aggregate-to-view: "true"` adds its rules
@@ -67,7 +82,7 @@ def roles_page(notice: str) -> str:
     theirs = {
         group_resource: each
         for group_resource, each in allowed.items()
-        if group_resource[0] != GROUP
+        if group_resource[0] not in (GROUP, "extensions")
     }
     return PAGE.format(notice=notice, decube=_table(ours), kubernetes=_table(theirs))
 

@@ -36,7 +36,7 @@ from decube.store.types import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import AsyncIterator, Callable, Sequence
     from contextlib import AbstractAsyncContextManager
 
     from decube.kit.clock import Clock
@@ -92,18 +92,8 @@ class Objects(Generic[T]):
         Raises `Invalid`, `AlreadyExists` with the present version, and `Conflict` when a compare
         of `companions` does not hold.
         """
-        self._kind.check(draft)
-        now = self._current_timestamp()
-        metadata = msgspec.structs.replace(
-            draft.metadata,
-            uid=Uid(self._ids.uid()),
-            generation=1,
-            creation_timestamp=now,
-            update_timestamp=now,
-            deletion_timestamp=None,
-            resource_version=NOT_STORED,
-        )
-        item = msgspec.structs.replace(draft, metadata=metadata)
+        item = self._new_object(draft)
+        metadata = item.metadata
         key = self._kind.key(metadata.namespace, metadata.name)
         put = Put(key, self._codec.encode(item), companions.lease)
         result = await self._compare_and_swap(key, _ABSENT, put, companions)
@@ -116,6 +106,33 @@ class Objects(Generic[T]):
         if row is None:
             raise _companion_changed_error(title)
         raise AlreadyExists(f"{title} exists already", resource_version=str(row.mod_revision))
+
+    async def get_or_create_many(self, drafts: Sequence[T]) -> Sequence[T | None]:
+        """Return the stored object for each draft, and create the missing ones in one transaction.
+
+        An unreadable object is None. etcd limits a transaction to 128 writes. Raises `Invalid`, and
+        `Conflict` if other writers keep interfering.
+        """
+        keys = [self.key(draft.metadata.namespace, draft.metadata.name) for draft in drafts]
+        span = RangeRequest(range=KeyRange(min(keys), max(keys) + b"\0"))
+        for _ in range(ATTEMPTS_MAX):
+            rows = {row.key: row for row in (await self._store.range(span)).kvs}
+            new = {
+                key: self._new_object(draft)
+                for key, draft in zip(keys, drafts, strict=True)
+                if key not in rows
+            }
+            if new:
+                compares = tuple(_compare_revision(key, _ABSENT) for key in new)
+                puts = tuple(Put(key, self._codec.encode(item)) for key, item in new.items())
+                result = await self._store.txn(Txn(compares=compares, success=puts))
+                if not result.succeeded:
+                    continue
+                version = ResourceVersion(result.revision)
+                for item in new.values():
+                    stamped(item, version, create_version=version)
+            return [new.get(key) or self._codec.decode_or_report(rows[key]) for key in keys]
+        raise Conflict(f"cannot create {self._kind.resource}: others change them; try again")
 
     def key(self, namespace: str, name: str) -> bytes:
         """Return an object's key in the store. Raises `Invalid` (names)."""
@@ -266,6 +283,21 @@ class Objects(Generic[T]):
         if after.metadata.deletion_timestamp and not after.metadata.finalizers:
             return Delete(KeyRange(row.key))
         return Put(row.key, self._codec.encode_change(row, before, after), lease)
+
+    def _new_object(self, draft: T) -> T:
+        """Validate a draft, and set the server-managed metadata."""
+        self._kind.check(draft)
+        now = self._current_timestamp()
+        metadata = msgspec.structs.replace(
+            draft.metadata,
+            uid=Uid(self._ids.uid()),
+            generation=1,
+            creation_timestamp=now,
+            update_timestamp=now,
+            deletion_timestamp=None,
+            resource_version=NOT_STORED,
+        )
+        return msgspec.structs.replace(draft, metadata=metadata)
 
     def _successor(self, current: T, changed: T) -> T:
         """Carry over the server-managed metadata from the current version, and validate."""

@@ -2,8 +2,9 @@
 
 Missing ones are created. Rules, labels and subjects that a stored one lacks are added, because a
 new release has more or because somebody removed them; additions of users stay. So two releases can
-share a store. With the annotation `rbac.authorization.kubernetes.io/autoupdate: "false"` a stored
-one stays as it is. The log reports both.
+share a store. A binding to another role is replaced. With the annotation
+`rbac.authorization.kubernetes.io/autoupdate: "false"` a stored one stays as it is. The log reports
+both.
 """
 
 from __future__ import annotations
@@ -22,16 +23,21 @@ from decube.access.authorization.built_in_roles import (
 )
 from decube.access.authorization.kinds import CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES
 from decube.access.authorization.rules import RuleSet, actions
-from decube.access.authorization.types import AggregationRule, ClusterRole, ClusterRoleBinding
+from decube.access.authorization.types import (
+    AggregationRule,
+    ClusterRole,
+    ClusterRoleBinding,
+    Role,
+    RoleBinding,
+)
 from decube.kit.backoff import Backoff, BackoffPolicy
-from decube.kit.errors import AlreadyExists, Closed, Compacted, DecubeError, NotFound
+from decube.kit.errors import Closed, Compacted, DecubeError
 from decube.kit.ids import RandomIds
-from decube.objects.kind import T
 from decube.objects.objects import Objects
 from decube.store.types import Revision
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Sequence
 
     from decube.access.authorization.policies import PolicyCaches
     from decube.kit.clock import Clock
@@ -41,7 +47,9 @@ if TYPE_CHECKING:
 
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=60.0)
 _log = structlog.get_logger("decube.access")
-_Policy = TypeVar("_Policy", ClusterRole, ClusterRoleBinding)
+_Policy = TypeVar("_Policy", Role, ClusterRole, RoleBinding, ClusterRoleBinding)
+_Role = TypeVar("_Role", Role, ClusterRole)
+_Binding = TypeVar("_Binding", RoleBinding, ClusterRoleBinding)
 
 
 class BuiltInPolicies:
@@ -53,8 +61,8 @@ class BuiltInPolicies:
         ids = RandomIds()
         roles = Objects(store, CLUSTER_ROLES, unreadable, clock=clock, ids=ids)
         bindings = Objects(store, CLUSTER_ROLE_BINDINGS, unreadable, clock=clock, ids=ids)
-        self._roles = _KindReconciler(roles, BUILT_IN_ROLES, _merge_role)
-        self._bindings = _KindReconciler(bindings, BUILT_IN_BINDINGS, _merge_binding)
+        self._roles = PolicyReconciler(roles, BUILT_IN_ROLES)
+        self._bindings = PolicyReconciler(bindings, BUILT_IN_BINDINGS)
         self._policies = policies
         self._clock = clock
 
@@ -72,7 +80,7 @@ class BuiltInPolicies:
         await self._bindings.is_complete.wait()
 
     async def _reconcile_on_change(
-        self, reconciler: _KindReconciler[Any], cache: Cache[Any]
+        self, reconciler: PolicyReconciler[Any], cache: Cache[Any]
     ) -> None:
         backoff = Backoff(_RETRIES, clock=self._clock)
         while True:
@@ -94,38 +102,39 @@ class BuiltInPolicies:
                 await backoff.pause()
 
 
-class _KindReconciler(Generic[T]):
-    """Reconciles the built-in objects of one kind."""
+class PolicyReconciler(Generic[_Policy]):
+    """Reconciles the built-in objects of one kind, like `ReconcileRoleOptions.Run`."""
 
-    def __init__(
-        self, objects: Objects[T], desired: Sequence[T], merge: Callable[[T, T], T]
-    ) -> None:
-        self._objects = objects
-        self._desired = {obj.metadata.name: obj for obj in desired}
-        self._merge = merge
+    def __init__(self, objects: Objects[_Policy], desired: Sequence[_Policy]) -> None:
+        self._objects: Objects[_Policy] = objects
+        self._desired: Sequence[_Policy] = desired
+        self._names = {obj.metadata.name for obj in desired}
         self.is_complete = asyncio.Event()
 
     def is_built_in(self, entry: Any) -> bool:  # noqa: ANN401 - an entry of either cache
         """Return whether a changed entry is a built-in object."""
-        return entry is not None and entry.view.name in self._desired
+        return entry is not None and entry.view.name in self._names
 
     async def reconcile(self) -> Revision:
-        """Create missing objects and complete the others. Returns the latest revision."""
+        """Create missing objects and complete the others. Returns the latest revision.
+
+        Raises `Corrupt` for an unreadable object, but only after all others are complete.
+        """
+        found = await self._objects.get_or_create_many(self._desired)
+        pairs = sorted(zip(self._desired, found, strict=True), key=lambda pair: pair[1] is None)
         newest = 0
-        for name, desired in self._desired.items():
-            try:
-                stored = await self._objects.update("", name, partial(self._merge_object, desired))
-            except NotFound:
-                try:
-                    stored = await self._objects.create(desired)
-                except AlreadyExists:
-                    # Another server created it at the same time.
-                    stored = await self._objects.get("", name)
-            newest = max(newest, stored.metadata.resource_version)
+        for desired, stored in pairs:
+            current = stored
+            if current is None or _merge(current, desired) is not current:
+                namespace, name = desired.metadata.namespace, desired.metadata.name
+                current = await self._objects.update(
+                    namespace, name, partial(self._merge_object, desired)
+                )
+            newest = max(newest, current.metadata.resource_version)
         return Revision(newest)
 
-    def _merge_object(self, desired: T, stored: T) -> T:
-        merged = self._merge(stored, desired)
+    def _merge_object(self, desired: _Policy, stored: _Policy) -> _Policy:
+        merged = _merge(stored, desired)
         if merged is stored:
             return stored
         if stored.metadata.annotations.get(AUTO_UPDATE) == "false":
@@ -143,8 +152,17 @@ class _KindReconciler(Generic[T]):
         return merged
 
 
-def _merge_role(stored: ClusterRole, desired: ClusterRole) -> ClusterRole:
-    """Return the stored role with the rules and labels that it lacks; itself if it lacks none."""
+def _merge(stored: _Policy, desired: _Policy) -> _Policy:
+    """Return the stored object with all that it lacks; itself if it lacks nothing."""
+    if isinstance(desired, RoleBinding | ClusterRoleBinding):
+        return _add_missing_subjects(_add_missing_labels(stored, desired), desired)
+    role = _add_missing_rules(_add_missing_labels(stored, desired), desired)
+    return _add_missing_selectors(role, desired) if isinstance(desired, ClusterRole) else role
+
+
+def _add_missing_rules(stored: _Role, desired: _Role) -> _Role:
+    if stored.rules == desired.rules:
+        return stored
     rules = RuleSet(stored.rules or ())
     missing = tuple(
         rule
@@ -152,27 +170,25 @@ def _merge_role(stored: ClusterRole, desired: ClusterRole) -> ClusterRole:
         if rule not in (stored.rules or ())
         and not all(rules.allows(action) for action in actions((rule,)))
     )
-    role = _add_missing_labels(stored, desired)
-    if missing:
-        role = replace(role, rules=(*(stored.rules or ()), *missing))
-    if desired.aggregation_rule is not None:
-        selectors = desired.aggregation_rule.cluster_role_selectors
-        present = stored.aggregation_rule or AggregationRule()
-        lacking = tuple(entry for entry in selectors if entry not in present.cluster_role_selectors)
-        if lacking:
-            both = AggregationRule((*present.cluster_role_selectors, *lacking))
-            role = replace(role, aggregation_rule=both)
-    return role
+    return replace(stored, rules=(*(stored.rules or ()), *missing)) if missing else stored
 
 
-def _merge_binding(stored: ClusterRoleBinding, desired: ClusterRoleBinding) -> ClusterRoleBinding:
-    """Return the stored binding with the subjects that it lacks; itself if it lacks none."""
+def _add_missing_selectors(stored: ClusterRole, desired: ClusterRole) -> ClusterRole:
+    present = (stored.aggregation_rule or AggregationRule()).cluster_role_selectors
+    selectors = (desired.aggregation_rule or AggregationRule()).cluster_role_selectors
+    missing = tuple(selector for selector in selectors if selector not in present)
+    if not missing:
+        return stored
+    return replace(stored, aggregation_rule=AggregationRule((*present, *missing)))
+
+
+def _add_missing_subjects(stored: _Binding, desired: _Binding) -> _Binding:
+    if stored.role_ref != desired.role_ref:
+        # Otherwise the built-in subjects would get a role that somebody else chose.
+        return replace(stored, role_ref=desired.role_ref, subjects=desired.subjects)
     present = {subject.key() for subject in stored.subjects or ()}
     missing = tuple(entry for entry in desired.subjects or () if entry.key() not in present)
-    binding = _add_missing_labels(stored, desired)
-    if missing:
-        binding = replace(binding, subjects=(*(stored.subjects or ()), *missing))
-    return binding
+    return replace(stored, subjects=(*(stored.subjects or ()), *missing)) if missing else stored
 
 
 def _add_missing_labels(stored: _Policy, desired: _Policy) -> _Policy:

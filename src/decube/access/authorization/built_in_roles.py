@@ -28,7 +28,7 @@ from decube.access.authorization.types import (
 from decube.access.permissions import GROUP as DECUBE
 from decube.access.users import ADMINISTRATORS, AUTHENTICATED, UNAUTHENTICATED
 from decube.model.metadata import ObjectMeta
-from decube.model.names import Name
+from decube.model.names import Name, Namespace
 from decube.model.selector import LabelSelector
 
 AUTO_UPDATE: Final = "rbac.authorization.kubernetes.io/autoupdate"
@@ -62,6 +62,11 @@ _DECUBE_ADMIN: Final = (
 )
 
 _EVENTS: Final = ("", "events.k8s.io")
+# This group is gone, but roles of charts name it, and users can only grant what they have.
+_EXTENSIONS: Final = (
+    *("daemonsets", "deployments", "deployments/scale", "ingresses", "networkpolicies"),
+    *("replicasets", "replicasets/scale", "replicationcontrollers/scale"),
+)
 _KUBERNETES_VIEW: Final = (
     _rule(READ, "", "configmaps", "endpoints", "persistentvolumeclaims", "pods"),
     _rule(READ, "", "persistentvolumeclaims/status", "replicationcontrollers", "serviceaccounts"),
@@ -81,6 +86,8 @@ _KUBERNETES_VIEW: Final = (
     _rule(READ, "networking.k8s.io", "ingresses", "ingresses/status", "networkpolicies"),
     _rule(READ, "resource.k8s.io", "resourceclaims", "resourceclaims/status"),
     _rule(READ, "resource.k8s.io", "resourceclaimtemplates"),
+    _rule(READ, "extensions", *_EXTENSIONS, "daemonsets/status", "deployments/status"),
+    _rule(READ, "extensions", "ingresses/status", "replicasets/status"),
 )
 _KUBERNETES_EDIT: Final = (
     _rule((*READ, *WRITE), "", "pods/attach", "pods/exec", "pods/portforward", "pods/proxy"),
@@ -98,6 +105,7 @@ _KUBERNETES_EDIT: Final = (
     _rule(WRITE, "networking.k8s.io", "ingresses", "networkpolicies"),
     _rule((*READ, *WRITE), "coordination.k8s.io", "leases"),
     _rule(WRITE, "resource.k8s.io", "resourceclaims", "resourceclaimtemplates"),
+    _rule(WRITE, "extensions", *_EXTENSIONS, "deployments/rollback"),
 )
 _KUBERNETES_ADMIN: Final = (
     _rule(("create",), "authorization.k8s.io", "localsubjectaccessreviews"),
@@ -114,14 +122,21 @@ _SIGNED_TOKENS: Final = (
     _rule(("get",), DECUBE, "signedtokens/verify"),
 )
 _HEALTH_URLS: Final = ("/healthz", "/livez", "/readyz", "/version", "/version/")
-_ISSUER_URLS: Final = ("/.well-known/openid-configuration", "/openid/v1/jwks")
+_ISSUER_URLS: Final = (
+    *("/.well-known/openid-configuration", "/.well-known/openid-configuration/"),
+    *("/openid/v1/jwks", "/openid/v1/jwks/"),
+)
 _API_URLS: Final = ("/api", "/api/*", "/apis", "/apis/*", "/openapi", "/openapi/*")
 
 
-def _built_in_metadata(name: str, *aggregates_to: str) -> ObjectMeta:
+def built_in_metadata(name: str, *aggregates_to: str, namespace: str = "") -> ObjectMeta:
+    """Return the metadata of a built-in role or binding."""
     labels = {label: "true" for target in aggregates_to for label in (_aggregate_label(target),)}
     return ObjectMeta(
-        name=Name(name), labels={**_LABELS, **labels}, annotations={AUTO_UPDATE: "true"}
+        name=Name(name),
+        namespace=Namespace(namespace),
+        labels={**_LABELS, **labels},
+        annotations={AUTO_UPDATE: "true"},
     )
 
 
@@ -132,39 +147,43 @@ def _aggregate_label(target: str) -> str:
 def _aggregated_role(name: str, *aggregates_to: str) -> ClusterRole:
     selector = LabelSelector(match_labels={_aggregate_label(name): "true"})
     return ClusterRole(
-        _built_in_metadata(name, *aggregates_to), aggregation_rule=AggregationRule((selector,))
+        built_in_metadata(name, *aggregates_to), aggregation_rule=AggregationRule((selector,))
     )
 
 
 def _make_binding(role: str, *groups: str) -> ClusterRoleBinding:
     subjects = tuple(Subject("Group", group, GROUP) for group in groups)
     return ClusterRoleBinding(
-        _built_in_metadata(role), role_ref=RoleRef("ClusterRole", role), subjects=subjects
+        built_in_metadata(role), role_ref=RoleRef("ClusterRole", role), subjects=subjects
     )
 
 
 BUILT_IN_ROLES: Final = (
-    ClusterRole(_built_in_metadata("cluster-admin"), rules=EVERYTHING),
+    ClusterRole(built_in_metadata("cluster-admin"), rules=EVERYTHING),
     _aggregated_role("admin"),
     _aggregated_role("edit", "admin"),
     _aggregated_role("view", "edit"),
-    ClusterRole(_built_in_metadata("system:aggregate-to-admin", "admin"), rules=_KUBERNETES_ADMIN),
-    ClusterRole(_built_in_metadata("system:aggregate-to-edit", "edit"), rules=_KUBERNETES_EDIT),
-    ClusterRole(_built_in_metadata("system:aggregate-to-view", "view"), rules=_KUBERNETES_VIEW),
-    ClusterRole(_built_in_metadata("decube:aggregate-to-admin", "admin"), rules=_DECUBE_ADMIN),
-    ClusterRole(_built_in_metadata("decube:aggregate-to-edit", "edit"), rules=_DECUBE_EDIT),
-    ClusterRole(_built_in_metadata("decube:aggregate-to-view", "view"), rules=_DECUBE_VIEW),
-    ClusterRole(_built_in_metadata("system:basic-user"), rules=(*_REVIEWS, *_SIGNED_TOKENS)),
+    ClusterRole(built_in_metadata("system:aggregate-to-admin", "admin"), rules=_KUBERNETES_ADMIN),
+    ClusterRole(built_in_metadata("system:aggregate-to-edit", "edit"), rules=_KUBERNETES_EDIT),
+    ClusterRole(built_in_metadata("system:aggregate-to-view", "view"), rules=_KUBERNETES_VIEW),
+    ClusterRole(built_in_metadata("decube:aggregate-to-admin", "admin"), rules=_DECUBE_ADMIN),
+    ClusterRole(built_in_metadata("decube:aggregate-to-edit", "edit"), rules=_DECUBE_EDIT),
+    ClusterRole(built_in_metadata("decube:aggregate-to-view", "view"), rules=_DECUBE_VIEW),
+    ClusterRole(built_in_metadata("system:basic-user"), rules=(*_REVIEWS, *_SIGNED_TOKENS)),
     ClusterRole(
-        _built_in_metadata("system:discovery"),
+        built_in_metadata("system:discovery"),
         rules=(Rule(("get",), non_resource_urls=(*_API_URLS, *_HEALTH_URLS)),),
     ),
     ClusterRole(
-        _built_in_metadata("system:service-account-issuer-discovery"),
+        built_in_metadata("system:service-account-issuer-discovery"),
         rules=(Rule(("get",), non_resource_urls=_ISSUER_URLS),),
     ),
     ClusterRole(
-        _built_in_metadata("system:public-info-viewer"),
+        built_in_metadata("system:cluster-trust-bundle-discovery"),
+        rules=(_rule(READ, "certificates.k8s.io", "clustertrustbundles"),),
+    ),
+    ClusterRole(
+        built_in_metadata("system:public-info-viewer"),
         rules=(Rule(("get",), non_resource_urls=_HEALTH_URLS),),
     ),
 )
@@ -174,5 +193,6 @@ BUILT_IN_BINDINGS: Final = (
     _make_binding("system:basic-user", AUTHENTICATED),
     _make_binding("system:discovery", AUTHENTICATED),
     _make_binding("system:service-account-issuer-discovery", "system:serviceaccounts"),
+    _make_binding("system:cluster-trust-bundle-discovery", "system:serviceaccounts"),
     _make_binding("system:public-info-viewer", AUTHENTICATED, UNAUTHENTICATED),
 )

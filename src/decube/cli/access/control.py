@@ -241,17 +241,22 @@ def _abbreviate_names(names: Sequence[str]) -> str:
 def _describe_grants(client: RestClient) -> Iterator[str]:
     """Describe the RBAC bindings that are not built in."""
     from decube.access.authorization.built_in_roles import BUILT_IN_BINDINGS
+    from decube.access.authorization.kubernetes_policies import read_kubernetes_policies
 
+    defaults = read_kubernetes_policies()
     built_in = {
-        binding.metadata.name: {subject.name for subject in binding.subjects or ()}
-        for binding in BUILT_IN_BINDINGS
+        (binding.metadata.namespace, binding.metadata.name): {
+            subject.name for subject in binding.subjects or ()
+        }
+        for bindings in (BUILT_IN_BINDINGS, defaults.cluster_role_bindings, defaults.role_bindings)
+        for binding in bindings
     }
     kinds: tuple[Kind, ...] = ("clusterrolebindings", "rolebindings")
     for kind in kinds:
         for binding in list_rbac_objects(client, kind, "*"):
             subjects = {subject["name"] for subject in binding.get("subjects") or ()}
             metadata, role = binding["metadata"], binding["roleRef"]["name"]
-            if kind == "clusterrolebindings" and subjects == built_in.get(metadata["name"]):
+            if subjects == built_in.get((metadata.get("namespace", ""), metadata["name"])):
                 continue
             where = f" in {metadata['namespace']}" if metadata.get("namespace") else ""
             yield f"{role} to {', '.join(sorted(subjects))}{where}"

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import structlog
 
+from decube.access.authorization.kubernetes_policies import reconcile_kubernetes_policies
 from decube.kit.backoff import Backoff
 from decube.kit.errors import Exhausted, Unavailable
 from decube.kit.ids import RandomIds
@@ -14,11 +15,9 @@ from decube.model.reserved_keys import KUBERNETES_SECRET_KEY
 from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.kinds import (
     API_SERVICES,
-    CLUSTER_ROLES,
     CONFIG_MAPS,
     NAMESPACES,
     PRIORITY_CLASSES,
-    ROLES,
     SERVICE_CIDRS,
     SERVICES,
     built_in_kinds,
@@ -45,28 +44,6 @@ if TYPE_CHECKING:
     from decube.store.protocol import Store
 
 _SERVICE_CIDR_NAME: Final = "kubernetes"
-_AUTH_DELEGATOR: Final = {
-    "metadata": {"name": "system:auth-delegator"},
-    "rules": [
-        {"verbs": ["create"], "apiGroups": [group], "resources": [resource]}
-        for group, resource in (
-            ("authentication.k8s.io", "tokenreviews"),
-            ("authorization.k8s.io", "subjectaccessreviews"),
-        )
-    ],
-}
-_AUTHENTICATION_READER: Final = {
-    "metadata": {"namespace": "kube-system", "name": "extension-apiserver-authentication-reader"},
-    "rules": [
-        {
-            "verbs": ["get", "list", "watch"],
-            "apiGroups": [""],
-            "resources": ["configmaps"],
-            "resourceNames": ["extension-apiserver-authentication"],
-        }
-    ],
-}
-"""Charts bind this role and `system:auth-delegator` for delegated authentication."""
 _log = structlog.get_logger("decube.kubernetes")
 
 
@@ -89,6 +66,7 @@ async def create_system_objects(
         await _create_if_missing(registry, SERVICES, _new_kube_dns_service(networks.dns_address))
     if pod_tunnel:
         await _publish_pod_tunnel(registry, pod_tunnel)
+    await reconcile_kubernetes_policies(store)
 
 
 async def bootstrap_cluster(
@@ -99,17 +77,15 @@ async def bootstrap_cluster(
     while True:
         try:
             await create_system_objects(registry, store, pod_tunnel, has_dns=has_dns)
-            await _create_builtin_roles_and_api_services(registry)
+            await _create_api_services(registry)
         except (Exhausted, Unavailable):
             await backoff.pause()
         else:
             return
 
 
-async def _create_builtin_roles_and_api_services(registry: Registry) -> None:
-    """Create the built-in roles and APIServices that Helm charts and other tools expect."""
-    await _create_if_missing(registry, CLUSTER_ROLES, _AUTH_DELEGATOR)
-    await _create_if_missing(registry, ROLES, _AUTHENTICATION_READER)
+async def _create_api_services(registry: Registry) -> None:
+    """Create the APIServices that Helm charts and other tools expect."""
     missing = []
     for group, version in dict.fromkeys((kind.group, kind.version) for kind in built_in_kinds()):
         try:
