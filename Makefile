@@ -103,7 +103,7 @@ rust-test: $(VENV)/.synced peers
 python-test: $(PYTHON_TEST_NEEDS)
 	PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -n $$((3 * $$(nproc))) --dist worksteal -m "not slow" --ignore tests/tidy $(if $(PART),--part $(PART))
 
-test-slow: build venv peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
+test-slow: build venv peers tools/peers/bin/etcd-3.6 tools/peers/bin/critest tools/peers/bin/envtest-start tools/peers/bin/csi-provisioner kubernetes kubernetes-clients programs store-under-test debian-root debian-kernel nfs-tools firewalls containerd-versions ## run long fuzzing, crash loops and soaks
 	TEST_EFFORT=20 cargo test --workspace --release --locked -- --include-ignored
 	TEST_EFFORT=20 TEST_COLD_START=1 $(BIN)/pytest -m "slow or effort" --timeout 7200
 
@@ -253,6 +253,23 @@ programs: | $(UV)
 	  mvn --batch-mode --quiet --file tools/peers/jetcd dependency:copy-dependencies \
 	    -DincludeScope=runtime -DoutputDirectory=lib >/dev/null 2>&1 || \
 	  echo "programs: Maven cannot install jetcd, so its test will be skipped"
+
+# Clients of the Kubernetes API other than client-go, for the slow tests.
+.PHONY: kubernetes-clients
+kubernetes-clients:
+	@test -d tools/peers/bin/fabric8 || \
+	  mvn --batch-mode --quiet --file tools/peers/fabric8 dependency:copy-dependencies \
+	    -DincludeScope=runtime -DoutputDirectory=../bin/fabric8 >/dev/null 2>&1 || \
+	  echo "kubernetes-clients: Maven cannot install fabric8, so its test will be skipped"
+	@test -d tools/peers/javascript/node_modules || (cd tools/peers/javascript && npm ci --silent) || \
+	  echo "kubernetes-clients: npm cannot install the JavaScript client, so its test will be skipped"
+	@cargo build --quiet --locked --manifest-path tools/peers/kube_rs/Cargo.toml \
+	    --target-dir tools/peers/bin/kube-rs || \
+	  echo "kubernetes-clients: cargo cannot build kube-rs, so its test will be skipped"
+	@test -x tools/peers/bin/opentofu/bin/tofu || \
+	  micromamba create --yes --quiet --prefix tools/peers/bin/opentofu --channel conda-forge \
+	    opentofu=1.11.5 terraform-provider-kubernetes=3.1.0 >/dev/null 2>&1 || \
+	  echo "kubernetes-clients: micromamba cannot install OpenTofu, so its test will be skipped"
 
 # What checks the web page. Users need neither Node nor these packages.
 web-tools: tools/web/node_modules/.package-lock.json

@@ -136,6 +136,7 @@ def _has_many_files() -> bool:
 
 _BY_GO: Final = "install Go, then: make peers"
 _BY_CONDA: Final = "install micromamba, then: make kubernetes"
+_CLIENTS: Final = "then: make kubernetes-clients"
 _SLOW: Final = "install Go and micromamba, then: make test-slow"
 _TARGET: Final = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target"))
 
@@ -186,6 +187,15 @@ TOOLS: Final[dict[str, Tool]] = {
     **_made("patroni", "make programs", "patroni", "patronictl"),
     "java": _debian("default-jdk", "java"),
     "jetcd": Tool(_file(_PEERS / "jetcd" / "lib"), "install Maven, then: make programs"),
+    "fabric8": Tool(_file(_PEERS / "bin" / "fabric8"), f"install Maven, {_CLIENTS}"),
+    "node": _debian("nodejs", "node"),
+    "JavaScript client": Tool(
+        _file(_PEERS / "javascript" / "node_modules"), f"install npm, {_CLIENTS}"
+    ),
+    "kube-rs": Tool(
+        _program(_PEERS / "bin/kube-rs/debug/kube-rs-operator"), f"update Rust, {_CLIENTS}"
+    ),
+    "tofu": Tool(_program(_PEERS / "bin/opentofu/bin/tofu"), f"install micromamba, {_CLIENTS}"),
     "kopf": Tool(_program(_PEERS / "python" / "bin" / "kopf"), "make kubernetes"),
     "newer Python": Tool(
         _program(_PEERS / "newer-python" / "bin" / "python", "python3.13"),
