@@ -4,7 +4,8 @@
 
 The descriptions and types are those of the PyPI package `kubernetes-validate` (Apache-2.0), a
 requirement of building DeCube. There is one document for each version of a group, compressed as it
-is served, in `src/decube/parts/orchestrator/model/schema/openapi/`, which the wheel contains.
+is served, in `src/decube/parts/orchestrator/model/schema/openapi/`, which the wheel contains. The
+server assembles the OpenAPI v2 document from the definitions in `v2_definitions.gz` there.
 """
 
 from __future__ import annotations
@@ -21,7 +22,22 @@ PACKAGE = "kubernetes-validate"
 SCHEMA = Path(__file__).resolve().parent.parent / "src/decube/parts/orchestrator/model/schema"
 OUT = SCHEMA / "openapi"
 STAMP = OUT / "VERSION"
+V2_DEFINITIONS = OUT / "v2_definitions.gz"
 REFERENCE = "#/components/schemas/"
+META = "io.k8s.apimachinery.pkg.apis.meta.v1."
+KINDS = "x-kubernetes-group-version-kind"
+# OpenAPI v2 cannot say "a string or a number". Its clients know these two types.
+STRINGS_IN_SWAGGER = {
+    "io.k8s.apimachinery.pkg.api.resource.Quantity": {
+        "description": "Quantity is a fixed-point representation of a number.",
+        "type": "string",
+    },
+    "io.k8s.apimachinery.pkg.util.intstr.IntOrString": {
+        "description": "IntOrString is a type that can hold an int32 or a string.",
+        "type": "string",
+        "format": "int-or-string",
+    },
+}
 PATCHES = ("json-patch+json", "merge-patch+json", "strategic-merge-patch+json", "apply-patch+yaml")
 WRITES = {"create": "post", "update": "put", "patch": "patch", "delete": "delete"}
 ACTIONS = {"get": "get", "list": "list", "create": "post", "update": "put"}
@@ -49,8 +65,8 @@ def in_openapi(value: Any) -> Any:  # noqa: ANN401 - any part of a schema
     if isinstance(kind, list) and "null" in kind:
         others = [name for name in kind if name != "null"]
         found["type"] = others[0] if len(others) == 1 else others
-    if isinstance(reference := found.pop("$ref", None), str):
-        target = {"$ref": REFERENCE + reference.rpartition("/")[2]}
+    if isinstance(found.get("$ref"), str):  # It is also the name of a field of `JSONSchemaProps`.
+        target = {"$ref": REFERENCE + found.pop("$ref").rpartition("/")[2]}
         # Other fields beside a reference are ignored.
         return {**found, "allOf": [target]} if found else target
     return found
@@ -62,6 +78,38 @@ def schema_of(definition: dict[str, Any]) -> dict[str, Any]:
     for field in ("apiVersion", "kind"):
         found.get("properties", {}).get(field, {}).pop("enum", None)
     return found
+
+
+def in_swagger(value: Any) -> Any:  # noqa: ANN401 - any part of a schema
+    """Convert a part of an OpenAPI 3.0 schema to 2.0."""
+    if not isinstance(value, dict):
+        return value
+    found = {name: in_swagger(item) for name, item in value.items()}
+    if isinstance(found.get("allOf"), list):
+        found |= found.pop("allOf")[0]
+    if isinstance(found.get("$ref"), str):
+        found["$ref"] = found["$ref"].replace(REFERENCE, "#/definitions/")
+    return found
+
+
+def swagger_definitions() -> dict[str, Any]:
+    """Return the OpenAPI v2 definitions of the served group versions and of `meta/v1`."""
+    schemas = {name: schema_of(found) for name, found in definitions().items()}
+    served = {
+        (group["group"], release)
+        for group in json.loads((SCHEMA / "resources.json").read_text())["groups"]
+        for release in group["versions"]
+    }
+    names = {
+        name
+        for name, found in schemas.items()
+        if name.startswith(META)
+        or any((gvk["group"], gvk["version"]) in served for gvk in found.get(KINDS, []))
+    }
+    return {
+        name: STRINGS_IN_SWAGGER.get(name) or in_swagger(found)
+        for name, found in reachable(names, schemas).items()
+    }
 
 
 def reachable(names: set[str], schemas: dict[str, Any]) -> dict[str, Any]:
@@ -130,13 +178,14 @@ def documents() -> dict[str, dict[str, Any]]:
     by_kind = {
         (gvk["group"], gvk["version"], gvk["kind"]): name
         for name, found in schemas.items()
-        for gvk in found.get("x-kubernetes-group-version-kind", [])
+        for gvk in found.get(KINDS, [])
     }
     made = {}
     for group in json.loads((SCHEMA / "resources.json").read_text())["groups"]:
         for release, resources in group["versions"].items():
             path = f"apis/{group['group']}/{release}" if group["group"] else f"api/{release}"
-            names, paths = set(), {}
+            # The documents of custom resources copy this schema for their lists.
+            names, paths = {f"{META}ListMeta"}, {}
             for resource in resources:
                 kind = {"group": group["group"], "version": release, "kind": resource["kind"]}
                 name = by_kind[group["group"], release, resource["kind"]]
@@ -154,13 +203,15 @@ def documents() -> dict[str, dict[str, Any]]:
 def main() -> None:
     """Write the documents unless those of this version exist."""
     current = f"{PACKAGE}=={version(PACKAGE)}"
-    if STAMP.exists() and STAMP.read_text() == current:
+    if V2_DEFINITIONS.exists() and STAMP.exists() and STAMP.read_text() == current:
         return
     OUT.mkdir(parents=True, exist_ok=True)
     for path, document in documents().items():
         content = json.dumps(document, separators=(",", ":")).encode()
         # Without a time, so that the same input gives the same file.
         (OUT / f"{path.replace('/', '_')}.json.gz").write_bytes(gzip.compress(content, mtime=0))
+    content = json.dumps(swagger_definitions(), separators=(",", ":")).encode()
+    V2_DEFINITIONS.write_bytes(gzip.compress(content, mtime=0))
     STAMP.write_text(current)
     print(f"kubernetes-openapi: {current}")
 

@@ -103,6 +103,13 @@ def test_a_new_kind_is_discovered(server: Orchestrator) -> None:
     assert "How large the widget is." in server.kubectl("explain", "widget.spec")
 
 
+def test_openapi_v2_has_all_kinds_in_protobuf(server: Orchestrator) -> None:
+    """It was empty, and the JSON had only custom kinds."""
+    explain = ("explain", "--output=plaintext-openapiv2")
+    assert "How large the widget is." in server.kubectl(*explain, "widget.spec")
+    assert "<map[string]string>" in server.kubectl(*explain, "configmap.data")
+
+
 def test_objects_are_applied_scaled_and_shown(server: Orchestrator) -> None:
     server.kubectl("apply", "-f", "-", given=widget("a", size="small"))
     server.kubectl("apply", "-f", "-", given=widget("a", size="large"))

@@ -165,7 +165,7 @@ class Router:
             )
         if target is None:
             self.access.authorize_non_resource_url(user, request)
-            return self._serve_non_resource_url(request)
+            return await self._serve_non_resource_url(request)
         request.target = target
         self.access.authorize_request(user, target, request.query)
         if target.subresource in STREAMING_SUBRESOURCES:
@@ -268,8 +268,15 @@ class Router:
             return await self._reads.list(target, request)
         return await self._reads.get(target, request.query, request.header(b"accept"))
 
-    def _serve_non_resource_url(self, request: ApiRequest) -> Response:
+    async def _serve_openapi_v2(self, request: ApiRequest) -> Response:
+        from decube.parts.orchestrator.apiserver.openapi import v2  # noqa: PLC0415 - rarely needed
+
+        return await v2.openapi_v2_response(request, self._catalogue)
+
+    async def _serve_non_resource_url(self, request: ApiRequest) -> Response:
         """Serve discovery, OpenAPI and the OpenID documents of the service account issuer."""
+        if request.path.rstrip("/") == "/openapi/v2":
+            return await self._serve_openapi_v2(request)
         if request.path == KEYS_PATH:
             keys = json_response(self._token_key.public_jwks())
             return Response(200, keys.body, b"application/jwk-set+json")
@@ -278,7 +285,7 @@ class Router:
         path, accept = request.path, request.header(b"accept")
         response = self._discovery.handle(path, accept)
         encoding = request.header(b"accept-encoding")
-        response = response or openapi_response(path, accept, encoding, self._catalogue)
+        response = response or openapi_response(path, encoding, self._catalogue)
         if response is None:
             raise path_not_found_error()
         return response

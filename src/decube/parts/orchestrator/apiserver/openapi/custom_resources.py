@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any, Final
 import msgspec
 
 from decube.parts.orchestrator.model import schema
-from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -42,9 +41,17 @@ _PARAMETERS: Final = {
     "post": ("dryRun", "fieldManager", "fieldValidation"),
     "put": ("dryRun", "fieldManager", "fieldValidation"),
 }
-_TYPE_META_DESCRIPTIONS: Final = {
-    "apiVersion": "APIVersion defines the versioned schema of this representation of an object.",
-    "kind": "Kind is a string value representing the REST resource this object represents.",
+_TYPE_META: Final = {
+    "kind": {
+        "type": "string",
+        "description": "Kind is a string value representing the REST resource this object "
+        "represents.",
+    },
+    "apiVersion": {
+        "type": "string",
+        "description": "APIVersion defines the versioned schema of this representation of an "
+        "object.",
+    },
 }
 
 
@@ -58,14 +65,11 @@ def crd_openapi_hashes(catalogue: KindCatalogue) -> dict[str, str]:
     return {path: digest.hexdigest() for path, digest in digests.items()}
 
 
-def crd_openapi_schemas(catalogue: KindCatalogue) -> dict[str, Any]:
-    """Return the schemas of all custom kinds, and the `meta/v1` schemas that they refer to."""
-    schemas = {
-        _schema_name(kind): _custom_resource_schema(kind)
-        for kind in catalogue
-        if kind.custom is not None
-    }
-    return {**_meta_v1_schemas(), **schemas} if schemas else {}
+def custom_resource_schemas(kind: ResourceKind) -> dict[str, Any]:
+    """Return the schemas of a custom kind and of its list, by name."""
+    name = _schema_name(kind)
+    list_name = name.removesuffix(kind.kind) + kind.list_kind
+    return {name: _custom_resource_schema(kind), list_name: _list_schema(kind)}
 
 
 def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any]:
@@ -74,7 +78,7 @@ def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any]:
     schemas = {**_meta_v1_schemas()}
     paths: dict[str, Any] = {}
     for kind in kinds:
-        schemas[_schema_name(kind)] = _custom_resource_schema(kind)
+        schemas |= custom_resource_schemas(kind)
         paths |= _openapi_paths(kind)
     return {
         "openapi": "3.0.0",
@@ -85,16 +89,37 @@ def crd_openapi_document(catalogue: KindCatalogue, path: str) -> dict[str, Any]:
 
 
 def _custom_resource_schema(kind: ResourceKind) -> dict[str, Any]:
-    """Return the schema of a custom kind, with `apiVersion`, `kind` and `metadata` added."""
-    custom = kind.custom
-    source = get_compiled_schema(custom).structural_schema.source if custom is not None else {}
-    type_meta = {
-        name: {"type": "string", "description": description}
-        for name, description in _TYPE_META_DESCRIPTIONS.items()
-    }
-    fields = {**source.get("properties", {}), **type_meta, "metadata": _METADATA}
+    """Return the schema of a custom kind, like `buildKubeNative`."""
+    source = msgspec.json.decode(kind.custom.schema_json) if kind.custom is not None else {}
+    _complete_embedded_resources(source)
+    fields = {**(source.get("properties") or {}), **_TYPE_META, "metadata": _METADATA}
     extension = {"x-kubernetes-group-version-kind": [_group_version_kind(kind)]}
     return {**source, "type": "object", "properties": fields, **extension}
+
+
+def _complete_embedded_resources(schema: object) -> None:
+    """Add `apiVersion`, `kind` and `metadata` to embedded objects, like `addEmbeddedProperties`."""
+    if not isinstance(schema, dict):
+        return
+    fields = schema.get("properties") or {}
+    for child in (*fields.values(), schema.get("items"), schema.get("additionalProperties")):
+        _complete_embedded_resources(child)
+    if schema.get("x-kubernetes-embedded-resource"):
+        schema["properties"] = {**fields, **_TYPE_META, "metadata": _METADATA}
+        schema["required"] = [*dict.fromkeys((*(schema.get("required") or ()), *_TYPE_META))]
+
+
+def _list_schema(kind: ResourceKind) -> dict[str, Any]:
+    """Return the schema of a custom kind's list, like `buildListSchema`."""
+    items = {"type": "array", "items": {"$ref": f"#/components/schemas/{_schema_name(kind)}"}}
+    metadata = {"$ref": f"#/components/schemas/{_META_V1}ListMeta"}
+    return {
+        "description": f"{kind.list_kind} is a list of {kind.kind}",
+        "type": "object",
+        "required": ["items"],
+        "properties": {**_TYPE_META, "items": items, "metadata": metadata},
+        "x-kubernetes-group-version-kind": [{**_group_version_kind(kind), "kind": kind.list_kind}],
+    }
 
 
 def _openapi_paths(kind: ResourceKind) -> Iterator[tuple[str, dict[str, Any]]]:

@@ -1,4 +1,4 @@
-"""Serves `/openapi/v3` and `/openapi/v2`. The built-in documents are generated at build time."""
+"""Serves `/openapi/v3`. The built-in documents are generated at build time."""
 
 from __future__ import annotations
 
@@ -13,7 +13,6 @@ from decube.parts.orchestrator.apiserver.openapi.custom_resources import (
     crd_openapi_document,
     crd_openapi_hashes,
 )
-from decube.parts.orchestrator.apiserver.openapi.v2 import openapi_v2_response
 from decube.parts.orchestrator.model import schema
 
 if TYPE_CHECKING:
@@ -21,7 +20,6 @@ if TYPE_CHECKING:
 
 _V3_PATH: Final = "/openapi/v3"
 _SUFFIX: Final = ".json.gz"
-_V2_PATH: Final = "/openapi/v2"
 
 
 @cache
@@ -36,12 +34,8 @@ def _built_in_document_hashes() -> dict[str, str]:
     }
 
 
-def openapi_response(
-    path: str, accept: str, encoding: str, catalogue: KindCatalogue
-) -> Response | None:
+def openapi_response(path: str, encoding: str, catalogue: KindCatalogue) -> Response | None:
     """Return the OpenAPI document at a path, or None if there is none."""
-    if path.rstrip("/") == _V2_PATH:
-        return openapi_v2_response(accept, catalogue)
     if not path.startswith(_V3_PATH):
         return None
     name = path.removeprefix(_V3_PATH).strip("/")

@@ -1,88 +1,225 @@
-"""The OpenAPI v2 document, which holds only the schemas of custom resources.
+"""Serves `/openapi/v2`: one Swagger document for built-in, custom and aggregated kinds.
 
-Old clients validate custom resources against it. v2 has no `oneOf` or `nullable`, and such clients
-reject unknown fields, so the affected schemas are loosened.
+Terraform looks up types in it, and kubectl validates manifests with a `List` against it.
 
-The protobuf form is empty. kubectl requests it for manifests with a `List`, whose fields the server
-validates anyway.
+The document has megabytes, so it is never kept. It is assembled in a thread from *fragments*: one
+for all built-in kinds, one for each custom kind, and one for all aggregated APIs. A fragment is
+encoded when it is first needed, and cached compressed.
 """
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final
+import gzip
+import hashlib
+import struct
+import zlib
+from functools import cache, lru_cache
+from importlib.resources import files
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from weakref import WeakKeyDictionary
 
-from decube.parts.orchestrator.apiserver.http.responses import Response, json_response
-from decube.parts.orchestrator.apiserver.openapi.custom_resources import crd_openapi_schemas
+import msgspec
+import structlog
+
+from decube.kit.offload import HUGE, offload
+from decube.parts.orchestrator.apiserver.http.responses import Response
+from decube.parts.orchestrator.apiserver.openapi import v2_protobuf
+from decube.parts.orchestrator.apiserver.openapi.custom_resources import custom_resource_schemas
+from decube.parts.orchestrator.apiserver.openapi.v2_paths import SCALE_DEFINITION, swagger_paths
+from decube.parts.orchestrator.apiserver.openapi.v2_schemas import kind_schema_to_v2
+from decube.parts.orchestrator.model import schema
+from decube.parts.orchestrator.model.kinds import built_in_kinds
 
 if TYPE_CHECKING:
-    from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
+    from collections.abc import Callable, Iterable, Mapping, Sequence
 
-_V3_REF_PREFIX, _V2_REF_PREFIX = "#/components/schemas/", "#/definitions/"
-_V3_ONLY_KEYWORDS: Final = ("allOf", "anyOf", "not", "nullable", "oneOf")
-_PRESERVE_UNKNOWN: Final = "x-kubernetes-preserve-unknown-fields"
-_GROUP_VERSION_KIND: Final = "x-kubernetes-group-version-kind"
-_EMPTY_PROTOBUF: Final = b"\x0a\x032.0\x12\x13\x0a\x0aKubernetes\x12\x05v1.37"
-_PROTOBUF_TYPE: Final = b"application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
+    from decube.parts.orchestrator.apiserver.http.request import ApiRequest
+    from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+
+_DEFINITIONS_FILE: Final = "v2_definitions.gz"
+_HEAD: Final = {"swagger": "2.0", "info": {"title": "Kubernetes", "version": "v1.37"}}
+_SECTIONS: Final = ("paths", "definitions", "parameters")
+_FASTEST_COMPRESSION: Final = 1
+_log = structlog.get_logger("decube.kubernetes")
+
+_Fragment = tuple[bytes, ...]
+"""The encoded and compressed members of each of `_SECTIONS`."""
 
 
-def openapi_v2_response(accept: str, catalogue: KindCatalogue) -> Response:
-    """Return the OpenAPI v2 document as JSON or protobuf, according to the `Accept` header."""
-    if "proto-openapi" in accept:
-        return Response(200, _EMPTY_PROTOBUF, _PROTOBUF_TYPE)
-    return json_response(openapi_v2_document(catalogue))
+class _Format(NamedTuple):
+    """An encoding in which the members of a section can be encoded apart, and joined later."""
+
+    content_type: bytes
+    encode_members: Callable[[str, Mapping[str, Any]], bytes]
+    encode_document: Callable[[Mapping[str, Any], Mapping[str, Sequence[bytes]]], bytes]
 
 
-def openapi_v2_document(catalogue: KindCatalogue) -> dict[str, Any]:
-    """Return the OpenAPI v2 document."""
-    schemas = crd_openapi_schemas(catalogue)
-    return {
-        "swagger": "2.0",
-        "info": {"title": "Kubernetes", "version": "v1.37"},
-        "paths": {},
-        "definitions": {name: _kind_schema_to_v2(schema) for name, schema in schemas.items()},
+def _encode_json_members(_section: str, members: Mapping[str, Any]) -> bytes:
+    return msgspec.json.encode(members)[1:-1]
+
+
+def _encode_json_document(
+    head: Mapping[str, Any], sections: Mapping[str, Sequence[bytes]]
+) -> bytes:
+    joined = {
+        name: msgspec.Raw(b"{%s}" % b",".join(filter(None, members)))
+        for name, members in sections.items()
     }
+    return msgspec.json.encode({**head, **joined})
 
 
-def _kind_schema_to_v2(schema: dict[str, Any]) -> dict[str, Any]:
-    """Convert the top-level schema of a kind to OpenAPI v2."""
-    converted: dict[str, Any] = _convert_schema_to_v2(schema)
-    return (
-        {"type": "object", _GROUP_VERSION_KIND: schema[_GROUP_VERSION_KIND]}
-        if schema.get(_PRESERVE_UNKNOWN)
-        else converted
+_JSON: Final = _Format(b"application/json", _encode_json_members, _encode_json_document)
+_PROTOBUF: Final = _Format(
+    b"application/com.github.proto-openapi.spec.v2.v1.0+protobuf",
+    v2_protobuf.encode_members,
+    v2_protobuf.encode_document,
+)
+_custom_fragments: Final[WeakKeyDictionary[CustomResourceVersion, dict[_Format, _Fragment]]] = (
+    WeakKeyDictionary()
+)
+
+
+async def openapi_v2_response(
+    request: ApiRequest, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...] = ()
+) -> Response:
+    """Return the document as JSON or protobuf, or 304 if the client has it.
+
+    `aggregated` has the documents of extension API servers, in JSON.
+    """
+    wire_format = _PROTOBUF if "proto-openapi" in request.header(b"accept") else _JSON
+    may_compress = "gzip" in request.header(b"accept-encoding")
+    cached_tags = request.header(b"if-none-match")
+    served = tuple(kinds)
+
+    def respond() -> Response:
+        fragments = _collect_fragments(wire_format, served, aggregated)
+        digest = hashlib.sha256(b"".join(part for fragment in fragments for part in fragment))
+        tag = f'"{digest.hexdigest()}"'
+        headers = [
+            (b"etag", tag.encode()),
+            (b"vary", b"Accept, Accept-Encoding"),
+            (b"cache-control", b"no-cache, private"),
+        ]
+        if tag in cached_tags:
+            return Response(304, b"", wire_format.content_type, headers)
+        body = _assemble_document(wire_format, fragments)
+        if may_compress:
+            body = gzip.compress(body, _FASTEST_COMPRESSION)
+            headers.append((b"content-encoding", b"gzip"))
+        return Response(200, body, wire_format.content_type, headers)
+
+    return await offload(HUGE, respond)
+
+
+def openapi_v2_json(kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...] = ()) -> bytes:
+    """Return the document in JSON. This blocks."""
+    return _assemble_document(_JSON, _collect_fragments(_JSON, kinds, aggregated))
+
+
+def _collect_fragments(
+    wire_format: _Format, kinds: Iterable[ResourceKind], aggregated: tuple[bytes, ...]
+) -> list[_Fragment]:
+    fragments = [_built_in_fragment(wire_format)]
+    for kind in kinds:
+        if kind.custom is not None:
+            cached = _custom_fragments.setdefault(kind.custom, {})
+            if wire_format not in cached:
+                cached[wire_format] = _custom_fragment(wire_format, kind)
+            fragments.append(cached[wire_format])
+    if aggregated:
+        fragments += _aggregated_fragments(wire_format, aggregated)
+    return fragments
+
+
+def _assemble_document(wire_format: _Format, fragments: Sequence[_Fragment]) -> bytes:
+    sections = {
+        name: [zlib.decompress(fragment[index]) for fragment in fragments]
+        for index, name in enumerate(_SECTIONS)
+    }
+    return wire_format.encode_document(_HEAD, sections)
+
+
+def _encode_fragment(wire_format: _Format, document: Mapping[str, Mapping[str, Any]]) -> _Fragment:
+    return tuple(
+        zlib.compress(wire_format.encode_members(name, document.get(name, {})))
+        for name in _SECTIONS
     )
 
 
-def _convert_schema_to_v2(schema: Any) -> Any:  # noqa: ANN401 - a schema or a boolean
-    """Convert an OpenAPI v3 schema to v2, dropping the constraints that v2 cannot express."""
-    if not isinstance(schema, dict):
-        return schema
-    if reference := _schema_ref(schema):
-        description = {name: schema[name] for name in ("description",) if name in schema}
-        return {"$ref": reference.replace(_V3_REF_PREFIX, _V2_REF_PREFIX), **description}
-    converted = {name: value for name, value in schema.items() if name not in _V3_ONLY_KEYWORDS}
-    if schema.get("nullable") or schema.get(_PRESERVE_UNKNOWN):
-        for name in ("items", "properties"):
-            converted.pop(name, None)
-        if schema.get("nullable") or schema.get("type") in ("array", "object"):
-            converted.pop("type", None)
-    for name in ("additionalProperties", "items"):
-        if name in converted:
-            converted[name] = _convert_schema_to_v2(converted[name])
-    if "properties" in converted:
-        fields = converted["properties"]
-        converted["properties"] = {
-            name: _convert_schema_to_v2(field_schema) for name, field_schema in fields.items()
-        }
-        converted["required"] = [
-            name for name in schema.get("required", ()) if not fields.get(name, {}).get("nullable")
-        ]
-        if not converted["required"]:
-            del converted["required"]
-    return converted
+class _Definition(msgspec.Struct):
+    kinds: tuple[dict[str, str], ...] = msgspec.field(
+        name="x-kubernetes-group-version-kind", default=()
+    )
 
 
-def _schema_ref(schema: dict[str, Any]) -> str:
-    """Return a schema's `$ref`, also from the `allOf` wrapper that v3 uses to add a description."""
-    parts: list[dict[str, str]] = [schema, *schema.get("allOf", ())]
-    return "".join(part.get("$ref", "") for part in parts)
+def _read_built_in_definitions() -> dict[str, msgspec.Raw]:
+    """Return the definitions undecoded: decoded all at once, they would leave a larger heap."""
+    content = gzip.decompress(files(schema).joinpath("openapi", _DEFINITIONS_FILE).read_bytes())
+    return msgspec.json.decode(content, type=dict[str, msgspec.Raw])
+
+
+@cache
+def _built_in_fragment(wire_format: _Format) -> _Fragment:
+    definitions = _read_built_in_definitions()
+    names = {
+        (f"{kind['group']}/{kind['version']}".removeprefix("/"), kind["kind"]): name
+        for name, definition in definitions.items()
+        for kind in msgspec.json.decode(definition, type=_Definition).kinds
+    }
+    paths = {
+        path: msgspec.Raw(msgspec.json.encode(item))
+        for kind in built_in_kinds()
+        for path, item in swagger_paths(kind, names)
+    }
+    return _encode_fragment(wire_format, {"paths": paths, "definitions": definitions})
+
+
+def _custom_fragment(wire_format: _Format, kind: ResourceKind) -> _Fragment:
+    schemas = custom_resource_schemas(kind)
+    name, list_name = schemas
+    names = {
+        (kind.api_version, kind.kind): name,
+        (kind.api_version, kind.list_kind): list_name,
+        ("autoscaling/v1", "Scale"): SCALE_DEFINITION,
+    }
+    definitions = {name: kind_schema_to_v2(definition) for name, definition in schemas.items()}
+    paths = dict(swagger_paths(kind, names))
+    return _encode_fragment(wire_format, {"paths": paths, "definitions": definitions})
+
+
+class _ForeignDocument(msgspec.Struct):
+    paths: dict[str, msgspec.Raw] = {}
+    definitions: dict[str, msgspec.Raw] = {}
+    parameters: dict[str, msgspec.Raw] = {}
+
+
+@lru_cache(maxsize=2)
+def _aggregated_fragments(wire_format: _Format, documents: tuple[bytes, ...]) -> list[_Fragment]:
+    """Encode what the documents of extension API servers add, like `MergeSpecs`.
+
+    Each repeats definitions such as `ObjectMeta`. The first member with a name wins.
+    """
+    names = {("definitions", name) for name in _read_built_in_definitions()}
+    groups = {kind.group for kind in built_in_kinds()}
+    fragments = []
+    for content in documents:
+        try:
+            document = msgspec.json.decode(content, type=_ForeignDocument)
+            document.paths = {
+                path: item
+                for path, item in document.paths.items()
+                if path.startswith("/apis/") and path.split("/")[2] not in groups
+            }
+            added = {
+                section: {
+                    name: raw for name, raw in members.items() if (section, name) not in names
+                }
+                for section, members in msgspec.structs.asdict(document).items()
+            }
+            fragments.append(_encode_fragment(wire_format, added))
+        except (ValueError, TypeError, AttributeError, RecursionError, struct.error) as error:
+            _log.warning("the OpenAPI document of an APIService is invalid", error=str(error))
+            continue
+        names.update((section, name) for section, members in added.items() for name in members)
+    return fragments

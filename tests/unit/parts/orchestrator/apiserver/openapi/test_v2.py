@@ -1,15 +1,15 @@
-"""OpenAPI documents of version 2 have the types of custom kinds."""
+"""The OpenAPI v2 document has the types of built-in, custom and aggregated kinds."""
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import msgspec
 
-from decube.parts.orchestrator.apiserver.openapi.v2 import openapi_v2_document
+from decube.parts.orchestrator.apiserver.openapi.v2 import openapi_v2_json
 from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
 from decube.parts.orchestrator.model.kinds import ResourceKind
-from decube.parts.orchestrator.registry.cache.catalogue import KindCatalogue
 
 TEXT = {"type": "string"}
 
@@ -20,9 +20,7 @@ def definition(schema: dict[str, Any]) -> Any:  # noqa: ANN401 - any JSON
     kind = ResourceKind(
         "example.com", "v1", "widgets", "Widget", is_namespaced=True, verbs=(), custom=custom
     )
-    catalogue = KindCatalogue()
-    catalogue.custom_kinds = lambda: (kind,)
-    found = openapi_v2_document(catalogue)["definitions"]["com.example.v1.Widget"]
+    found = msgspec.json.decode(openapi_v2_json([kind]))["definitions"]["com.example.v1.Widget"]
     assert found.pop("x-kubernetes-group-version-kind")[0]["kind"] == "Widget"
     fields = found.get("properties", {})
     return {**found, **{name: field for name, field in fields.items() if name in "abc"}}
@@ -52,3 +50,27 @@ def test_values_that_this_version_cannot_describe_have_no_type() -> None:
     )
     assert (found["a"], found["c"], found["required"]) == ({}, TEXT, ["c"])
     assert found["b"] == {"x-kubernetes-preserve-unknown-fields": True}
+
+
+def test_embedded_objects_have_their_implicit_fields() -> None:
+    """Clients rejected `kind` and `metadata` of a template as unknown."""
+    template = {"type": "object", "x-kubernetes-embedded-resource": True, "properties": {"d": TEXT}}
+    found = definition({"type": "object", "properties": {"a": template}})["a"]
+    assert set(found["properties"]) == {"d", "apiVersion", "kind", "metadata"}
+
+
+def test_aggregated_documents_add_only_what_is_new() -> None:
+    pod, path = "io.k8s.api.core.v1.Pod", "/apis/example.com/v1/flunders"
+    foreign = {
+        "paths": {path: {}, "/version/": {}, "/apis/apps/v1/deployments": {}},
+        "definitions": {pod: TEXT, "com.example.v1.Flunder": TEXT},
+    }
+    encoded = msgspec.json.encode(foreign)
+    content = openapi_v2_json([], (b"[]", encoded, encoded))
+    document = msgspec.json.decode(content)
+    assert (content.count(path.encode()), content.count(b"v1.Flunder")) == (1, 1)
+    assert "spec" in document["definitions"][pod]["properties"]
+    assert document["paths"]["/apis/apps/v1/deployments"]
+    assert set(re.findall(r'"#/definitions/([^"]+)"', content.decode())) <= set(
+        document["definitions"]
+    )
