@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import asyncio
 from functools import partial
-from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar, cast
 
 import structlog
 from msgspec.structs import replace
@@ -25,10 +25,9 @@ from decube.access.authorization.kinds import CLUSTER_ROLE_BINDINGS, CLUSTER_ROL
 from decube.access.authorization.rules import RuleSet, actions
 from decube.access.authorization.types import (
     AggregationRule,
+    AnyBinding,
+    AnyRole,
     ClusterRole,
-    ClusterRoleBinding,
-    Role,
-    RoleBinding,
 )
 from decube.kit.backoff import Backoff, BackoffPolicy
 from decube.kit.errors import Closed, Compacted, DecubeError
@@ -47,9 +46,7 @@ if TYPE_CHECKING:
 
 _RETRIES: Final = BackoffPolicy(initial_s=0.5, max_s=60.0)
 _log = structlog.get_logger("decube.access")
-_Policy = TypeVar("_Policy", Role, ClusterRole, RoleBinding, ClusterRoleBinding)
-_Role = TypeVar("_Role", Role, ClusterRole)
-_Binding = TypeVar("_Binding", RoleBinding, ClusterRoleBinding)
+_Policy = TypeVar("_Policy", bound=AnyRole | AnyBinding)
 
 
 class BuiltInPolicies:
@@ -106,8 +103,8 @@ class PolicyReconciler(Generic[_Policy]):
     """Reconciles the built-in objects of one kind, like `ReconcileRoleOptions.Run`."""
 
     def __init__(self, objects: Objects[_Policy], desired: Sequence[_Policy]) -> None:
-        self._objects: Objects[_Policy] = objects
-        self._desired: Sequence[_Policy] = desired
+        self._objects = objects
+        self._desired = desired
         self._names = {obj.metadata.name for obj in desired}
         self.is_complete = asyncio.Event()
 
@@ -154,13 +151,17 @@ class PolicyReconciler(Generic[_Policy]):
 
 def _merge(stored: _Policy, desired: _Policy) -> _Policy:
     """Return the stored object with all that it lacks; itself if it lacks nothing."""
-    if isinstance(desired, RoleBinding | ClusterRoleBinding):
-        return _add_missing_subjects(_add_missing_labels(stored, desired), desired)
-    role = _add_missing_rules(_add_missing_labels(stored, desired), desired)
-    return _add_missing_selectors(role, desired) if isinstance(desired, ClusterRole) else role
+    merged: Any = _add_missing_labels(stored, desired)
+    if isinstance(desired, AnyBinding):
+        merged = _add_missing_subjects(merged, desired)
+    if isinstance(desired, AnyRole):
+        merged = _add_missing_rules(merged, desired)
+    if isinstance(desired, ClusterRole):
+        merged = _add_missing_selectors(merged, desired)
+    return cast("_Policy", merged)
 
 
-def _add_missing_rules(stored: _Role, desired: _Role) -> _Role:
+def _add_missing_rules(stored: AnyRole, desired: AnyRole) -> AnyRole:
     if stored.rules == desired.rules:
         return stored
     rules = RuleSet(stored.rules or ())
@@ -182,7 +183,7 @@ def _add_missing_selectors(stored: ClusterRole, desired: ClusterRole) -> Cluster
     return replace(stored, aggregation_rule=AggregationRule((*present, *missing)))
 
 
-def _add_missing_subjects(stored: _Binding, desired: _Binding) -> _Binding:
+def _add_missing_subjects(stored: AnyBinding, desired: AnyBinding) -> AnyBinding:
     if stored.role_ref != desired.role_ref:
         # Otherwise the built-in subjects would get a role that somebody else chose.
         return replace(stored, role_ref=desired.role_ref, subjects=desired.subjects)
