@@ -14,6 +14,7 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import posixpath
 import secrets
 import socket
 import ssl
@@ -169,7 +170,7 @@ async def _resolve_webhook_address(
     if service := config.get("service"):
         port = service.get("port") or _HTTPS_PORT
         name = f"{service['name']}.{service['namespace']}.svc"
-        path = "/" + (service.get("path") or "").lstrip("/")
+        path = _clean_path(service.get("path") or "")
         url = f"https://{name}:{port}{path}"
         address, target_port, pod = await _pick_endpoint(service, port, listers, url)
         return WebhookTarget(address, target_port, name, path, url, pod)
@@ -183,7 +184,12 @@ async def _resolve_webhook_address(
     except OSError as error:
         raise _no_response_error(url, f"lookup {name}: {system_reason(error)}") from error
     address = first_allowed_webhook_ip((info[4][0] for info in address_infos), url, is_url=True)
-    return WebhookTarget(address, port, name, parts.path or "/", url)
+    return WebhookTarget(address, port, name, _clean_path(parts.path), url)
+
+
+def _clean_path(path: str) -> str:
+    """Normalize a path as client-go does. envtest's URLs of webhooks start with two slashes."""
+    return posixpath.normpath("/" + path.lstrip("/"))
 
 
 def first_allowed_webhook_ip(addresses: Iterable[str | int], url: str, *, is_url: bool) -> str:

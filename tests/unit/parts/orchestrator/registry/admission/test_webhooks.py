@@ -162,3 +162,11 @@ def test_endpoints_of_services_are_not_on_this_machine() -> None:
     assert first_allowed_webhook_ip(["127.0.0.1"], url, is_url=True) == "127.0.0.1"
     with pytest.raises(WebhookFailed, match="is a loopback address"):
         first_allowed_webhook_ip(["127.0.0.1"], url, is_url=False)
+
+
+async def test_the_path_of_a_url_is_cleaned(webhooks: WebhookServer) -> None:
+    """Envtest registers `https://HOST//PATH`, for which Go's servers send a redirect."""
+    hook = webhooks.hook("/mutate/all", lambda _: add("b", "2"), name="all.example.com")
+    hook["clientConfig"] = webhooks.client_config("//mutate//all/")
+    async with registry_with("Mutating", hook) as registry:
+        assert (await create(registry))["data"] == {"a": "1", "b": "2"}
