@@ -26,7 +26,6 @@ from urllib.parse import urlsplit
 import msgspec
 
 from decube.kit.crypto.certificates import read_certificates
-from decube.kit.documents.yaml_reader import YamlError, parse_document
 from decube.kit.durations import Duration, parse_duration
 from decube.kit.errors import Invalid
 from decube.kit.text import read_text
@@ -140,6 +139,8 @@ class AuthenticationConfiguration(_ConfigStruct, frozen=True, kw_only=True):
 
 def read_configuration(path: Path) -> AuthenticationConfiguration:
     """Read and validate the file. Raises `Invalid` with the first invalid field."""
+    from decube.kit.documents.yaml_reader import YamlError, parse_document  # noqa: PLC0415 - slow
+
     try:
         content = parse_document(read_text(path))
         config = msgspec.convert(content, AuthenticationConfiguration, dec_hook=_parse_duration)

@@ -26,6 +26,8 @@ from decube.parts.orchestrator.model.nodes import ready_condition_status
 from decube.parts.orchestrator.registry.options import DeleteOptions, WriteOptions
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.kit.clock import Clock
     from decube.parts.orchestrator.model.api import Secret
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
@@ -50,7 +52,11 @@ class JoinTokenManager:
     """Creates and verifies join tokens, with which new machines join the cluster."""
 
     def __init__(
-        self, registry: Registry, listers: ObjectLister, clock: Clock, ca_fingerprint: str
+        self,
+        registry: Registry,
+        listers: ObjectLister,
+        clock: Clock,
+        ca_fingerprint: Callable[[], str],
     ) -> None:
         self._registry = registry
         self._listers = listers
@@ -72,7 +78,7 @@ class JoinTokenManager:
         }
         await self._registry.create(SECRETS, stored, WriteOptions())
         return {
-            "token": f"{token_id}.{secret}.{self._ca_fingerprint}",
+            "token": f"{token_id}.{secret}.{self._ca_fingerprint()}",
             "expires": expires,
             "node": node,
             "role": role,

@@ -73,7 +73,10 @@ class NodeJoinHandler:
         self._access = access
         self._certificates = certificates
         self._clock = clock
-        self._tokens = JoinTokenManager(registry, listers, clock, certificates.ca_fingerprint)
+        # Deriving the CA is slow, and envtest never needs it.
+        self._tokens = JoinTokenManager(
+            registry, listers, clock, lambda: certificates.ca_fingerprint
+        )
         self._machines = registrar and MachineJoinHandler(self._tokens, listers, registrar)
 
     async def handle(self, request: ApiRequest) -> Response:
