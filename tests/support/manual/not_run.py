@@ -41,6 +41,10 @@ NOT_RUN: Final[dict[str, dict[str, str]]] = {
         "kube-apiserver": "`...` stands for the reader's own options",
     },
     "dev.md": {"": "run by tests/integration/tour/test_dev_guide.py"},
+    "envtest.md": {
+        "decube dev envtest-assets": "tests/integration/dev/test_envtest.py has its cases",
+        "": "it needs the reader's operator; see tests/integration/dev/test_controller_runtime.py",
+    },
     "executors.md": {
         "apt-get install": "it installs packages",
         "pip install": "it installs a package, and needs the reader's Kubernetes cluster",

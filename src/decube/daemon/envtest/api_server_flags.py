@@ -17,8 +17,9 @@ from decube.parts.orchestrator.registry.admission.plugin_names import (
 if TYPE_CHECKING:
     from decube.daemon.envtest.flags import Flags
 
-_OPTIONAL_PLUGINS: Final = frozenset(get_args(AdmissionPluginName))
-_ENABLED_PLUGINS: Final = _OPTIONAL_PLUGINS | {
+_OPTIONAL_PLUGINS: Final[DisabledPlugins] = frozenset(get_args(AdmissionPluginName))
+_ENABLED_PLUGINS: Final[set[str]] = {
+    *_OPTIONAL_PLUGINS,
     "CertificateApproval",
     "DefaultTolerationSeconds",
     "NamespaceLifecycle",
@@ -109,4 +110,4 @@ def _take_disabled_plugins(flags: Flags) -> DisabledPlugins:
         )
     flags.leave("enable-admission-plugins", sorted(enabled - _ENABLED_PLUGINS))
     flags.leave("disable-admission-plugins", sorted(disabled - _OPTIONAL_PLUGINS))
-    return frozenset(disabled & _OPTIONAL_PLUGINS)
+    return _OPTIONAL_PLUGINS.intersection(disabled)
