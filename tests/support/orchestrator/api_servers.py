@@ -7,6 +7,7 @@ import http.client
 import json
 import ssl
 import time
+from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import httpx2
@@ -90,11 +91,29 @@ class JsonResponse(NamedTuple):
     item: dict[str, Any]
 
 
+class RawResponse(NamedTuple):
+    """A whole response."""
+
+    status: int
+    headers: list[tuple[str, str]]
+    content: bytes
+
+    def header_values(self, name: str) -> list[str]:
+        """Return all values of a header, whose name is given in lower case."""
+        return [value for field, value in self.headers if field.lower() == name]
+
+
 class RealApiServer(ServerProcess):
     """A real kube-apiserver without controllers, on a real etcd. Skips the test without one."""
 
-    def __init__(self, directory: Path, *flags: str) -> None:
-        program = require("kube-apiserver")
+    def __init__(
+        self,
+        directory: Path,
+        *flags: str,
+        program: str = "kube-apiserver",
+        disabled_plugins: str = "ServiceAccount",  # Its controller does not run.
+    ) -> None:
+        executable = require(program)
         self._etcd = EtcdProcess(directory, "--unsafe-no-fsync")
         self.address = f"https://127.0.0.1:{(port := free_port())}"
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -106,9 +125,9 @@ class RealApiServer(ServerProcess):
         encoding, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
         pem = key.private_bytes(encoding, form, serialization.NoEncryption())
         (directory / "accounts.key").write_bytes(pem)
-        (directory / "tokens").write_text(f"{ADMIN_TOKEN},admin,admin,system:masters\n")
+        (directory / "tokens").write_text(f"{ADMIN_TOKEN},admin,,system:masters\n")
         command = [
-            str(program),
+            str(executable),
             f"--etcd-servers=http://{self._etcd.etcd_address}",
             f"--secure-port={port}",
             "--bind-address=127.0.0.1",
@@ -119,8 +138,7 @@ class RealApiServer(ServerProcess):
             "--service-account-issuer=https://kubernetes.default",
             f"--service-account-signing-key-file={directory}/accounts.key",
             f"--service-account-key-file={directory}/accounts.key",
-            # Its controller does not run.
-            "--disable-admission-plugins=ServiceAccount",
+            f"--disable-admission-plugins={disabled_plugins}",
             *flags,
         ]
         super().__init__(command, f"{self.address}/readyz", directory / "kube-apiserver.log")
@@ -151,10 +169,26 @@ class RealApiServer(ServerProcess):
 
     def send(self, request: Request) -> JsonResponse:
         """Send a request."""
+        response = self.exchange(request)
+        return JsonResponse(response.status, json.loads(response.content))
+
+    def exchange(self, request: Request) -> RawResponse:
+        """Send a request, and return the whole response."""
+        response = self._open_response(request)
+        return RawResponse(response.status, response.getheaders(), response.read())
+
+    def watch_until_deletion(self, path: str) -> list[dict[str, Any]]:
+        """Return the events of a watch up to the first `DELETED`."""
+        response, events = self._open_response(Request("GET", path)), []
+        with closing(self.connection):
+            while not events or events[-1]["type"] != "DELETED":
+                events.append(json.loads(response.readline()))
+        return events
+
+    def _open_response(self, request: Request) -> http.client.HTTPResponse:
         headers = {**request.headers, "Authorization": f"Bearer {ADMIN_TOKEN}"}
         self.connection.request(request.method, request.path, request.content, headers)
-        response = self.connection.getresponse()
-        return JsonResponse(response.status, json.load(response))
+        return self.connection.getresponse()
 
 
 class Owners(OpenGuard):
@@ -238,7 +272,12 @@ class OwnApi:
 
     async def send(self, request: Request) -> JsonResponse:
         """Send a request."""
+        response = await self.exchange(request)
+        return JsonResponse(response.status, json.loads(response.content))
+
+    async def exchange(self, request: Request) -> RawResponse:
+        """Send a request, and return the whole response."""
         response = await self._client.request(
             request.method, request.path, content=request.content, headers=request.headers
         )
-        return JsonResponse(response.status_code, response.json())
+        return RawResponse(response.status_code, response.headers.multi_items(), response.content)

@@ -1,4 +1,4 @@
-# Valid objects. `test_variants.py` changes each of their fields in turn.
+# The most used kinds. `tests/support/orchestrator/examples.py` describes these files.
 apiVersion: apps/v1
 kind: Deployment
 spec:
@@ -12,6 +12,7 @@ spec:
   template:
     metadata: {labels: {app: web}, annotations: {note: any}}
     spec: {restartPolicy: Always, containers: [{name: web, image: nginx}]}
+status: {observedGeneration: 1, replicas: 2, updatedReplicas: 2, readyReplicas: 1, availableReplicas: 1, collisionCount: 1}
 ---
 apiVersion: apps/v1
 kind: ReplicaSet
@@ -20,6 +21,7 @@ spec:
   minReadySeconds: 5
   selector: {matchLabels: {app: web}}
   template: {metadata: {labels: {app: web}}, spec: {containers: [{name: web, image: nginx}]}}
+status: {replicas: 2, fullyLabeledReplicas: 2, readyReplicas: 1, availableReplicas: 1, terminatingReplicas: 1}
 ---
 apiVersion: apps/v1
 kind: StatefulSet
@@ -39,6 +41,7 @@ spec:
   volumeClaimTemplates:
   - metadata: {name: data}
     spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+status: {replicas: 2, currentReplicas: 1, updatedReplicas: 1, readyReplicas: 1, availableReplicas: 1, collisionCount: 1}
 ---
 apiVersion: apps/v1
 kind: DaemonSet
@@ -48,6 +51,7 @@ spec:
   updateStrategy: {type: RollingUpdate, rollingUpdate: {maxSurge: 0, maxUnavailable: 10%}}
   selector: {matchLabels: {app: logs}}
   template: {metadata: {labels: {app: logs}}, spec: {containers: [{name: logs, image: logs}]}}
+status: {desiredNumberScheduled: 2, currentNumberScheduled: 2, numberReady: 1, numberMisscheduled: 0}
 ---
 apiVersion: batch/v1
 kind: Job
@@ -68,6 +72,7 @@ spec:
     - {action: FailJob, onExitCodes: {containerName: work, operator: In, values: [3]}}
     - {action: Ignore, onPodConditions: [{type: DisruptionTarget, status: "True"}]}
   template: {spec: {restartPolicy: Never, containers: [{name: work, image: work}]}}
+status: {active: 2, ready: 1, succeeded: 1, failed: 1, completedIndexes: "0", startTime: "2020-01-01T00:00:00Z"}
 ---
 apiVersion: batch/v1
 kind: CronJob
@@ -82,10 +87,15 @@ spec:
     spec:
       backoffLimit: 1
       template: {spec: {restartPolicy: OnFailure, containers: [{name: work, image: work}]}}
+status: {lastScheduleTime: "2020-01-01T00:00:00Z", active: [{kind: Job, name: one}]}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 spec: {minAvailable: 50%, unhealthyPodEvictionPolicy: AlwaysAllow, selector: {matchLabels: {app: web}}}
+status:
+  disruptionsAllowed: 1
+  expectedPods: 2
+  conditions: [{type: DisruptionAllowed, status: "True", reason: Any, lastTransitionTime: "2020-01-01T00:00:00Z"}]
 ---
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
@@ -99,6 +109,7 @@ spec:
       stabilizationWindowSeconds: 60
       selectPolicy: Min
       policies: [{type: Pods, value: 1, periodSeconds: 30}]
+status: {currentReplicas: 2, desiredReplicas: 3}
 ---
 apiVersion: v1
 kind: Pod
@@ -125,6 +136,7 @@ spec:
     volumeMounts: [{name: settings, mountPath: /etc/web, subPath: a}]
     livenessProbe: {httpGet: {path: /, port: http, scheme: HTTP}, periodSeconds: 5, successThreshold: 1}
     lifecycle: {preStop: {sleep: {seconds: 5}}}
+status: {phase: Running, podIP: 10.1.0.1, hostIP: 192.0.2.7, observedGeneration: 1, conditions: [{type: Ready, status: "True"}]}
 ---
 apiVersion: v1
 kind: Service
@@ -144,6 +156,7 @@ spec:
   storageClassName: fast
   volumeMode: Block
   resources: {requests: {storage: 1Gi}}
+status: {phase: Bound, accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
