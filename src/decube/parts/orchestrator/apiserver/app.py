@@ -24,6 +24,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     encode_watch_error_event,
     error_response,
     warning_headers,
+    with_warnings,
 )
 from decube.parts.orchestrator.apiserver.http.websockets import read_handshake, wrap_send_for_watch
 from decube.parts.orchestrator.apiserver.request_metrics import RequestMetrics
@@ -79,6 +80,8 @@ class KubernetesApi:
         audit = self._auditor.begin_request_audit(request, started_s)
         try:
             response = await self._route_and_convert_errors_to_status(request, audit)
+            if warnings := request.warnings:
+                response = with_warnings(response, warnings)
             if isinstance(response, Response):
                 await _send_response(
                     response, audit.record_response_and_build_headers(response), scope, send
@@ -134,7 +137,8 @@ class KubernetesApi:
         self, request: ApiRequest, lines: AsyncGenerator[bytes], revocation: Revocation, send: Send
     ) -> None:
         """Stream watch events until disconnection, loss of access or server shutdown."""
-        await send({"type": _START, "status": _OK, "headers": [*_CHUNKED]})
+        headers = [*_CHUNKED, *warning_headers(request.warnings)]
+        await send({"type": _START, "status": _OK, "headers": headers})
         try:
             with until_stream_ends(cast("LitestarScope", request.scope), self._drain, revocation):
                 async with aclosing(lines):

@@ -42,7 +42,6 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     HijackedResponse,
     Response,
-    add_warning_headers,
     json_response,
     path_not_found_error,
 )
@@ -92,9 +91,6 @@ VERSION: Final = {
     "compiler": "",
 }
 _CREATED: Final = 201
-_DEPRECATION_WARNINGS: Final = {
-    "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice"
-}
 _HUGE_BODY_BYTES: Final = 256 * 1024
 _HUGE_WRITES_MAX: Final = 4
 """Further large writes wait undecoded: a decoded body needs up to 30 times the memory."""
@@ -175,18 +171,8 @@ class Router:
         if not is_auth_review(target):
             await self._watch_caches.wait_until_synced(target.kind)
         if target.verb in ("get", "list", "watch"):
-            response = await self._route_read_request(target, request)
-        else:
-            response = await self._read_body_and_route_write(target, request, user)
-        custom = target.kind.custom
-        warning = (
-            _DEPRECATION_WARNINGS.get(target.kind.group_resource, "")
-            if custom is None
-            else custom.deprecation_warning
-        )
-        if warning and isinstance(response, Response):
-            add_warning_headers(response, (warning,))
-        return response
+            return await self._route_read_request(target, request)
+        return await self._read_body_and_route_write(target, request, user)
 
     async def _route_agent_or_join_request(
         self, request: ApiRequest
@@ -240,10 +226,7 @@ class Router:
             return await self._evictions.handle(target, sent, options)
         if target.verb in ("delete", "deletecollection"):
             body = await decode_body(content, content_type)
-            response = await self._deletions.handle(target, request, body, options)
-            if isinstance(response, Response):
-                add_warning_headers(response, options.warnings)
-            return response
+            return await self._deletions.handle(target, request, body, options)
         if not (is_auth_review(target) or target.subresource == "token"):
             return await self._writes.handle(target, request, options)
         if representation_from_accept_header(request.header(b"accept")) == "Table":
@@ -255,7 +238,7 @@ class Router:
             result = await self._token_requests.handle(target, sent, options)
         else:
             result = await self._reviews.handle(target, user, sent, options)
-        return add_warning_headers(json_response(result, _CREATED), options.warnings)
+        return json_response(result, _CREATED)
 
     async def _route_read_request(
         self, target: ResourceRequest, request: ApiRequest

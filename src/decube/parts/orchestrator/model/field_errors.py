@@ -54,6 +54,11 @@ class FieldErrorList(list[FieldError]):
         kept = [error for error in self[:_ERRORS_MAX] if error is not _TRUNCATION_MARKER]
         return kept if len(kept) == len(self) else [*kept, _TRUNCATION_MARKER]
 
+    @property
+    def is_truncated(self) -> bool:
+        """Whether errors were dropped because of the limit."""
+        return _TRUNCATION_MARKER in self
+
     def __str__(self) -> str:
         """Return the distinct errors as one message, like `ErrorList.ToAggregate`."""
         messages = list(dict.fromkeys(map(str, self.to_list())))

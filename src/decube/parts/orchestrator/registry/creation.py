@@ -18,6 +18,7 @@ from decube.parts.orchestrator.model.errors import (
     conflict,
     forbidden,
     generated_name_conflict_error,
+    invalid,
 )
 from decube.parts.orchestrator.model.kinds import NODES, RESOURCE_QUOTAS, ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, name_of
@@ -45,7 +46,6 @@ from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.validation.metadata import (
     generate_name,
     init_system_metadata,
-    raise_if_object_invalid,
 )
 from decube.store.types import KeyRange, Put, RangeRequest, Txn, TxnResult
 
@@ -315,8 +315,9 @@ def _prepare_and_validate_new_object(
     errors = strategy.apply_cluster_networks(item, None, networks)
     if not errors:
         strategy.validate_create(item, errors)
-    raise_if_object_invalid(kind, item, strategy.validate_name, errors)
-    options.warnings += strategy.warnings_on_create(item)
+    if errors := strategy.prepend_metadata_errors(kind, item, errors):
+        raise invalid(kind, metadata.get("name", ""), errors)
+    options.add_warnings(strategy.warnings_on_create(item))
 
 
 def _reject_if_crd_terminating(kind: ResourceKind, body: Object) -> None:

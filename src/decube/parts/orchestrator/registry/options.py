@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
-from typing import Any, Literal
+from collections.abc import Awaitable, Callable, Iterable
+from itertools import islice
+from typing import Any, Final, Literal
 
 import msgspec
 
 from decube.access.users import User
 
 FieldValidation = Literal["Strict", "Warn", "Ignore"]
+
+
+WARNINGS_MAX: Final = 80
+"""Python's HTTP client fails at 100 header fields."""
 
 
 class WriteOptions(msgspec.Struct, kw_only=True):
@@ -42,6 +47,11 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     """Problems in the request body, such as duplicate fields, for `fieldValidation`."""
     created_name: str = ""
     """Output: the name of the new object for the audit log, even if it is rejected."""
+
+    def add_warnings(self, warnings: Iterable[str]) -> None:
+        """Add warnings for the client. A generator runs only as far as they are needed."""
+        if self.user is not None:
+            self.warnings += islice(warnings, WARNINGS_MAX)
 
 
 class DeleteOptions(msgspec.Struct, kw_only=True):

@@ -6,6 +6,7 @@ version from which it was computed.
 
 from __future__ import annotations
 
+from copy import deepcopy
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
@@ -13,15 +14,23 @@ import msgspec
 from decube.kit.offload import offload
 from decube.model.cluster_networks import DEFAULT_NETWORKS, ClusterNetworks
 from decube.model.timestamps import rfc3339
-from decube.parts.orchestrator.model.errors import bad_request, conflict, forbidden, not_found
+from decube.parts.orchestrator.model.errors import (
+    bad_request,
+    conflict,
+    forbidden,
+    invalid,
+    not_found,
+)
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import (
+    CUSTOM_RESOURCE_DEFINITIONS,
     NAMESPACES,
     PRIORITY_CLASSES,
     RESOURCE_QUOTAS,
     ObjectT,
     built_in_kinds,
 )
+from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.admission.chain import AdmissionChain
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
@@ -75,7 +84,6 @@ from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
 from decube.parts.orchestrator.validation.metadata import (
     preserve_system_fields,
-    raise_if_object_invalid,
     validate_object_meta_update,
 )
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, RangeRequest, Revision
@@ -457,12 +465,23 @@ def _prepare_and_validate_update(
         else:
             strategy.prepare_for_update(new, old)
         if errors := strategy.apply_cluster_networks(new, old, networks):
-            raise_if_object_invalid(attributes.kind, new, strategy.validate_name, errors)
+            raise invalid(attributes.kind, name_of(old), errors)
         if _should_increment_generation(strategy, new, old):
             new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
     elif is_mutated:
         strategy.prepare_for_status_update(new, old)
-    errors = FieldErrorList()
+    if errors := _validate_update(attributes.kind, new, old, subresource):
+        errors = _without_errors_of_stored_object(attributes.kind, old, subresource, errors)
+    if errors:
+        raise invalid(attributes.kind, new["metadata"].get("name", ""), errors)
+    if not subresource:
+        attributes.options.add_warnings(strategy.warnings_on_update(new, old))
+
+
+def _validate_update(
+    kind: ResourceKind, new: Object, old: Object, subresource: str
+) -> FieldErrorList:
+    strategy, errors = strategy_of(kind), FieldErrorList()
     validate_object_meta_update(new["metadata"], old["metadata"], errors)
     if subresource == "status":
         strategy.validate_status_update(new, old, errors)
@@ -470,7 +489,22 @@ def _prepare_and_validate_update(
         strategy.validate_subresource_update(new, old, subresource, errors)
     else:
         strategy.validate_update(new, old, errors)
-    raise_if_object_invalid(attributes.kind, new, strategy.validate_name, errors)
+    return strategy.prepend_metadata_errors(kind, new, errors)
+
+
+def _without_errors_of_stored_object(
+    kind: ResourceKind, old: Object, subresource: str, errors: FieldErrorList
+) -> FieldErrorList:
+    """Drop the errors that the stored object has too, so that stricter rules leave it writable.
+
+    Custom resources have their own ratcheting, and an unchanged CRD is expensive to validate.
+    """
+    if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
+        return errors
+    stored = deepcopy(old)
+    strategy_of(kind).set_defaults(stored)
+    tolerated = set(_validate_update(kind, stored, old, subresource))
+    return FieldErrorList(error for error in errors if error not in tolerated)
 
 
 def _should_increment_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:

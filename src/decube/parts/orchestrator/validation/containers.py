@@ -44,6 +44,7 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 _TERMINATION_MESSAGE_POLICIES: Final = ("File", "FallbackToLogsOnError")
 _RESTART_POLICIES: Final = frozenset({"Always", "Never", "OnFailure"})
+_RESTART_ACTIONS: Final = ("Restart", "RestartAllContainers")
 _RESIZE_POLICIES: Final = frozenset({"NotRequired", "RestartContainer"})
 _RESIZABLE_RESOURCES: Final = frozenset({"cpu", "memory"})
 _FORBIDDEN_FOR_EPHEMERAL: Final = ("ports", *PROBES, "lifecycle", "resizePolicy", "restartPolicy")
@@ -209,6 +210,14 @@ def _validate_restart_policy(
         errors.required(f"{path}.restartPolicy", detail)
     elif policy is not None and policy not in _RESTART_POLICIES:
         errors.unsupported(f"{path}.restartPolicy", policy, _RESTART_POLICIES)
+    for index, rule in enumerate(rules):
+        rule_path = f"{path}.restartPolicyRules[{index}]"
+        if (action := rule.get("action", "")) not in _RESTART_ACTIONS:
+            errors.unsupported(f"{rule_path}.action", action, _RESTART_ACTIONS)
+        if "exitCodes" not in rule:
+            errors.required(f"{rule_path}.exitCodes", "must be specified")
+        elif (operator := rule["exitCodes"].get("operator", "")) not in ("In", "NotIn"):
+            errors.unsupported(f"{rule_path}.exitCodes.operator", operator, ("In", "NotIn"))
 
 
 def _validate_ephemeral_containers(

@@ -83,6 +83,17 @@ _name_part: Final = RegexFormatValidator(
     "my.name",
     "123-abc",
 )
+condition_reason: Final = RegexFormatValidator(
+    "[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?",
+    "a condition reason must start with alphabetic character, optionally followed by a string of "
+    "alphanumeric characters or '_,:', and must end with an alphanumeric character or '_'",
+    1024,
+    "my_name",
+    "MY_NAME",
+    "MyName",
+    "ReasonA,ReasonB",
+    "ReasonA:ReasonB",
+)
 _config_map_key: Final = RegexFormatValidator(
     "[-._a-zA-Z0-9]+",
     "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
@@ -122,6 +133,14 @@ def path_segment_error(value: str) -> str:
         return f"may not be '{value}'"
     illegal = next((character for character in "/%" if character in value), "")
     return f"may not contain '{illegal}'" if illegal else ""
+
+
+def domain_prefixed_path_error(value: str) -> str:
+    """Return why a string is not like `acme.io/foo`, or "". Like `IsDomainPrefixedPath`."""
+    domain, _, path = value.partition("/")
+    if not domain or not path:
+        return 'must be a domain-prefixed path (such as "acme.io/foo")'
+    return subdomain(domain)
 
 
 def predicate_from_parser(parse: Callable[[str], object]) -> Callable[[str], bool]:

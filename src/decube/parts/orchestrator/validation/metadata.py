@@ -5,16 +5,23 @@ from __future__ import annotations
 import secrets
 from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.model.errors import bad_request, invalid
+from decube.parts.orchestrator.model.errors import bad_request
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
+from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import validate_format
+from decube.parts.orchestrator.validation.values import (
+    enumerate_with_duplicate_flag,
+    validate_enum,
+    validate_format,
+    validate_required_and_format,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Sequence
 
     from decube.parts.orchestrator.model.api import (
+        Condition,
         LabelSelector,
         LabelSelectorRequirement,
         NodeSelectorRequirement,
@@ -29,6 +36,7 @@ _SUFFIX_LENGTH: Final = 5
 _PREFIX_LENGTH_MAX: Final = 63 - _SUFFIX_LENGTH
 # Only the server sets these.
 _SYSTEM_FIELDS: Final = ("selfLink", "deletionTimestamp", "deletionGracePeriodSeconds")
+CONDITION_STATUSES: Final = ("False", "True", "Unknown")
 _SET_OPERATORS: Final = ("In", "NotIn")
 _EXISTENCE_OPERATORS: Final = ("Exists", "DoesNotExist")
 _NUMERIC_OPERATORS: Final = ("Gt", "Lt")
@@ -48,12 +56,12 @@ def ensure_name_and_namespace_match_url(
         obj["metadata"] = {}
     if not isinstance(metadata := obj["metadata"], dict):
         raise bad_request("the metadata of an object is an object")
-    given = metadata.get("namespace", "")
+    given = metadata.pop("namespace", "")
     if kind.is_namespaced:
         if given and given != namespace:
             raise bad_request(
-                f"the namespace of the provided object does not match the namespace sent on the "
-                f"request ({given} != {namespace})"
+                "the namespace of the provided object does not match the namespace sent on the "
+                "request"
             )
         metadata["namespace"] = namespace
     if name and metadata.setdefault("name", name) != name:
@@ -83,7 +91,7 @@ def preserve_system_fields(metadata: dict[str, Any], old: dict[str, Any]) -> Non
             metadata.pop(name, None)
 
 
-def _validate_object_meta(
+def validate_object_meta(
     kind: ResourceKind,
     metadata: dict[str, Any],
     validate_name: Callable[[str], str],
@@ -115,15 +123,16 @@ def _validate_object_meta(
         errors.invalid("metadata.finalizers", finalizers, detail)
 
 
-def raise_if_object_invalid(
-    kind: ResourceKind, obj: Object, validate_name: Callable[[str], str], errors: FieldErrorList
-) -> None:
-    """Raise a 422 `StatusError` if an object's metadata is invalid or `errors` is not empty."""
-    all_errors = FieldErrorList()
-    _validate_object_meta(kind, obj["metadata"], validate_name, all_errors)
-    all_errors += errors
-    if all_errors:
-        raise invalid(kind, obj["metadata"].get("name", ""), all_errors)
+def is_plain_finalizer(name: str) -> bool:
+    """Return whether a finalizer is neither one of Kubernetes' own nor has a domain and a path."""
+    return "/" not in name and name not in (NAMESPACE_FINALIZER, ORPHAN, FOREGROUND)
+
+
+def validate_finalizer_has_domain(name: str, path: str, errors: FieldErrorList) -> None:
+    """Validate that a finalizer is standard or qualified, like `validateKubeFinalizerName`."""
+    if is_plain_finalizer(name):
+        detail = "name is neither a standard finalizer name nor is it fully qualified"
+        errors.invalid(path, name, detail)
 
 
 def validate_labels(labels: dict[str, str] | None, path: str, errors: FieldErrorList) -> None:
@@ -174,6 +183,25 @@ def validate_object_meta_update(
                 "no new finalizers can be added if the object is being deleted, found new "
                 f"finalizers []string{{{listed}}}",
             )
+
+
+def validate_conditions(conditions: Sequence[Condition], path: str, errors: FieldErrorList) -> None:
+    """Validate conditions of the standard form, like `ValidateConditions`."""
+    types = (condition["type"] for condition in conditions)
+    for index, name, is_repeated in enumerate_with_duplicate_flag(types):
+        condition, field_path = conditions[index], f"{path}[{index}]"
+        if is_repeated:
+            errors.duplicate(field_path, name)
+        if name:
+            validate_format(name, formats.qualified_name_error, f"{field_path}.type", errors)
+        else:
+            errors.required(f"{field_path}.type", "is required")
+        validate_enum(condition["status"], CONDITION_STATUSES, f"{field_path}.status", errors)
+        if not condition["lastTransitionTime"]:
+            errors.required(f"{field_path}.lastTransitionTime")
+        validate_required_and_format(
+            condition["reason"], formats.condition_reason, f"{field_path}.reason", errors
+        )
 
 
 def validate_label_selector(

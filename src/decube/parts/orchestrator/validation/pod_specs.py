@@ -12,6 +12,7 @@ from decube.parts.orchestrator.validation.containers import (
     validate_containers,
 )
 from decube.parts.orchestrator.validation.metadata import validate_labels
+from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations
 from decube.parts.orchestrator.validation.resources import (
     round_up_quantities_in_place,
     round_up_requests_and_limits_in_place,
@@ -23,7 +24,10 @@ from decube.parts.orchestrator.validation.scheduling import (
     validate_tolerations,
     validate_topology_spread_constraints,
 )
-from decube.parts.orchestrator.validation.security_contexts import validate_pod_security_context
+from decube.parts.orchestrator.validation.security_contexts import (
+    validate_fields_of_other_os_are_unset,
+    validate_pod_security_context,
+)
 from decube.parts.orchestrator.validation.values import validate_format, validate_ip
 from decube.parts.orchestrator.validation.volumes import set_volume_defaults, validate_volumes
 
@@ -79,6 +83,7 @@ def validate_pod_template(template: PodTemplateSpec, path: str, errors: FieldErr
     for key in metadata.get("annotations", ()):
         if problem := formats.qualified_name_error(key.lower()):
             errors.invalid(f"{path}.annotations", key, problem)
+    validate_pod_annotations(template, f"{path}.annotations", errors)
     validate_pod_spec(template["spec"], f"{path}.spec", errors)
     if template["spec"].get("ephemeralContainers"):
         detail = "ephemeral containers not allowed in pod template"
@@ -112,7 +117,9 @@ def validate_pod_spec(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
     if "os" in spec:
         if not spec["os"]["name"]:
             errors.required(f"{path}.os.name")
-        elif spec["os"]["name"] not in _OPERATING_SYSTEMS:
+        elif spec["os"]["name"] in _OPERATING_SYSTEMS:
+            validate_fields_of_other_os_are_unset(spec, path, errors)
+        else:
             errors.unsupported(f"{path}.os", spec["os"]["name"], _OPERATING_SYSTEMS)
 
 

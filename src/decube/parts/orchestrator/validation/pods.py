@@ -4,14 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.parts.orchestrator.model.api import (
-    Container,
-    Pod,
-    PodCondition,
-    PodSpec,
-    PodStatus,
-    Toleration,
-)
+from decube.parts.orchestrator.model.errors import invalid
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrorList
 from decube.parts.orchestrator.model.kinds import PODS
 from decube.parts.orchestrator.model.metadata import Object, labels_of
@@ -26,16 +19,34 @@ from decube.parts.orchestrator.validation.decoding import (
     decode_object_and_list_unknown_fields,
     strict_decoding_error,
 )
-from decube.parts.orchestrator.validation.metadata import raise_if_object_invalid
+from decube.parts.orchestrator.validation.metadata import validate_object_meta
+from decube.parts.orchestrator.validation.pod_annotations import (
+    validate_pod_annotations,
+    validate_pod_annotations_update,
+)
 from decube.parts.orchestrator.validation.pod_specs import (
     CONTAINER_LISTS,
     set_pod_spec_defaults,
     validate_pod_spec,
 )
-from decube.parts.orchestrator.validation.scheduling import POD_AFFINITIES, PREFERRED, REQUIRED
+from decube.parts.orchestrator.validation.scheduling import (
+    POD_AFFINITIES,
+    PREFERRED,
+    REQUIRED,
+    validate_only_narrowed_node_affinity,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
+
+    from decube.parts.orchestrator.model.api import (
+        Container,
+        Pod,
+        PodCondition,
+        PodSpec,
+        PodStatus,
+        Toleration,
+    )
 
 
 _DEFAULT_TOLERATION_S: Final = 300
@@ -53,7 +64,7 @@ def decode_static_pod(manifest: Object) -> Pod:
     pod, field_problems = decode_object_and_list_unknown_fields(PODS, manifest)
     if field_problems:
         raise strict_decoding_error(PODS, field_problems)
-    return cast(Pod, pod)
+    return cast("Pod", pod)
 
 
 def default_and_validate_static_pod(pod: Pod) -> None:
@@ -61,8 +72,10 @@ def default_and_validate_static_pod(pod: Pod) -> None:
     errors = FieldErrorList()
     set_pod_defaults(pod)
     prepare_pod_for_create(pod)
+    validate_object_meta(PODS, cast("Object", pod["metadata"]), formats.subdomain, errors)
     validate_pod_create(pod, errors)
-    raise_if_object_invalid(PODS, cast(Object, pod), formats.subdomain, errors)
+    if errors:
+        raise invalid(PODS, pod["metadata"].get("name", ""), errors)
 
 
 def set_pod_defaults(pod: Pod) -> None:
@@ -103,6 +116,7 @@ def prepare_pod_for_create(pod: Pod) -> None:
 def validate_pod(pod: Pod, errors: FieldErrorList) -> None:
     """Validate the spec of a new or updated pod."""
     spec = pod["spec"]
+    validate_pod_annotations(pod, "metadata.annotations", errors)
     validate_pod_spec(spec, "spec", errors)
     grace_s = spec["terminationGracePeriodSeconds"]
     if grace_s < 0:
@@ -196,6 +210,7 @@ def _merge_label_keys_into_selectors(pod: Pod) -> None:
 
 def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
     """Validate that an update changes only a pod's mutable fields, like `ValidatePodUpdate`."""
+    validate_pod_annotations_update(pod, old_pod, errors)
     new, old = pod["spec"], old_pod["spec"]
     for field in CONTAINER_LISTS:
         if len(new.get(field) or ()) != len(old.get(field) or ()):
@@ -215,6 +230,7 @@ def validate_pod_update(pod: Pod, old_pod: Pod, errors: FieldErrorList) -> None:
         errors.forbidden("spec", _IMMUTABLE_SPEC)
     elif is_gated:
         _validate_only_added_node_selector(new, old, errors)
+        validate_only_narrowed_node_affinity(new, old, errors)
 
 
 def _immutable_pod_spec_fields(spec: PodSpec, *, is_gated: bool) -> Object:

@@ -21,6 +21,7 @@ if TYPE_CHECKING:
         NodeSelectorRequirement,
         NodeSelectorTerm,
         PodAffinityTerm,
+        PodSpec,
         Toleration,
         TopologySpreadConstraint,
     )
@@ -71,6 +72,29 @@ def validate_node_selector(selector: NodeSelector, path: str, errors: FieldError
         errors.required(f"{path}.nodeSelectorTerms", detail)
     for index, term in enumerate(selector["nodeSelectorTerms"] or ()):
         _validate_node_selector_term(term, f"{path}.nodeSelectorTerms[{index}]", errors)
+
+
+def validate_only_narrowed_node_affinity(
+    new: PodSpec, old: PodSpec, errors: FieldErrorList
+) -> None:
+    """Validate that a gated pod only adds requirements, like `validateNodeAffinityMutation`."""
+    terms, old_terms = (
+        spec.get("affinity", {}).get("nodeAffinity", {}).get(REQUIRED, {}).get("nodeSelectorTerms")
+        or []
+        for spec in (new, old)
+    )
+    path = f"spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms"
+    if old_terms and len(terms) != len(old_terms):
+        detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed"
+        errors.invalid(path, terms, detail)
+        return
+    for index, (term, old_term) in enumerate(zip(terms, old_terms, strict=False)):
+        if (term and not old_term) or any(
+            term.get(name, [])[: len(old_term.get(name, []))] != old_term.get(name, [])
+            for name in ("matchExpressions", "matchFields")
+        ):
+            detail = "only additions are allowed (no mutations or deletions)"
+            errors.invalid(f"{path}[{index}]", term, detail)
 
 
 def _validate_affinity_weight(weight: int, path: str, errors: FieldErrorList) -> None:

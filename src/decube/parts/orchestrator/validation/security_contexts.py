@@ -55,6 +55,25 @@ def validate_pod_security_context(spec: PodSpec, path: str, errors: FieldErrorLi
                 errors.forbidden(f"{path}.{reported_name}", "when `hostUsers` is false")
 
 
+def validate_fields_of_other_os_are_unset(spec: PodSpec, path: str, errors: FieldErrorList) -> None:
+    """Validate a pod with `spec.os`, like `validateLinux` and `validateWindows`."""
+    is_linux = spec["os"]["name"] == "linux"
+    contexts: list[tuple[str, Mapping[str, Any]]] = [(path, spec.get("securityContext", {}))]
+    for field in ("initContainers", "containers"):
+        for index, container in enumerate(spec.get(field) or ()):
+            contexts.append((f"{path}.{field}[{index}]", container.get("securityContext", {})))
+    for parent, context in contexts:
+        for name in context:
+            field_path = f"{parent}.securityContext.{name}"
+            if is_linux and name == "windowsOptions":
+                errors.forbidden(field_path, "windows options cannot be set for a linux pod")
+            elif not is_linux and name not in ("windowsOptions", "runAsNonRoot"):
+                errors.forbidden(field_path, "cannot be set for a windows pod")
+    for name in ("hostUsers", "hostPID", "hostIPC", "shareProcessNamespace"):
+        if name in spec and not is_linux:
+            errors.forbidden(f"{path}.{name}", "cannot be set for a windows pod")
+
+
 def validate_container_security_context(
     context: SecurityContext, path: str, errors: FieldErrorList, *, has_host_users: bool
 ) -> None:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 import msgspec
 
 from decube.parts.orchestrator.apiserver.handlers.reads import list_response, parse_list_query
-from decube.parts.orchestrator.apiserver.http.options import parse_dry_run, validate_delete_options
+from decube.parts.orchestrator.apiserver.http.options import validate_delete_options
 from decube.parts.orchestrator.apiserver.http.responses import (
     ChunkedResponse,
     Response,
@@ -36,12 +36,16 @@ _RETURN_DELETED_OBJECT: Final = frozenset(
     {
         "csidrivers.storage.k8s.io",
         "csinodes.storage.k8s.io",
+        "deviceclasses.resource.k8s.io",
         "namespaces",
         "persistentvolumeclaims",
         "persistentvolumes",
         "pods",
         "podtemplates",
+        "resourceclaims.resource.k8s.io",
+        "resourceclaimtemplates.resource.k8s.io",
         "resourcequotas",
+        "resourceslices.resource.k8s.io",
         "serviceaccounts",
         "services",
         "storageclasses.storage.k8s.io",
@@ -50,7 +54,7 @@ _RETURN_DELETED_OBJECT: Final = frozenset(
     }
 )
 """Resources whose deletion returns the object instead of a `Status`, as typed clients expect."""
-_CREATED: Final = 201
+_CREATED, _ACCEPTED = 201, 202
 
 
 class DeleteHandler:
@@ -74,6 +78,8 @@ class DeleteHandler:
             return await self._delete_collection(target, request, options, write_options)
         kind = target.kind
         deleted, is_gone = await self._registry.delete(kind, *target.key, options, write_options)
+        if not is_gone and options.orphan_dependents is False:
+            return json_response(deleted, _ACCEPTED)
         if not is_gone or kind.group_resource in _RETURN_DELETED_OBJECT:
             return json_response(deleted)
         details = {
@@ -127,12 +133,14 @@ class EvictionHandler:
     ) -> Response:
         """Evict a pod if its PodDisruptionBudget allows it. Raises `StatusError`."""
         options = _decode_delete_options(eviction.get("deleteOptions") or {})
+        if write_options.is_dry_run:
+            options.dry_run = ["All"]
+        validate_delete_options(options)
+        sent = eviction.get("metadata") or {}
+        if not isinstance(sent, dict) or sent.get("name", target.name) != target.name:
+            raise bad_request("name in URL does not match name in Eviction object")
         pod = await self._registry.get(target.kind, *target.key)
-        metadata = {
-            **(eviction.get("metadata") or {}),
-            "namespace": target.namespace,
-            "name": target.name,
-        }
+        metadata = {**sent, "namespace": target.namespace, "name": target.name}
         await self._registry.admit_eviction_or_binding(
             target.kind, {**eviction, "metadata": metadata}, write_options
         )
@@ -148,10 +156,9 @@ def _parse_delete_options(query: QueryParameters, body: DecodedRequestBody) -> D
     options.propagation_policy = query.get("propagationPolicy", options.propagation_policy)
     if "orphanDependents" in query:
         options.orphan_dependents = query.get_bool("orphanDependents")
-    validate_delete_options(options)
     if query.get("dryRun"):
         options.dry_run.append(query["dryRun"])
-    parse_dry_run(options.dry_run)
+    validate_delete_options(options)
     return options
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
+from decube.parts.orchestrator.apiserver.handlers.writes import patcher_for_content_type
 from decube.parts.orchestrator.apiserver.http.content import (
     APPLY_PATCH,
     decode_body,
@@ -23,10 +24,11 @@ from decube.parts.orchestrator.apiserver.tables.convertor import (
 )
 from decube.parts.orchestrator.model.errors import bad_request, invalid
 from decube.parts.orchestrator.model.field_errors import NOT_NEGATIVE, FieldErrorList
+from decube.parts.orchestrator.model.kinds import ResourceKind
 from decube.parts.orchestrator.registry.apply import server_side_apply
-from decube.parts.orchestrator.registry.patches.json_patch import apply_json_patch
-from decube.parts.orchestrator.registry.patches.merge_patch import apply_merge_patch
+from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.scale import scale_of, with_replicas
+from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace_match_url
 
 if TYPE_CHECKING:
     from decube.kit.clock import Clock
@@ -41,7 +43,6 @@ _COLUMNS: Final = (
     Column("Available", field_cell_renderer("status.replicas", 0), "integer"),
     AGE,
 )
-_JSON_PATCH: Final = "application/json-patch+json"
 
 
 class ScaleHandler:
@@ -58,11 +59,9 @@ class ScaleHandler:
         if representation_from_accept_header(accept) != "Table":
             return json_response(scale)
         cells = [column.cell(scale, self._clock.now()) for column in _COLUMNS]
-        return json_response(
-            build_table_object(
-                _COLUMNS, [{"cells": cells, "object": partial_object_metadata(scale)}]
-            )
-        )
+        rows = [{"cells": cells, "object": partial_object_metadata(scale)}]
+        metadata = {"resourceVersion": obj["metadata"]["resourceVersion"]}
+        return json_response({**build_table_object(_COLUMNS, rows), "metadata": metadata})
 
     async def update(
         self, target: ResourceRequest, content: bytes, content_type: str, options: WriteOptions
@@ -73,21 +72,22 @@ class ScaleHandler:
         if content_type.startswith(APPLY_PATCH):
             return await self._server_side_apply_scale(target, sent, options)
 
-        custom = target.kind.custom
+        custom, scale_kind = target.kind.custom, _scale_kind_of(target.kind)
+        options.strict_errors += body.strict_errors
+        patch = (
+            patcher_for_content_type(scale_kind, sent, content_type)
+            if target.verb == "patch"
+            else lambda _: sent
+        )
 
         def set_replicas_from_scale(obj: Object) -> Object:
-            old_scale = scale_of(obj, custom)
-            if target.verb == "update":
-                new_scale = sent
-            elif content_type.startswith(_JSON_PATCH):
-                new_scale = apply_json_patch(old_scale, sent)
-            else:
-                new_scale = apply_merge_patch(old_scale, sent)
-            version = new_scale.get("metadata", {}).get("resourceVersion", "")
+            scale = patch(scale_of(obj, custom))
+            replicas = _parse_scale_replicas(target, scale)
+            scale = decode_request_object(scale_kind, scale, options)
+            ensure_name_and_namespace_match_url(scale_kind, scale, *target.key)
+            version = scale["metadata"].get("resourceVersion", "")
             metadata = {**obj["metadata"], "resourceVersion": version}
-            return with_replicas(
-                {**obj, "metadata": metadata}, _parse_scale_replicas(target, new_scale), custom
-            )
+            return with_replicas({**obj, "metadata": metadata}, replicas, custom)
 
         obj = await self._registry.update(target.kind, target.key, set_replicas_from_scale, options)
         return json_response(scale_of(obj, custom))
@@ -112,6 +112,11 @@ class ScaleHandler:
         return json_response(scale_of(obj, kind.custom))
 
 
+def _scale_kind_of(parent: ResourceKind) -> ResourceKind:
+    """Return the kind `Scale` as the subresource of a kind."""
+    return ResourceKind("autoscaling", "v1", parent.resource, "Scale", parent.is_namespaced, ())
+
+
 def _parse_scale_replicas(target: ResourceRequest, scale: Any) -> int:  # noqa: ANN401 - what a client sent
     spec = scale.get("spec", {}) if isinstance(scale, dict) else None
     replicas = spec.get("replicas", 0) if isinstance(spec, dict) else None
@@ -120,5 +125,5 @@ def _parse_scale_replicas(target: ResourceRequest, scale: Any) -> int:  # noqa: 
     if replicas < 0:
         errors = FieldErrorList()
         errors.invalid("spec.replicas", replicas, NOT_NEGATIVE)
-        raise invalid(target.kind, target.name, errors)
+        raise invalid(_scale_kind_of(target.kind), target.name, errors)
     return replicas

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.apiserver.http.content import (
@@ -12,13 +13,12 @@ from decube.parts.orchestrator.apiserver.http.content import (
 from decube.parts.orchestrator.apiserver.http.options import validate_patch_options
 from decube.parts.orchestrator.apiserver.http.responses import (
     Response,
-    add_warning_headers,
     json_response,
     success_status,
 )
-from decube.parts.orchestrator.model.errors import StatusError, bad_request, invalid
+from decube.parts.orchestrator.model.errors import StatusError, bad_request, conflict, invalid
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
-from decube.parts.orchestrator.model.kinds import LEASES
+from decube.parts.orchestrator.model.kinds import LEASES, ResourceKind
 from decube.parts.orchestrator.model.metadata import Object, name_of
 from decube.parts.orchestrator.model.namespaces import NODE_LEASE_NAMESPACE
 from decube.parts.orchestrator.model.schema.types import go_struct_name_of_kind
@@ -31,6 +31,7 @@ from decube.parts.orchestrator.registry.storage.node_leases import (
     fingerprint_lease_renewal,
 )
 from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.validation.metadata import ensure_name_and_namespace_match_url
 
 if TYPE_CHECKING:
@@ -108,16 +109,22 @@ class WriteHandler:
         options.patch_weight = estimate_patch_cpu_cost(body)
         options.strict_errors += body.strict_errors
         if is_apply:
-            response = await self._server_side_apply(target, body.as_json_object(), options)
-        elif target.verb == "create":
-            response = await self._create_object(target, body.as_json_object(), options)
-        elif target.verb == "update":
-            response = await self._update_object(target, body.as_json_object(), options)
-        else:
-            change = _patcher_for_content_type(target, body.value, content_type)
-            obj = await self._registry.update(target.kind, target.key, change, options)
-            response = json_response(obj)
-        return add_warning_headers(response, options.warnings)
+            return await self._server_side_apply(target, body.as_json_object(), options)
+        if target.verb == "create":
+            return await self._create_object(target, body.as_json_object(), options)
+        if target.verb == "update":
+            return await self._update_object(target, body.as_json_object(), options)
+        patcher = patcher_for_content_type(target.kind, body.value, content_type)
+
+        def patch_object(obj: Object) -> Object:
+            patched = patcher(obj)
+            if isinstance(patched, dict):  # The registry rejects other results.
+                ensure_name_and_namespace_match_url(target.kind, patched, *target.key)
+            return patched
+
+        return json_response(
+            await self._registry.update(target.kind, target.key, patch_object, options)
+        )
 
     async def _create_object(
         self, target: ResourceRequest, obj: Object, options: WriteOptions
@@ -132,7 +139,7 @@ class WriteHandler:
             await self._registry.bind_pod_to_node(
                 (target.namespace, pod), cast("Binding", obj), options
             )
-            return json_response(success_status(), _CREATED)
+            return json_response({**success_status(), "code": _CREATED}, _CREATED)
         ensure_name_and_namespace_match_url(kind, obj, target.namespace or "default")
         if (
             kind.group_resource == "nodes"
@@ -151,11 +158,8 @@ class WriteHandler:
         ensure_name_and_namespace_match_url(kind, obj, *target.key)
         metadata = obj["metadata"]
 
-        def new_object(_: Object) -> Object:
-            if kind.custom is not None and not metadata.get("resourceVersion"):
-                errors = FieldErrorList()
-                errors.invalid("metadata.resourceVersion", 0, "must be specified for an update")
-                raise invalid(kind, target.name, errors)
+        def new_object(stored: Object) -> Object:
+            _check_update_preconditions(target, metadata, stored["metadata"])
             return {**obj, "metadata": dict(metadata)}
 
         try:
@@ -181,14 +185,33 @@ class WriteHandler:
             raise bad_request("the metadata of a configuration is an object")
         # The configuration itself stays as the client wrote it.
         ensure_name_and_namespace_match_url(target.kind, {"metadata": {**metadata}}, *target.key)
+        if not target.kind.is_namespaced:
+            metadata.pop("namespace", None)
         obj, is_new = await server_side_apply(
             self._registry, target.kind, target.key, config, options
         )
         return json_response(obj, _CREATED if is_new else _OK)
 
 
-def _patcher_for_content_type(
-    target: ResourceRequest,
+def _check_update_preconditions(target: ResourceRequest, sent: Object, stored: Object) -> None:
+    """Check the `uid` and `resourceVersion` in the metadata of a PUT. Raises `StatusError`."""
+    kind = target.kind
+    if sent.get("uid") not in (None, "", stored["uid"]):
+        reason = f"UID in precondition: {sent['uid']}, UID in object meta: {stored['uid']}"
+        raise conflict(kind, target.name, f"Precondition failed: {reason}")
+    # Agents renew their Leases without a version.
+    is_exempt = kind is LEASES and target.namespace == NODE_LEASE_NAMESPACE
+    if not (sent.get("resourceVersion") or is_exempt) and (
+        strategy_of(kind).requires_resource_version
+    ):
+        errors = FieldErrorList()
+        errors.invalid("metadata.resourceVersion", 0, "must be specified for an update")
+        # Here Kubernetes names the resource instead of the kind.
+        raise invalid(replace(kind, kind=kind.resource), target.name, errors)
+
+
+def patcher_for_content_type(
+    kind: ResourceKind,
     patch: Any,  # noqa: ANN401 - any JSON
     content_type: str,
 ) -> Callable[[Object], Object]:
@@ -200,10 +223,10 @@ def _patcher_for_content_type(
         raise bad_request("a patch is an object")
     if media_type == "application/merge-patch+json":
         return lambda obj: apply_merge_patch(obj, patch)
-    if media_type == "application/strategic-merge-patch+json" and target.kind.custom is None:
-        struct = go_struct_name_of_kind(target.kind.api_version, target.kind.kind)
+    if media_type == "application/strategic-merge-patch+json" and kind.custom is None:
+        struct = go_struct_name_of_kind(kind.api_version, kind.kind)
         return lambda obj: apply_strategic_merge_patch(obj, patch, struct)
-    strategic = "" if target.kind.custom else "application/strategic-merge-patch+json, "
+    strategic = "" if kind.custom else "application/strategic-merge-patch+json, "
     raise StatusError(
         "UnsupportedMediaType",
         "the body of the request was in an unknown format - accepted media types include: "

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.errors import StatusError
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.registry.options import DeleteOptions, FieldValidation, WriteOptions
 
@@ -37,18 +37,26 @@ def _default_field_manager(user_agent: str) -> str:
 def validate_patch_options(query: QueryParameters, *, is_apply: bool) -> None:
     """Validate `fieldManager` and `force`, like `ValidatePatchOptions`. Raises `StatusError`."""
     errors = FieldErrorList()
-    manager = query.get("fieldManager", "")
-    if is_apply and not manager:
+    if is_apply and not query.get("fieldManager"):
         errors.required("fieldManager", "is required for apply patch")
     if not is_apply and "force" in query:
         errors.forbidden("force", "may not be specified for non-apply patch")
+    _raise_if_options_invalid("PatchOptions", errors)
+
+
+def _validate_field_manager(manager: str, errors: FieldErrorList) -> None:
     if len(manager.encode()) > _FIELD_MANAGER_BYTES_MAX:
         errors.too_long("fieldManager", _FIELD_MANAGER_BYTES_MAX)
+        return
     for position, character in enumerate(manager):
         if not character.isprintable():
             detail = f"invalid character U+{ord(character):04X} (at position {position})"
             errors.invalid("fieldManager", manager, detail)
-    _raise_if_options_invalid("PatchOptions", errors)
+
+
+def _validate_dry_run(values: list[str], errors: FieldErrorList) -> None:
+    if any(value != "All" for value in values):
+        errors.unsupported("dryRun", values, ("All",))
 
 
 def validate_list_options(query: QueryParameters, *, is_watch: bool) -> None:
@@ -79,13 +87,14 @@ def validate_list_options(query: QueryParameters, *, is_watch: bool) -> None:
 
 
 def validate_delete_options(options: DeleteOptions) -> None:
-    """Validate `propagationPolicy` and `orphanDependents`. Raises `StatusError`."""
+    """Validate the propagation policy and `dryRun`. Raises `StatusError`."""
     policy, errors = options.propagation_policy, FieldErrorList()
     if policy and options.orphan_dependents is not None:
         detail = "orphanDependents and deletionPropagation cannot be both set"
         errors.invalid("propagationPolicy", policy, detail)
     if policy and policy not in _PROPAGATION_POLICIES:
         errors.unsupported("propagationPolicy", policy, (*_PROPAGATION_POLICIES, "nil"))
+    _validate_dry_run(options.dry_run, errors)
     _raise_if_options_invalid("DeleteOptions", errors)
 
 
@@ -100,22 +109,19 @@ def parse_write_options(
     target: ResourceRequest, query: QueryParameters, user_agent: str
 ) -> WriteOptions:
     """Parse the options of a write from its query and user agent. Raises `StatusError`."""
-    validation = _FIELD_VALIDATIONS.get(query.get("fieldValidation", ""))
-    if validation is None:
-        raise bad_request(
-            f"fieldValidation is Ignore, Warn or Strict, not {query['fieldValidation']}"
-        )
+    validation, dry_run = query.get("fieldValidation", ""), query.get("dryRun")
+    if query:
+        errors = FieldErrorList()
+        _validate_field_manager(query.get("fieldManager", ""), errors)
+        _validate_dry_run([dry_run] if dry_run else [], errors)
+        if validation not in _FIELD_VALIDATIONS:
+            errors.unsupported("fieldValidation", validation, _FIELD_VALIDATIONS.keys())
+        verb = target.verb.removesuffix("collection")
+        _raise_if_options_invalid(f"{verb.capitalize()}Options", errors)
     return WriteOptions(
         manager=query.get("fieldManager") or _default_field_manager(user_agent),
-        validation=validation,
-        is_dry_run=parse_dry_run([query["dryRun"]] if query.get("dryRun") else []),
+        validation=_FIELD_VALIDATIONS[validation],
+        is_dry_run=bool(dry_run),
         subresource=target.subresource,
         is_forced=query.get_bool("force"),
     )
-
-
-def parse_dry_run(values: list[str]) -> bool:
-    """Return whether a request is a dry run. Raises `StatusError` for an invalid `dryRun`."""
-    if any(value != "All" for value in values):
-        raise bad_request(f"dryRun can only be All, not {', '.join(values)}")
-    return bool(values)

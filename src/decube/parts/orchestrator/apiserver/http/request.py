@@ -20,6 +20,10 @@ if TYPE_CHECKING:
     Receive = Callable[[], Awaitable[dict[str, Any]]]
 
 _BODY_BYTES_MAX: Final = 3 * 1024 * 1024
+_DEPRECATION_WARNINGS: Final = {
+    "componentstatuses": "v1 ComponentStatus is deprecated in v1.19+",
+    "endpoints": "v1 Endpoints is deprecated in v1.33+; use discovery.k8s.io/v1 EndpointSlice",
+}
 
 
 class ApiRequest:
@@ -96,6 +100,20 @@ class ApiRequest:
     def user_name(self) -> str:
         """The name of the effective user, "" before authentication."""
         return self.user.name if self.user is not None else ""
+
+    @property
+    def warnings(self) -> list[str]:
+        """The warnings for the client, which every kind of response has, also an error."""
+        if self.target is None:
+            return []
+        kind = self.target.kind
+        deprecation = (
+            _DEPRECATION_WARNINGS.get(kind.group_resource)
+            if kind.custom is None
+            else kind.custom.deprecation_warning
+        )
+        of_write = [] if self.write_options is None else self.write_options.warnings
+        return [deprecation, *of_write] if deprecation else of_write
 
     async def read_body(self) -> bytes:
         """Read the whole body. Raises `StatusError` if it exceeds 3 MiB."""

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from itertools import islice
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 import msgspec
 
 from decube.parts.orchestrator.model.errors import StatusError
+from decube.parts.orchestrator.registry.options import WARNINGS_MAX
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Sequence
@@ -17,8 +17,6 @@ if TYPE_CHECKING:
     Headers = list[tuple[bytes, bytes]]
 
 _JSON: Final = b"application/json"
-_WARNINGS_MAX: Final = 80
-"""Python's HTTP client fails at 100 header fields."""
 _WARNINGS_CHARACTERS_MAX: Final = 4096
 _WARNING_CHARACTERS_MAX: Final = 256
 
@@ -78,10 +76,19 @@ def add_warning_headers(response: Response, warnings: Iterable[str]) -> Response
     return response
 
 
+def with_warnings(
+    response: Response | ChunkedResponse | HijackedResponse, warnings: Sequence[str]
+) -> Response | ChunkedResponse | HijackedResponse:
+    """Return a response that has these warnings too, unless it is relayed from elsewhere."""
+    if isinstance(response, ChunkedResponse):
+        return response._replace(warnings=[*warnings, *response.warnings])
+    return add_warning_headers(response, warnings) if isinstance(response, Response) else response
+
+
 def warning_headers(warnings: Iterable[str]) -> Headers:
     """Return `Warning` headers. As in Kubernetes, they are truncated if their total is too long."""
     headers: Headers = []
-    messages, remaining = list(islice(warnings, _WARNINGS_MAX)), _WARNINGS_CHARACTERS_MAX
+    messages, remaining = list(dict.fromkeys(warnings))[:WARNINGS_MAX], _WARNINGS_CHARACTERS_MAX
     if sum(map(len, messages)) > remaining:
         messages = [message[:_WARNING_CHARACTERS_MAX] for message in messages]
     for warning in messages:

@@ -135,6 +135,20 @@ EXTENSION_COLUMNS: Final = {
         Column("RequestedDuration", _format_csr_requested_duration),
         Column("Condition", _format_csr_state),
     ),
+    "clustertrustbundles.certificates.k8s.io": (
+        NAME,
+        Column("SignerName", field_cell_renderer("spec.signerName", "<none>")),
+    ),
+    "csistoragecapacities.storage.k8s.io": (
+        NAME,
+        Column("StorageClassName", field_cell_renderer("storageClassName")),
+        Column("Capacity", field_cell_renderer("capacity", _UNSET)),
+    ),
+    "volumeattributesclasses.storage.k8s.io": (
+        NAME,
+        Column("DriverName", field_cell_renderer("driverName")),
+        AGE,
+    ),
     "podtemplates": (
         NAME,
         *(

@@ -11,7 +11,7 @@ from decube.parts.orchestrator.model.api import (
     ReplicaSet,
     StatefulSet,
 )
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, NOT_NEGATIVE, FieldErrorList
 from decube.parts.orchestrator.model.metadata import annotations_of
 from decube.parts.orchestrator.model.workloads import DAEMON_SET_GENERATION
 from decube.parts.orchestrator.registry.strategies.base import (
@@ -34,8 +34,11 @@ from decube.parts.orchestrator.validation.values import (
     validate_int_or_percent,
     validate_non_negative,
 )
+from decube.parts.orchestrator.validation.warnings.fields import claim_spec_warnings
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model import api
     from decube.parts.orchestrator.model.api import (
         DaemonSetUpdateStrategy,
@@ -138,6 +141,8 @@ def _validate_deployment_strategy(
 class DaemonSetStrategy(WorkloadStrategy[DaemonSet]):
     """The strategy of DaemonSets."""
 
+    warns_about_name = False
+
     def set_defaults(self, daemon_set: DaemonSet) -> None:
         """Set the defaults of the spec, like `SetDefaults_DaemonSet`."""
         daemon_set["spec"].setdefault("revisionHistoryLimit", 10)
@@ -201,7 +206,8 @@ class ControllerRevisionStrategy(StatuslessStrategy[ControllerRevision]):
 
     def validate(self, revision: ControllerRevision, errors: FieldErrorList) -> None:
         """Validate a ControllerRevision's `revision`, and that its `data` is a JSON object."""
-        validate_non_negative(revision, ("revision",), "", errors)
+        if revision["revision"] < 0:
+            errors.invalid("revision", revision["revision"], NOT_NEGATIVE)
         if revision.get("data") is None:
             errors.required("data", "data is mandatory")
         elif not isinstance(revision["data"], dict):
@@ -270,6 +276,18 @@ class StatefulSetStrategy(WorkloadStrategy[StatefulSet]):
         self.validate(stateful_set, errors)
         for index, claim in enumerate(stateful_set["spec"].get("volumeClaimTemplates", ())):
             validate_claim_spec(claim["spec"], f"spec.volumeClaimTemplates[{index}].spec", errors)
+
+    def warnings(self, stateful_set: StatefulSet) -> Iterator[str]:
+        """Warn about the templates of pods and claims, and about an unlimited history."""
+        yield from super().warnings(stateful_set)
+        spec = stateful_set["spec"]
+        for index, claim in enumerate(spec.get("volumeClaimTemplates", ())):
+            yield from claim_spec_warnings(claim["spec"], f"spec.volumeClaimTemplates[{index}]")
+        if spec["revisionHistoryLimit"] < 0:
+            yield (
+                "spec.revisionHistoryLimit: a negative value retains all historical revisions; "
+                "a value >= 0 is recommended"
+            )
 
 
 def _pod_template_with_claim_volumes(spec: StatefulSetSpec) -> PodTemplateSpec:

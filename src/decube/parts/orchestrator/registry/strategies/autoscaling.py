@@ -6,17 +6,22 @@ import copy
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.api import HorizontalPodAutoscaler
-from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import validate_required_and_format
+from decube.parts.orchestrator.validation.resources import validate_container_resource_name
+from decube.parts.orchestrator.validation.values import (
+    validate_format,
+    validate_non_negative,
+    validate_required_and_format,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.model.api import HPAScalingRules, MetricSpec
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
+    from decube.parts.orchestrator.model.metadata import Object
 
 _DEFAULT_METRIC: Final[MetricSpec] = {
     "type": "Resource",
@@ -39,6 +44,11 @@ _METRIC_FIELDS: Final = {
     "External": "external",
     "ContainerResource": "containerResource",
 }
+_MISSING_TARGET: Final = {
+    "pods": "must specify a positive target averageValue",
+    "object": "must set either a target value or averageValue",
+    "external": "must set either a target value for metric or a per-pod target",
+}
 _SELECT_POLICIES: Final = frozenset({"Disabled", "Max", "Min"})
 _TARGET_TYPES: Final = ("Utilization", "Value", "AverageValue")
 _POLICY_TYPES: Final = frozenset({"Percent", "Pods"})
@@ -50,7 +60,6 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
     """The strategy of HorizontalPodAutoscalers, in `v1` and `v2`."""
 
     status_updates_metadata = True
-    has_generation = False
 
     def set_defaults(self, autoscaler: HorizontalPodAutoscaler) -> None:
         """Default `minReplicas` and, in `v2`, the metrics and the scaling behavior."""
@@ -61,7 +70,7 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
         if not spec.get("metrics"):
             spec["metrics"] = [copy.deepcopy(_DEFAULT_METRIC)]
         if "behavior" in spec:
-            behavior = cast(Object, spec["behavior"])
+            behavior = cast("Object", spec["behavior"])
             for direction, rules in _DEFAULT_BEHAVIOR.items():
                 behavior[direction] = {**copy.deepcopy(rules), **behavior.get(direction, {})}
 
@@ -87,8 +96,18 @@ class HorizontalPodAutoscalerStrategy(Strategy[HorizontalPodAutoscaler]):
             errors.invalid(path, target.get("apiVersion", ""), detail)
         for index, metric in enumerate(spec.get("metrics", ())):
             _validate_metric(metric, f"spec.metrics[{index}]", errors)
-        for direction, rules in cast(Object, spec.get("behavior", {})).items():
+        for direction, rules in cast("Object", spec.get("behavior", {})).items():
             _validate_scaling_rules(rules, f"spec.behavior.{direction}", errors)
+
+    def validate_status_update(
+        self,
+        autoscaler: HorizontalPodAutoscaler,
+        _old: HorizontalPodAutoscaler,
+        errors: FieldErrorList,
+    ) -> None:
+        """Validate that the counts of replicas are not negative."""
+        counts = ("currentReplicas", "desiredReplicas")
+        validate_non_negative(autoscaler["status"], counts, "status", errors)
 
 
 def _validate_metric(metric: Mapping[str, Any], path: str, errors: FieldErrorList) -> None:
@@ -101,10 +120,12 @@ def _validate_metric(metric: Mapping[str, Any], path: str, errors: FieldErrorLis
     elif _METRIC_FIELDS[metric_type] not in metric:
         detail = "must populate information for the given metric source"
         errors.required(f"{path}.{_METRIC_FIELDS[metric_type]}", detail)
-    else:
-        _validate_metric_source(
-            metric[_METRIC_FIELDS[metric_type]], f"{path}.{_METRIC_FIELDS[metric_type]}", errors
-        )
+    sources = [field for field in _METRIC_FIELDS.values() if field in metric]
+    for field in sources:
+        if len(sources) > 1 and field != _METRIC_FIELDS.get(metric_type):
+            errors.forbidden(f"{path}.{field}", "must populate the given metric source only")
+        else:
+            _validate_metric_source(metric[field], f"{path}.{field}", errors)
 
 
 def _validate_metric_source(source: Object, path: str, errors: FieldErrorList) -> None:
@@ -123,8 +144,44 @@ def _validate_metric_source(source: Object, path: str, errors: FieldErrorList) -
     utilization, field_path = target.get("averageUtilization"), f"{path}.target.averageUtilization"
     if utilization is not None and utilization < 1:
         errors.invalid(field_path, utilization, "must be greater than 0")
-    if is_resource and utilization is None and "averageValue" not in target:
-        errors.required(field_path, "must set either a target raw value or a target utilization")
+    (_validate_resource_metric if is_resource else _validate_named_metric)(source, path, errors)
+
+
+def _validate_resource_metric(source: Object, path: str, errors: FieldErrorList) -> None:
+    """Validate a metric source of the type `Resource` or `ContainerResource`."""
+    values = source["target"].keys() & {"averageUtilization", "averageValue"}
+    if not values:
+        detail = "must set either a target raw value or a target utilization"
+        errors.required(f"{path}.target.averageUtilization", detail)
+    elif len(values) > 1:
+        detail = "may not set both a target raw value and a target utilization"
+        errors.forbidden(f"{path}.target.averageValue", detail)
+    if "container" not in source:
+        return
+    if source["name"]:
+        validate_container_resource_name(source["name"], f"{path}.name", errors)
+    if source["container"]:
+        validate_format(source["container"], formats.dns_label_error, f"{path}.container", errors)
+    else:
+        errors.required(f"{path}.container", "must specify a container")
+
+
+def _validate_named_metric(source: Object, path: str, errors: FieldErrorList) -> None:
+    """Validate a metric source of the type `Pods`, `Object` or `External`."""
+    if name := source["metric"]["name"]:
+        validate_format(name, formats.path_segment_error, f"{path}.metric.name", errors)
+    else:
+        errors.required(f"{path}.metric.name", "must specify a metric name")
+    for field in ("kind", "name") if "describedObject" in source else ():
+        value, field_path = source["describedObject"][field], f"{path}.describedObject.{field}"
+        validate_required_and_format(value, formats.path_segment_error, field_path, errors)
+    source_type = path.rpartition(".")[2]
+    values = source["target"].keys() & {"averageValue", *["value"] * (source_type != "pods")}
+    if not values:
+        errors.required(f"{path}.target.averageValue", _MISSING_TARGET[source_type])
+    elif len(values) > 1 and source_type == "external":
+        detail = "may not set both a target value for metric and a per-pod target"
+        errors.forbidden(f"{path}.target.value", detail)
 
 
 def _validate_scaling_rules(rules: HPAScalingRules, path: str, errors: FieldErrorList) -> None:

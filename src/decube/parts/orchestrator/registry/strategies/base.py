@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Any, Generic, cast
 from typing_extensions import TypeVar
 
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
-from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.schema.decoder import (
     UnknownFieldCollector,
     normalizer_for_type,
@@ -17,12 +16,18 @@ from decube.parts.orchestrator.model.schema.types import (
     json_fields_of_struct,
 )
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.metadata import (
+    validate_finalizer_has_domain,
+    validate_object_meta,
+)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Iterable, Mapping
 
     from decube.access.users import User
     from decube.model.cluster_networks import ClusterNetworks
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
 
 ObjectT = TypeVar("ObjectT", default=Any)
 
@@ -45,6 +50,10 @@ class Strategy(Generic[ObjectT]):
     """The finalizer that is added on deletion, so that the kind's controller can clean up."""
     orphans_by_default = False
     """Whether the default `propagationPolicy` of a deletion is `Orphan`."""
+    requires_resource_version = False
+    """Whether a PUT needs a `resourceVersion`: the opposite of `AllowUnconditionalUpdate`."""
+    allows_plain_finalizers = False
+    """Whether finalizers may lack a domain and a path, as in `example.com/name`."""
     validate_name: Callable[[str], str] = staticmethod(formats.subdomain)
     """Returns the error message for `metadata.name`, "" if it is valid."""
 
@@ -53,7 +62,7 @@ class Strategy(Generic[ObjectT]):
 
     def prepare_for_create(self, obj: ObjectT, /) -> None:
         """Reset the fields that a client may not set on create: by default, the status."""
-        fields = cast(Object, obj)
+        fields = cast("Object", obj)
         if "status" in fields:
             fields["status"] = _empty_status(fields["apiVersion"], fields["kind"])
 
@@ -62,7 +71,7 @@ class Strategy(Generic[ObjectT]):
 
     def prepare_for_update(self, obj: ObjectT, old: ObjectT, /) -> None:
         """Restore the fields that an update may not change: by default, the status."""
-        copy_or_remove_field(cast(Object, obj), cast(Object, old), "status")
+        copy_or_remove_field(cast("Object", obj), cast("Object", old), "status")
 
     def prepare_for_subresource_update(
         self, obj: ObjectT, old: ObjectT, _subresource: str, /
@@ -75,7 +84,7 @@ class Strategy(Generic[ObjectT]):
 
         With `status_updates_metadata`, changes to the metadata are kept too.
         """
-        fields, old_fields = cast(Object, obj), cast(Object, old)
+        fields, old_fields = cast("Object", obj), cast("Object", old)
         status, metadata = fields.get("status"), fields["metadata"]
         if not self.status_updates_metadata:
             metadata = {**old_fields["metadata"], "managedFields": metadata.get("managedFields")}
@@ -117,9 +126,30 @@ class Strategy(Generic[ObjectT]):
     def validate_status_update(self, obj: ObjectT, old: ObjectT, errors: FieldErrorList, /) -> None:
         """Validate an update through the status subresource."""
 
-    def warnings_on_create(self, _obj: ObjectT, /) -> tuple[str, ...]:
-        """Return the warnings for the client that creates an object."""
+    def prepend_metadata_errors(
+        self, kind: ResourceKind, obj: Object, errors: FieldErrorList, /
+    ) -> FieldErrorList:
+        """Return the errors in an object's metadata, followed by `errors`."""
+        all_errors = FieldErrorList()
+        validate_object_meta(kind, obj["metadata"], self.validate_name, all_errors)
+        if not self.allows_plain_finalizers:
+            for index, name in enumerate(obj["metadata"].get("finalizers", ())):
+                validate_finalizer_has_domain(name, f"metadata.finalizers[{index}]", all_errors)
+        all_errors += errors
+        return all_errors
+
+    def warnings(self, _obj: ObjectT, /) -> Iterable[str]:
+        """Return the warnings for the client that creates or updates a valid object."""
         return ()
+
+    def warnings_on_create(self, obj: ObjectT, /) -> Iterable[str]:
+        """Return the warnings for the client that creates a valid object."""
+        return self.warnings(obj)
+
+    def warnings_on_update(self, obj: ObjectT, old: ObjectT, /) -> Iterable[str]:
+        """Return the warnings for an update: none if it keeps the object's generation."""
+        generations = (cast("Object", item)["metadata"].get("generation") for item in (obj, old))
+        return () if self.has_generation and len(set(generations)) == 1 else self.warnings(obj)
 
     def deletion_grace_period_s(self, _obj: ObjectT, _requested_s: int | None, /) -> int:
         """Return the grace period of a deletion, like `CheckGracefulDelete`. 0 deletes at once."""
@@ -145,7 +175,7 @@ class CoreGroupStrategy(Strategy[ObjectT]):
 
     def prepare_for_status_update(self, obj: ObjectT, old: ObjectT, /) -> None:
         """Keep the stored spec and owner references when the status is updated."""
-        fields, old_fields = cast(Object, obj), cast(Object, old)
+        fields, old_fields = cast("Object", obj), cast("Object", old)
         copy_or_remove_field(fields, old_fields, "spec")
         copy_or_remove_field(fields["metadata"], old_fields["metadata"], "ownerReferences")
 
@@ -155,9 +185,9 @@ def copy_or_remove_field(
 ) -> None:
     """Copy a field from `source` to `target`, or remove it if `source` does not have it."""
     if field in source:
-        cast(Object, target)[field] = source[field]
+        cast("Object", target)[field] = source[field]
     else:
-        cast(Object, target).pop(field, None)
+        cast("Object", target).pop(field, None)
 
 
 def copy_missing_fields(
@@ -166,7 +196,7 @@ def copy_missing_fields(
     """Copy each named field that `source` has and `target` lacks to `target`."""
     for field in fields:
         if field in source:
-            cast(Object, target).setdefault(field, source[field])
+            cast("Object", target).setdefault(field, source[field])
 
 
 def _empty_status(api_version: str, kind: str) -> Object:

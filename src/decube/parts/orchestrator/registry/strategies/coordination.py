@@ -15,6 +15,17 @@ if TYPE_CHECKING:
 class LeaseStrategy(StatuslessStrategy[Lease]):
     """The strategy of Leases, which serve leader election and node heartbeats."""
 
+    requires_resource_version = True
+
+    def prepare_for_create(self, lease: Lease) -> None:
+        """Drop the fields of coordinated leader election, which Kubernetes has off by default."""
+        lease["spec"].pop("strategy", None)
+        lease["spec"].pop("preferredHolder", None)
+
+    def prepare_for_update(self, lease: Lease, _old: Lease) -> None:
+        """Drop the same fields as from a new Lease."""
+        self.prepare_for_create(lease)
+
     def validate(self, lease: Lease, errors: FieldErrorList) -> None:
         """Validate `leaseDurationSeconds` and `leaseTransitions`."""
         spec = lease["spec"]

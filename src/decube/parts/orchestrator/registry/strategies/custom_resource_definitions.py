@@ -9,6 +9,7 @@ from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorLi
 from decube.parts.orchestrator.model.metadata import JsonValue, Object, annotations_of
 from decube.parts.orchestrator.registry.custom.json_path import parse_path
 from decube.parts.orchestrator.registry.custom.schema.schema_validation import validate_schema
+from decube.parts.orchestrator.registry.custom.schema.warnings import schema_warnings
 from decube.parts.orchestrator.registry.strategies.admissionregistration.webhooks import (
     validate_client_config,
     validate_review_versions,
@@ -18,7 +19,7 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.api import (
         CustomResourceColumnDefinition,
@@ -52,6 +53,8 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
     """The strategy of CRDs: defaults and validates them, and tracks `status.storedVersions`."""
 
     finalizer = CLEANUP_FINALIZER
+    requires_resource_version = True
+    allows_plain_finalizers = True
 
     def set_defaults(self, crd: CustomResourceDefinition) -> None:
         """Default `singular`, `listKind` and `conversion`."""
@@ -114,6 +117,11 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
                     f"remains persisted in {name} and removes {name} from status.storedVersions"
                 )
                 errors.invalid(f"status.storedVersions[{index}]", name, detail)
+
+    def warnings(self, crd: CustomResourceDefinition) -> Iterator[str]:
+        """Warn about parts of the schemas that have no effect."""
+        for version in crd["spec"]["versions"] or ():
+            yield from schema_warnings(dict(version.get("schema", {}).get("openAPIV3Schema", {})))
 
 
 def _validate_api_approval_annotation(

@@ -15,8 +15,11 @@ from decube.parts.orchestrator.registry.custom.schema.object_validation import (
     validate_list_item_uniqueness,
 )
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_or_remove_field
+from decube.parts.orchestrator.validation.metadata import is_plain_finalizer
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.custom_types import CustomResourceVersion
 
 _GO_TYPES: Final = {str: "string", float: "float64", bool: "bool", list: "[]interface {}"}
@@ -25,6 +28,9 @@ _REPLICAS_MAX: Final = 2**31 - 1
 
 class CustomResourceStrategy(Strategy[Object]):
     """Validates custom resources against the schema and subresources of their CRD."""
+
+    requires_resource_version = True
+    allows_plain_finalizers = True
 
     def __init__(self, custom: CustomResourceVersion) -> None:
         self._custom = custom
@@ -75,6 +81,20 @@ class CustomResourceStrategy(Strategy[Object]):
             SchemaValidator(errors, "status").validate(obj["status"], schema.source, old=old_status)
             validate_list_item_uniqueness(obj["status"], schema, "status", errors)
         self._validate_scale_fields(obj, errors)
+
+    def warnings_on_create(self, obj: Object) -> Iterator[str]:
+        """Warn about finalizers without a domain and a path."""
+        return self.warnings_on_update(obj, {"metadata": {}})
+
+    def warnings_on_update(self, obj: Object, old: Object) -> Iterator[str]:
+        """Warn about added finalizers without a domain and a path."""
+        added = {*obj["metadata"].get("finalizers", ())} - {*old["metadata"].get("finalizers", ())}
+        for name in filter(is_plain_finalizer, sorted(added)):
+            yield (
+                f'metadata.finalizers: "{name}": prefer a domain-qualified finalizer name '
+                f"{'including a path (/) ' * ('.' in name)}to avoid accidental conflicts with "
+                "other finalizer writers"
+            )
 
     def _validate_scale_fields(self, obj: Object, errors: FieldErrorList) -> None:
         scale = self._custom.scale

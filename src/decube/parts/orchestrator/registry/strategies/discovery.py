@@ -3,18 +3,25 @@
 from __future__ import annotations
 
 import ipaddress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.api import EndpointSlice
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
+from decube.parts.orchestrator.model.metadata import Object, labels_of
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.core.endpoints import validate_endpoint_ip
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.metadata import validate_labels
-from decube.parts.orchestrator.validation.values import validate_enum, validate_format, validate_ip
+from decube.parts.orchestrator.validation.values import (
+    enumerate_with_duplicate_flag,
+    validate_enum,
+    validate_format,
+    validate_ip,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.api import Endpoint
 
 _IP_VERSIONS: Final = {"IPv4": 4, "IPv6": 6}
@@ -32,6 +39,23 @@ class EndpointSliceStrategy(Strategy[EndpointSlice]):
         for port in endpoint_slice["ports"] or ():
             port.setdefault("name", "")
             port.setdefault("protocol", "TCP")
+
+    def prepare_for_create(self, endpoint_slice: EndpointSlice) -> None:
+        """Drop `deprecatedTopology`, which `discovery.k8s.io/v1` cannot write."""
+        for endpoint in endpoint_slice["endpoints"] or ():
+            endpoint.pop("deprecatedTopology", None)
+
+    def prepare_for_update(self, endpoint_slice: EndpointSlice, old: EndpointSlice) -> None:
+        """Drop `deprecatedTopology` of changed endpoints, and count new labels as a generation."""
+        if endpoint_slice["endpoints"] != old["endpoints"]:
+            self.prepare_for_create(endpoint_slice)
+        if labels_of(endpoint_slice) != labels_of(old):
+            endpoint_slice["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
+
+    def warnings_on_create(self, endpoint_slice: EndpointSlice) -> Iterator[str]:
+        """Warn about the deprecated address type."""
+        if endpoint_slice["addressType"] == "FQDN":
+            yield "spec.addressType: FQDN endpoints are deprecated"
 
     def validate(self, endpoint_slice: EndpointSlice, errors: FieldErrorList) -> None:
         """Validate `addressType`, the ports and the endpoints."""
@@ -94,7 +118,14 @@ def _validate_endpoint(
         validate_format(endpoint["nodeName"], formats.subdomain, f"{path}.nodeName", errors)
     if "hostname" in endpoint:
         validate_format(endpoint["hostname"], formats.dns_label_error, f"{path}.hostname", errors)
-    validate_labels(endpoint.get("deprecatedTopology"), f"{path}.deprecatedTopology", errors)
+    hints = cast("Object", endpoint.get("hints", {}))
+    for field, check in (("forZones", formats.label_value), ("forNodes", formats.subdomain)):
+        names = [hint["name"] for hint in hints.get(field, ())]
+        for index, name, is_repeated in enumerate_with_duplicate_flag(names):
+            name_path = f"{path}.hints.{field}[{index}].name"
+            validate_format(name, check, name_path, errors)
+            if is_repeated:
+                errors.duplicate(name_path, name)
 
 
 def _validate_address(

@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.strategies.apps import (
 from decube.parts.orchestrator.registry.strategies.autoscaling import (
     HorizontalPodAutoscalerStrategy,
 )
-from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, Strategy
+from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.batch.cron_jobs import CronJobStrategy
 from decube.parts.orchestrator.registry.strategies.batch.jobs import JobStrategy
 from decube.parts.orchestrator.registry.strategies.certificates import (
@@ -63,6 +63,12 @@ from decube.parts.orchestrator.registry.strategies.custom_resource_definitions i
 )
 from decube.parts.orchestrator.registry.strategies.custom_resources import CustomResourceStrategy
 from decube.parts.orchestrator.registry.strategies.discovery import EndpointSliceStrategy
+from decube.parts.orchestrator.registry.strategies.inactive import (
+    FlowSchemaStrategy,
+    PriorityLevelConfigurationStrategy,
+    ResourceClaimStrategy,
+    ResourceClaimTemplateStrategy,
+)
 from decube.parts.orchestrator.registry.strategies.networking import (
     IngressClassStrategy,
     IngressStrategy,
@@ -76,19 +82,17 @@ from decube.parts.orchestrator.registry.strategies.rbac import RoleBindingStrate
 from decube.parts.orchestrator.registry.strategies.scheduling import PriorityClassStrategy
 from decube.parts.orchestrator.registry.strategies.storage import (
     CSIDriverStrategy,
+    CSINodeStrategy,
+    CSIStorageCapacityStrategy,
     StorageClassStrategy,
+    VolumeAttachmentStrategy,
+    VolumeAttributesClassStrategy,
 )
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from decube.parts.orchestrator.model.kinds import ResourceKind
-
-
-class _FlowControlStrategy(Strategy):
-    """The strategy of FlowSchemas and PriorityLevelConfigurations, which are only stored."""
-
-    status_updates_metadata = True
 
 
 _DEFAULT: Final = Strategy()
@@ -137,8 +141,8 @@ _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
     "discovery.k8s.io": {"endpointslices": EndpointSliceStrategy()},
     "events.k8s.io": {"events": EventsV1Strategy()},
     "flowcontrol.apiserver.k8s.io": {
-        "flowschemas": _FlowControlStrategy(),
-        "prioritylevelconfigurations": _FlowControlStrategy(),
+        "flowschemas": FlowSchemaStrategy(),
+        "prioritylevelconfigurations": PriorityLevelConfigurationStrategy(),
     },
     "networking.k8s.io": {
         "ingressclasses": IngressClassStrategy(),
@@ -155,12 +159,18 @@ _BY_GROUP: Final[Mapping[str, Mapping[str, Strategy]]] = {
         "rolebindings": RoleBindingStrategy(),
         "roles": RoleStrategy(),
     },
+    "resource.k8s.io": {
+        "resourceclaims": ResourceClaimStrategy(),
+        "resourceclaimtemplates": ResourceClaimTemplateStrategy(),
+    },
     "scheduling.k8s.io": {"priorityclasses": PriorityClassStrategy()},
     "storage.k8s.io": {
         "csidrivers": CSIDriverStrategy(),
-        "csistoragecapacities": StatuslessStrategy(),
+        "csinodes": CSINodeStrategy(),
+        "csistoragecapacities": CSIStorageCapacityStrategy(),
         "storageclasses": StorageClassStrategy(),
-        "volumeattributesclasses": StatuslessStrategy(),
+        "volumeattachments": VolumeAttachmentStrategy(),
+        "volumeattributesclasses": VolumeAttributesClassStrategy(),
     },
 }
 

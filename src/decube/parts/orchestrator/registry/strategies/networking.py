@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import ipaddress
-import re
 from ipaddress import ip_network
-from typing import TYPE_CHECKING, Final, cast
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from decube.parts.orchestrator.model.api import (
     Ingress,
@@ -19,6 +18,7 @@ from decube.parts.orchestrator.model.metadata import Object, annotations_of
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, Strategy
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.load_balancers import validate_load_balancer_ingress
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.values import (
     ip_address_error,
@@ -26,10 +26,12 @@ from decube.parts.orchestrator.validation.values import (
     validate_format,
     validate_port,
     validate_port_name,
+    validate_required_and_format,
 )
+from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator, Mapping
 
     from decube.parts.orchestrator.model.api import (
         HTTPIngressPath,
@@ -43,7 +45,7 @@ if TYPE_CHECKING:
 INGRESS_CLASS_ANNOTATION: Final = "kubernetes.io/ingress.class"
 _PATH_TYPES: Final = frozenset({"Exact", "ImplementationSpecific", "Prefix"})
 _INVALID_PATH_SEQUENCES: Final = ("//", "/./", "/../", "%2f", "%2F")
-_DOMAIN_PREFIXED_PATH: Final = re.compile(r"[^/]+/.+")
+_PARAMETER_SCOPES: Final = ("Cluster", "Namespace")
 _INVALID_WILDCARD: Final = (
     "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which "
     "must consist of lower case alphanumeric characters, '-' or '.' and end with an alphanumeric "
@@ -95,6 +97,22 @@ class IngressStrategy(Strategy[Ingress]):
             detail = "must match `ingressClassName` when both are specified"
             errors.invalid(f"annotations.{INGRESS_CLASS_ANNOTATION}", annotation, detail)
 
+    def validate_status_update(
+        self, ingress: Ingress, _old: Ingress, errors: FieldErrorList
+    ) -> None:
+        """Validate the addresses of the load balancer."""
+        for index, entry in enumerate(ingress["status"].get("loadBalancer", {}).get("ingress", ())):
+            validate_load_balancer_ingress(entry, f"status.loadBalancer.ingress[{index}]", errors)
+
+    def warnings_on_create(self, ingress: Ingress) -> Iterator[str]:
+        """Warn if only the deprecated annotation names the class."""
+        has_annotation = INGRESS_CLASS_ANNOTATION in annotations_of(ingress)
+        if has_annotation and "ingressClassName" not in ingress["spec"]:
+            yield (
+                f'annotation "{INGRESS_CLASS_ANNOTATION}" is deprecated, please use '
+                "'spec.ingressClassName' instead"
+            )
+
 
 class IngressClassStrategy(Strategy[IngressClass]):
     """The strategy of IngressClasses."""
@@ -106,13 +124,24 @@ class IngressClassStrategy(Strategy[IngressClass]):
             parameters["scope"] = "Cluster"
 
     def validate(self, ingress_class: IngressClass, errors: FieldErrorList) -> None:
-        """Validate that `spec.controller` is a domain-prefixed path."""
-        name = ingress_class["spec"].get("controller")
-        if not name:
-            errors.required("spec.controller")
-        elif not _DOMAIN_PREFIXED_PATH.fullmatch(name):
-            detail = 'must be a domain-prefixed path (such as "acme.io/foo")'
-            errors.invalid("spec.controller", name, detail)
+        """Validate `spec.controller` and the reference to the parameters."""
+        spec, path = ingress_class["spec"], "spec.parameters"
+        validate_required_and_format(
+            spec.get("controller"), formats.domain_prefixed_path_error, "spec.controller", errors
+        )
+        if (parameters := spec.get("parameters")) is None:
+            return
+        _validate_typed_reference(parameters, path, errors)
+        scope, namespace = parameters["scope"], parameters.get("namespace")
+        if scope not in _PARAMETER_SCOPES:
+            errors.unsupported(f"{path}.scope", scope, _PARAMETER_SCOPES)
+        elif scope == "Cluster":
+            if namespace is not None:
+                errors.forbidden(f"{path}.namespace", "`parameters.scope` is set to 'Cluster'")
+        elif namespace is None:
+            errors.required(f"{path}.namespace", "`parameters.scope` is set to 'Namespace'")
+        else:
+            validate_format(namespace, formats.dns_label_error, f"{path}.namespace", errors)
 
     def validate_against_old_object(
         self, ingress_class: IngressClass, old: IngressClass, errors: FieldErrorList
@@ -121,6 +150,17 @@ class IngressClassStrategy(Strategy[IngressClass]):
         name = ingress_class["spec"].get("controller")
         if name != old["spec"].get("controller"):
             errors.invalid("spec.controller", name, IMMUTABLE)
+
+
+def _validate_typed_reference(
+    reference: Mapping[str, Any], path: str, errors: FieldErrorList
+) -> None:
+    if "apiGroup" in reference:
+        validate_format(reference["apiGroup"], formats.subdomain, f"{path}.apiGroup", errors)
+    for name in ("kind", "name"):
+        validate_required_and_format(
+            reference[name], formats.path_segment_error, f"{path}.{name}", errors
+        )
 
 
 def _ingress_host_error(host: str) -> str:
@@ -166,7 +206,9 @@ def _validate_http_path(http_path: HTTPIngressPath, path: str, errors: FieldErro
 def _validate_ingress_backend(backend: IngressBackend, path: str, errors: FieldErrorList) -> None:
     service = backend.get("service")
     if service is None:
-        if "resource" not in backend:
+        if "resource" in backend:
+            _validate_typed_reference(backend["resource"], f"{path}.resource", errors)
+        else:
             errors.invalid(path, "", "resource or service backend is required")
         return
     if "resource" in backend:
@@ -194,7 +236,7 @@ class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
         """Default the ports' `protocol` to TCP, and `policyTypes` from the rules."""
         spec = policy["spec"]
         for direction in _PEER_FIELDS:
-            for rule in cast(Object, spec).get(direction, ()):
+            for rule in cast("Object", spec).get(direction, ()):
                 for port in rule.get("ports", ()):
                     port.setdefault("protocol", "TCP")
         if not spec.get("policyTypes"):
@@ -205,7 +247,7 @@ class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
         spec = policy["spec"]
         validate_label_selector(spec.get("podSelector"), "spec.podSelector", errors)
         for direction, peers in _PEER_FIELDS.items():
-            for index, rule in enumerate(cast(Object, spec).get(direction, ())):
+            for index, rule in enumerate(cast("Object", spec).get(direction, ())):
                 rule_path = f"spec.{direction}[{index}]"
                 for position, port in enumerate(rule.get("ports", ())):
                     _validate_policy_port(port, f"{rule_path}.ports[{position}]", errors)
@@ -218,6 +260,14 @@ class NetworkPolicyStrategy(Strategy[NetworkPolicy]):
         for index, policy_type in enumerate(types):
             if policy_type not in _POLICY_TYPES:
                 errors.unsupported(f"spec.policyTypes[{index}]", policy_type, _POLICY_TYPES)
+
+    def warnings(self, policy: NetworkPolicy) -> Iterator[str]:
+        """Warn about IPv6 ranges that are not canonical."""
+        for direction, peers in _PEER_FIELDS.items():
+            for index, rule in enumerate(cast("Object", policy["spec"]).get(direction, ())):
+                for position, peer in enumerate(rule.get(peers, ())):
+                    path = f"spec.{direction}[{index}].{peers}[{position}].ipBlock.cidr"
+                    yield from ip_warnings(peer.get("ipBlock", {}).get("cidr", ""), path)
 
 
 def _validate_policy_port(port: NetworkPolicyPort, path: str, errors: FieldErrorList) -> None:

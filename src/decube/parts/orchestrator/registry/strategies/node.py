@@ -2,19 +2,43 @@
 
 from __future__ import annotations
 
+from typing import TYPE_CHECKING
+
 from decube.parts.orchestrator.model.api import RuntimeClass
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
-from decube.parts.orchestrator.validation.values import validate_format
+from decube.parts.orchestrator.validation.metadata import validate_labels
+from decube.parts.orchestrator.validation.resources import validate_resource_requirements
+from decube.parts.orchestrator.validation.scheduling import validate_tolerations
+from decube.parts.orchestrator.validation.values import (
+    validate_required_and_format,
+)
+from decube.parts.orchestrator.validation.warnings.fields import DEPRECATED_NODE_LABELS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 
 class RuntimeClassStrategy(StatuslessStrategy[RuntimeClass]):
     """The strategy of RuntimeClasses."""
 
+    requires_resource_version = True
+
     def validate(self, runtime_class: RuntimeClass, errors: FieldErrorList) -> None:
-        """Validate that a RuntimeClass's `handler` is a DNS label."""
-        validate_format(runtime_class["handler"], formats.dns_label_error, "handler", errors)
+        """Validate the handler, the overhead and the constraints on scheduling."""
+        handler, scheduling = runtime_class["handler"], runtime_class.get("scheduling", {})
+        validate_required_and_format(handler, formats.dns_label_error, "handler", errors)
+        overhead = runtime_class.get("overhead", {}).get("podFixed", {})
+        validate_resource_requirements({"limits": overhead}, "overhead", errors)
+        validate_labels(scheduling.get("nodeSelector"), "scheduling.nodeSelector", errors)
+        validate_tolerations(scheduling.get("tolerations", []), "scheduling.tolerations", errors)
+
+    def warnings(self, runtime_class: RuntimeClass) -> Iterator[str]:
+        """Warn about deprecated labels of nodes."""
+        for key in runtime_class.get("scheduling", {}).get("nodeSelector", ()):
+            if key in DEPRECATED_NODE_LABELS:
+                yield f"scheduling.nodeSelector: {DEPRECATED_NODE_LABELS[key]}"
 
     def validate_against_old_object(
         self, runtime_class: RuntimeClass, old: RuntimeClass, errors: FieldErrorList

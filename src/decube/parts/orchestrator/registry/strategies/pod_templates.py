@@ -7,17 +7,27 @@ from typing import TYPE_CHECKING, Any, Final, cast
 from decube.kit.errors import Invalid
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
-from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.registry.strategies.base import ObjectT, Strategy
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.pod_specs import validate_pod_template
+from decube.parts.orchestrator.validation.values import validate_non_negative
+from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.api import PodTemplateSpec
+    from decube.parts.orchestrator.model.metadata import Object
 
 _ALWAYS: Final = ("Always",)
+_REPLICA_SUBCOUNTS: Final = (
+    "fullyLabeledReplicas",
+    "currentReplicas",
+    "updatedReplicas",
+    "readyReplicas",
+    "availableReplicas",
+)
 
 
 class WorkloadStrategy(Strategy[ObjectT]):
@@ -25,13 +35,49 @@ class WorkloadStrategy(Strategy[ObjectT]):
 
     status_updates_metadata = True
     immutable_fields: tuple[str, ...] = ("selector",)
+    warns_about_name = True
 
     def validate_against_old_object(
         self, workload: ObjectT, old: ObjectT, errors: FieldErrorList
     ) -> None:
         """Validate that an update leaves the immutable fields of a workload's spec unchanged."""
-        spec, old_spec = cast(Object, workload)["spec"], cast(Object, old)["spec"]
+        spec, old_spec = cast("Object", workload)["spec"], cast("Object", old)["spec"]
         validate_immutable_fields(spec, old_spec, self.immutable_fields, errors)
+
+    def warnings(self, workload: ObjectT) -> Iterator[str]:
+        """Warn about the pod template."""
+        return pod_warnings(cast("Object", workload)["spec"]["template"], "spec.template")
+
+    def warnings_on_create(self, workload: ObjectT) -> Iterator[str]:
+        """Also warn about a name that is not a DNS label, if the pods are named after it."""
+        if self.warns_about_name:
+            yield from name_warnings(cast("Object", workload))
+        yield from self.warnings(workload)
+
+    def validate_status_update(
+        self, workload: ObjectT, old: ObjectT, errors: FieldErrorList
+    ) -> None:
+        """Validate the counts of replicas in the status."""
+        validate_replica_counts(cast("Object", workload), cast("Object", old), errors)
+
+
+def validate_replica_counts(
+    workload: Mapping[str, Any], old: Mapping[str, Any], errors: FieldErrorList
+) -> None:
+    """Validate the counts in a workload's status, like `ValidateDeploymentStatusUpdate`."""
+    status = workload["status"]
+    counts = tuple(name for name, value in status.items() if isinstance(value, int))
+    validate_non_negative(status, counts, "status", errors)
+    for name in _REPLICA_SUBCOUNTS:
+        if name in status and (count := status[name]) > status.get("replicas", 0):
+            errors.invalid(f"status.{name}", count, "cannot be greater than status.replicas")
+    if (available := status.get("availableReplicas", 0)) > status.get("readyReplicas", 0):
+        ready = "status.readyReplicas" if workload["kind"] == "StatefulSet" else "readyReplicas"
+        errors.invalid("status.availableReplicas", available, f"cannot be greater than {ready}")
+    collisions = status.get("collisionCount")
+    old_collisions = old.get("status", {}).get("collisionCount")
+    if old_collisions is not None and (collisions is None or collisions < old_collisions):
+        errors.invalid("status.collisionCount", collisions or 0, "cannot be decremented")
 
 
 def validate_immutable_fields(

@@ -6,10 +6,14 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.api import PodDisruptionBudget
 from decube.parts.orchestrator.registry.strategies.base import Strategy
-from decube.parts.orchestrator.validation.metadata import validate_label_selector
+from decube.parts.orchestrator.validation.metadata import (
+    validate_conditions,
+    validate_label_selector,
+)
 from decube.parts.orchestrator.validation.values import (
     validate_at_most_100_percent,
     validate_int_or_percent,
+    validate_non_negative,
 )
 
 if TYPE_CHECKING:
@@ -23,6 +27,7 @@ class PodDisruptionBudgetStrategy(Strategy[PodDisruptionBudget]):
     """The strategy of PodDisruptionBudgets."""
 
     status_updates_metadata = True
+    requires_resource_version = True
 
     def validate(self, budget: PodDisruptionBudget, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidatePodDisruptionBudgetSpec`."""
@@ -40,3 +45,11 @@ class PodDisruptionBudgetStrategy(Strategy[PodDisruptionBudget]):
         policy = spec.get("unhealthyPodEvictionPolicy")
         if policy is not None and policy not in _UNHEALTHY_POD_POLICIES:
             errors.unsupported("spec.unhealthyPodEvictionPolicy", policy, _UNHEALTHY_POD_POLICIES)
+
+    def validate_status_update(
+        self, budget: PodDisruptionBudget, _old: PodDisruptionBudget, errors: FieldErrorList
+    ) -> None:
+        """Validate the conditions, and that the counts are not negative."""
+        validate_conditions(budget["status"].get("conditions", ()), "status.conditions", errors)
+        counts = ("disruptionsAllowed", "currentHealthy", "desiredHealthy", "expectedPods")
+        validate_non_negative(budget["status"], counts, "status", errors)

@@ -1,18 +1,45 @@
-"""The group `storage.k8s.io`: StorageClasses and CSIDrivers."""
+"""The group `storage.k8s.io`: classes of volumes, CSI drivers and their nodes, attachments."""
 
 from __future__ import annotations
 
-from typing import Final
+from typing import TYPE_CHECKING, Any, Final
 
-from decube.parts.orchestrator.model.api import CSIDriver, StorageClass
-from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
-from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
+from decube.parts.orchestrator.model.api import (
+    CSIDriver,
+    CSINode,
+    CSIStorageCapacity,
+    StorageClass,
+    VolumeAttachment,
+    VolumeAttributesClass,
+)
+from decube.parts.orchestrator.model.field_errors import IMMUTABLE, NOT_NEGATIVE, FieldErrorList
+from decube.parts.orchestrator.model.quantities import parse_quantity
+from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy, Strategy
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.metadata import validate_label_selector
+from decube.parts.orchestrator.validation.values import (
+    enumerate_with_duplicate_flag,
+    validate_format,
+    validate_non_negative,
+)
+from decube.parts.orchestrator.validation.volume_sources import validate_csi_driver_name
+from decube.parts.orchestrator.validation.warnings.fields import (
+    DEPRECATED_NODE_LABELS,
+    node_label_warnings,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping
+
+    from decube.parts.orchestrator.model.api import CSIDriverSpec, TopologySelectorLabelRequirement
 
 _RECLAIM_POLICIES: Final = ("Delete", "Retain")
 _BINDING_MODES: Final = ("Immediate", "WaitForFirstConsumer")
 _FS_GROUP_POLICIES: Final = ("File", "None", "ReadWriteOnceWithFSType")
 _LIFECYCLE_MODES: Final = ("Persistent", "Ephemeral")
+_TOKEN_LIFETIME_S_MIN: Final = 600
+_UPDATE_PERIOD_S_MIN: Final = 10
+_ONE_SOURCE: Final = "must specify exactly one of inlineVolumeSpec and persistentVolumeName"
 
 
 class StorageClassStrategy(StatuslessStrategy[StorageClass]):
@@ -24,15 +51,16 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
         storage_class.setdefault("volumeBindingMode", "Immediate")
 
     def validate(self, storage_class: StorageClass, errors: FieldErrorList) -> None:
-        """Validate `provisioner`, `reclaimPolicy` and `volumeBindingMode`."""
-        if not storage_class["provisioner"]:
-            errors.required("provisioner")
-        elif problem := formats.qualified_name_error(storage_class["provisioner"].lower()):
-            errors.invalid("provisioner", storage_class["provisioner"], problem)
-        if (policy := storage_class["reclaimPolicy"]) not in _RECLAIM_POLICIES:
+        """Validate the provisioner, the policies and the allowed topologies."""
+        _validate_provisioner(storage_class["provisioner"], "provisioner", errors)
+        if (policy := storage_class["reclaimPolicy"]) not in ("", *_RECLAIM_POLICIES):
             errors.unsupported("reclaimPolicy", policy, _RECLAIM_POLICIES)
         if (mode := storage_class["volumeBindingMode"]) not in _BINDING_MODES:
             errors.unsupported("volumeBindingMode", mode, _BINDING_MODES)
+        for path, requirement in _topology_requirements(storage_class):
+            validate_format(requirement["key"], formats.qualified_name_error, f"{path}.key", errors)
+            if not requirement["values"]:
+                errors.required(f"{path}.values")
 
     def validate_against_old_object(
         self, storage_class: StorageClass, old: StorageClass, errors: FieldErrorList
@@ -40,15 +68,61 @@ class StorageClassStrategy(StatuslessStrategy[StorageClass]):
         """Validate that an update leaves the immutable fields of a StorageClass unchanged."""
         old = {**old}
         self.set_defaults(old)
-        for name in ("parameters", "provisioner", "reclaimPolicy"):
-            if storage_class.get(name) != old.get(name):
+        fields = ("parameters", "provisioner", "reclaimPolicy", "volumeBindingMode")
+        _validate_unchanged(storage_class, old, fields, errors)
+
+    def warnings(self, storage_class: StorageClass) -> Iterator[str]:
+        """Warn about deprecated labels of nodes."""
+        for path, requirement in _topology_requirements(storage_class):
+            if requirement["key"] in DEPRECATED_NODE_LABELS:
+                yield f"{path}.key: {DEPRECATED_NODE_LABELS[requirement['key']]}"
+
+
+def _topology_requirements(
+    storage_class: StorageClass,
+) -> Iterator[tuple[str, TopologySelectorLabelRequirement]]:
+    for index, term in enumerate(storage_class.get("allowedTopologies", ())):
+        for position, requirement in enumerate(term.get("matchLabelExpressions", ())):
+            yield f"allowedTopologies[{index}].matchLabelExpressions[{position}]", requirement
+
+
+def _validate_provisioner(name: str, path: str, errors: FieldErrorList) -> None:
+    if name:
+        validate_format(name.lower(), formats.qualified_name_error, path, errors)
+    else:
+        errors.required(path)
+
+
+def _validate_unchanged(
+    obj: Mapping[str, Any], old: Mapping[str, Any], fields: tuple[str, ...], errors: FieldErrorList
+) -> None:
+    for name in fields:
+        if obj.get(name) != old.get(name):
+            errors.invalid(name, obj.get(name), IMMUTABLE)
+
+
+class VolumeAttributesClassStrategy(StatuslessStrategy[VolumeAttributesClass]):
+    """The strategy of VolumeAttributesClasses."""
+
+    def validate(self, attributes: VolumeAttributesClass, errors: FieldErrorList) -> None:
+        """Validate the driver, and that there are parameters."""
+        _validate_provisioner(attributes["driverName"], "driverName", errors)
+        if not attributes.get("parameters"):
+            errors.required("parameters", "must contain at least one key/value pair")
+
+    def validate_against_old_object(
+        self, attributes: VolumeAttributesClass, old: VolumeAttributesClass, errors: FieldErrorList
+    ) -> None:
+        """Validate that the driver and the parameters are unchanged."""
+        for name in ("driverName", "parameters"):
+            if attributes.get(name) != old.get(name):
                 errors.forbidden(name, f"updates to {name} are forbidden.")
-        if storage_class["volumeBindingMode"] != old["volumeBindingMode"]:
-            errors.invalid("volumeBindingMode", storage_class["volumeBindingMode"], IMMUTABLE)
 
 
 class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
     """The strategy of CSIDrivers."""
+
+    requires_resource_version = True
 
     def set_defaults(self, driver: CSIDriver) -> None:
         """Set the defaults of the spec, like `SetDefaults_CSIDriver`."""
@@ -57,15 +131,145 @@ class CSIDriverStrategy(StatuslessStrategy[CSIDriver]):
         spec.setdefault("fsGroupPolicy", "ReadWriteOnceWithFSType")
         spec.setdefault("volumeLifecycleModes", ["Persistent"])
         spec.setdefault("podInfoOnMount", False)
+        spec.setdefault("preventPodSchedulingIfMissing", False)
         spec.setdefault("requiresRepublish", False)
         spec.setdefault("seLinuxMount", False)
         spec.setdefault("storageCapacity", False)
 
+    def prepare_for_update(self, driver: CSIDriver, old: CSIDriver) -> None:
+        """Count the changes of the spec in the generation, which a new CSIDriver does not have."""
+        if driver["spec"] != old["spec"]:
+            driver["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
+
     def validate(self, driver: CSIDriver, errors: FieldErrorList) -> None:
-        """Validate `fsGroupPolicy` and `volumeLifecycleModes`."""
+        """Validate the spec, like `validateCSIDriverSpec`."""
         spec = driver["spec"]
         if spec["fsGroupPolicy"] not in _FS_GROUP_POLICIES:
             errors.unsupported("spec.fsGroupPolicy", spec["fsGroupPolicy"], _FS_GROUP_POLICIES)
         for mode in spec["volumeLifecycleModes"]:
             if mode not in _LIFECYCLE_MODES:
                 errors.unsupported("spec.volumeLifecycleModes", mode, _LIFECYCLE_MODES)
+        period_s = spec.get("nodeAllocatableUpdatePeriodSeconds", _UPDATE_PERIOD_S_MIN)
+        if period_s < _UPDATE_PERIOD_S_MIN:
+            detail = f"must be greater than or equal to {_UPDATE_PERIOD_S_MIN} seconds"
+            errors.invalid("spec.nodeAllocatableUpdatePeriodSeconds", period_s, detail)
+        _validate_token_requests(spec, errors)
+
+    def validate_against_old_object(
+        self, driver: CSIDriver, old: CSIDriver, errors: FieldErrorList
+    ) -> None:
+        """Validate that `attachRequired` and `volumeLifecycleModes` are unchanged."""
+        spec = driver["spec"]
+        # Kubernetes misspells the first one.
+        for name, path in (
+            ("attachRequired", "spec.attachedRequired"),
+            ("volumeLifecycleModes", "spec.volumeLifecycleModes"),
+        ):
+            if name in old["spec"] and spec.get(name) != old["spec"].get(name):
+                errors.invalid(path, spec.get(name), IMMUTABLE)
+
+    def warnings_on_create(self, driver: CSIDriver) -> Iterator[str]:
+        """Warn if the driver gets tokens in its volume attributes, which drivers tend to log."""
+        spec = driver["spec"]
+        if "tokenRequests" in spec and "serviceAccountTokenInSecrets" not in spec:
+            yield (
+                "spec.serviceAccountTokenInSecrets is unset; if supported by this CSI driver, set "
+                "to true to prevent possible logging of tokens in volume attributes"
+            )
+
+
+def _validate_token_requests(spec: CSIDriverSpec, errors: FieldErrorList) -> None:
+    requests = spec.get("tokenRequests", [])
+    audiences = (request["audience"] for request in requests)
+    for index, audience, is_repeated in enumerate_with_duplicate_flag(audiences):
+        path = f"spec.tokenRequests[{index}]"
+        lifetime_s = requests[index].get("expirationSeconds", _TOKEN_LIFETIME_S_MIN)
+        if is_repeated:
+            errors.duplicate(f"{path}.audience", audience)
+        elif lifetime_s < _TOKEN_LIFETIME_S_MIN:
+            detail = "may not specify a duration less than 10 minutes"
+            errors.invalid(f"{path}.expirationSeconds", lifetime_s, detail)
+    if "serviceAccountTokenInSecrets" in spec and not requests:
+        errors.invalid(
+            "spec.serviceAccountTokenInSecrets",
+            spec["serviceAccountTokenInSecrets"],
+            "serviceAccountTokenInSecrets is set but no tokenRequests are specified",
+        )
+
+
+class CSINodeStrategy(Strategy[CSINode]):
+    """The strategy of CSINodes. A driver's entry stays mutable, because agents rewrite it."""
+
+    has_generation = False
+    requires_resource_version = True
+
+    def validate(self, node: CSINode, errors: FieldErrorList) -> None:
+        """Validate each driver, like `validateCSINodeDriver`."""
+        drivers = node["spec"]["drivers"] or []
+        names = (driver["name"] for driver in drivers)
+        for index, name, is_repeated in enumerate_with_duplicate_flag(names):
+            driver, path = drivers[index], f"spec.drivers[{index}]"
+            validate_csi_driver_name(name, f"{path}.name", errors)
+            if is_repeated:
+                errors.duplicate(f"{path}.name", name)
+            if not driver["nodeID"]:
+                errors.required(f"{path}.nodeID")
+            allocatable = driver.get("allocatable", {})
+            validate_non_negative(allocatable, ("count",), f"{path}.allocatable", errors)
+            for key in driver.get("topologyKeys") or ():
+                if not key:
+                    errors.required(path)
+                validate_format(key, formats.qualified_name_error, path, errors)
+
+
+class CSIStorageCapacityStrategy(StatuslessStrategy[CSIStorageCapacity]):
+    """The strategy of CSIStorageCapacities."""
+
+    requires_resource_version = True
+
+    def validate(self, capacity: CSIStorageCapacity, errors: FieldErrorList) -> None:
+        """Validate the topology, the class and the capacity."""
+        validate_label_selector(capacity.get("nodeTopology"), "nodeTopology", errors)
+        validate_format(capacity["storageClassName"], formats.subdomain, "storageClassName", errors)
+        if parse_quantity(capacity.get("capacity", "0")).nano < 0:
+            errors.invalid("capacity", capacity["capacity"], NOT_NEGATIVE)
+
+    def validate_against_old_object(
+        self, capacity: CSIStorageCapacity, old: CSIStorageCapacity, errors: FieldErrorList
+    ) -> None:
+        """Validate that the topology and the class are unchanged."""
+        _validate_unchanged(capacity, old, ("nodeTopology", "storageClassName"), errors)
+
+    def warnings(self, capacity: CSIStorageCapacity) -> Iterator[str]:
+        """Warn about deprecated labels of nodes."""
+        requirements = capacity.get("nodeTopology", {}).get("matchExpressions", ())
+        for index, requirement in enumerate(requirements):
+            path = f"nodeTopology.matchExpressions[{index}].key"
+            yield from node_label_warnings(requirement["key"], path)
+
+
+class VolumeAttachmentStrategy(Strategy[VolumeAttachment]):
+    """The strategy of VolumeAttachments."""
+
+    has_generation = False
+    requires_resource_version = True
+
+    def validate(self, attachment: VolumeAttachment, errors: FieldErrorList) -> None:
+        """Validate the attacher, the node, and that there is one source."""
+        spec, path = attachment["spec"], "spec.source.persistentVolumeName"
+        validate_csi_driver_name(spec["attacher"], "spec.attacher", errors)
+        validate_format(spec["nodeName"], formats.subdomain, "spec.nodeName", errors)
+        if not spec["source"]:
+            errors.required("spec.source", _ONE_SOURCE)
+        elif len(spec["source"]) > 1:
+            errors.forbidden("spec.source", _ONE_SOURCE)
+        elif (volume := spec["source"].get("persistentVolumeName")) is not None:
+            if not volume:
+                errors.required(path, "must specify non empty persistentVolumeName")
+            validate_format(volume, formats.subdomain, path, errors)
+
+    def validate_against_old_object(
+        self, attachment: VolumeAttachment, old: VolumeAttachment, errors: FieldErrorList
+    ) -> None:
+        """Validate that the spec is unchanged."""
+        _validate_unchanged(attachment, old, ("spec",), errors)

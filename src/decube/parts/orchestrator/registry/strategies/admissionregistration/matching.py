@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final, cast
 
-from decube.parts.orchestrator.model.metadata import Object
+from decube.parts.orchestrator.registry.strategies.base import ObjectT, Strategy
 from decube.parts.orchestrator.validation.formats import qualified_name_error
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 
@@ -13,6 +13,7 @@ if TYPE_CHECKING:
 
     from decube.parts.orchestrator.model.api import MatchCondition
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
+    from decube.parts.orchestrator.model.metadata import Object
 
 FAILURE_POLICIES: Final = frozenset({"Fail", "Ignore"})
 REINVOCATION_POLICIES: Final = frozenset({"IfNeeded", "Never"})
@@ -23,11 +24,18 @@ _MATCH_POLICIES: Final = frozenset({"Exact", "Equivalent"})
 _MATCH_CONDITIONS_MAX: Final = 64
 
 
+class AdmissionConfigurationStrategy(Strategy[ObjectT]):
+    """The base strategy of webhook configurations, admission policies and their bindings."""
+
+    requires_resource_version = True
+    allows_plain_finalizers = True
+
+
 def set_match_criteria_defaults(criteria: Mapping[str, Any], *rule_fields: str) -> None:
     """Default `matchPolicy`, the selectors, and the `scope` of the rules in `rule_fields`."""
-    cast(Object, criteria).setdefault("matchPolicy", "Equivalent")
+    cast("Object", criteria).setdefault("matchPolicy", "Equivalent")
     for name in _SELECTORS:
-        cast(Object, criteria).setdefault(name, {})
+        cast("Object", criteria).setdefault(name, {})
     for name in rule_fields:
         for rule in criteria.get(name) or ():
             rule.setdefault("scope", "*")

@@ -18,12 +18,12 @@ from decube.parts.orchestrator.model.api import (
 from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
     FAILURE_POLICIES,
     REINVOCATION_POLICIES,
+    AdmissionConfigurationStrategy,
     set_match_criteria_defaults,
     validate_match_conditions,
     validate_match_policy_and_selectors,
     validate_rule_with_operations,
 )
-from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation.formats import qualified_name_error, subdomain
 from decube.parts.orchestrator.validation.metadata import validate_label_selector
 from decube.parts.orchestrator.validation.values import (
@@ -51,7 +51,7 @@ _RULE_FIELDS: Final[tuple[Literal["resourceRules", "excludeResourceRules"], ...]
 _CEL_IDENTIFIER: Final = re.compile(r"[A-Za-z_]\w*", re.ASCII)
 
 
-class ValidatingAdmissionPolicyStrategy(Strategy[ValidatingAdmissionPolicy]):
+class ValidatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[ValidatingAdmissionPolicy]):
     """The strategy of ValidatingAdmissionPolicies."""
 
     def set_defaults(self, policy: ValidatingAdmissionPolicy) -> None:
@@ -71,7 +71,9 @@ class ValidatingAdmissionPolicyStrategy(Strategy[ValidatingAdmissionPolicy]):
         _validate_audit_annotations(policy, errors)
 
 
-class ValidatingAdmissionPolicyBindingStrategy(Strategy[ValidatingAdmissionPolicyBinding]):
+class ValidatingAdmissionPolicyBindingStrategy(
+    AdmissionConfigurationStrategy[ValidatingAdmissionPolicyBinding]
+):
     """The strategy of ValidatingAdmissionPolicyBindings."""
 
     def set_defaults(self, binding: ValidatingAdmissionPolicyBinding) -> None:
@@ -121,7 +123,7 @@ def _validate_audit_annotations(policy: ValidatingAdmissionPolicy, errors: Field
             )
 
 
-class MutatingAdmissionPolicyStrategy(Strategy[MutatingAdmissionPolicy]):
+class MutatingAdmissionPolicyStrategy(AdmissionConfigurationStrategy[MutatingAdmissionPolicy]):
     """The strategy of MutatingAdmissionPolicies."""
 
     def set_defaults(self, policy: MutatingAdmissionPolicy) -> None:
@@ -144,7 +146,9 @@ class MutatingAdmissionPolicyStrategy(Strategy[MutatingAdmissionPolicy]):
             errors.unsupported("spec.reinvocationPolicy", reinvocation, REINVOCATION_POLICIES)
 
 
-class MutatingAdmissionPolicyBindingStrategy(Strategy[MutatingAdmissionPolicyBinding]):
+class MutatingAdmissionPolicyBindingStrategy(
+    AdmissionConfigurationStrategy[MutatingAdmissionPolicyBinding]
+):
     """The strategy of MutatingAdmissionPolicyBindings."""
 
     def set_defaults(self, binding: MutatingAdmissionPolicyBinding) -> None:

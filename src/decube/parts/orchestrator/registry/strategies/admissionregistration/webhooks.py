@@ -6,20 +6,21 @@ from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import urlsplit
 
 from decube.parts.orchestrator.model.api import MutatingWebhookConfiguration
+from decube.parts.orchestrator.model.kinds import built_in_kinds
 from decube.parts.orchestrator.registry.strategies.admissionregistration.matching import (
     FAILURE_POLICIES,
     REINVOCATION_POLICIES,
+    AdmissionConfigurationStrategy,
     set_match_criteria_defaults,
     validate_match_conditions,
     validate_match_policy_and_selectors,
     validate_rule_with_operations,
 )
-from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag, validate_port
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.api import MutatingWebhook
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
@@ -27,11 +28,12 @@ if TYPE_CHECKING:
 _REVIEW_VERSIONS: Final = ("v1", "v1beta1")
 _SIDE_EFFECTS: Final = frozenset({"None", "NoneOnDryRun"})
 _URL_FORMAT_HINT: Final = "; desired format: https://host[/path]"
+_REVIEW_GROUPS: Final = ("authentication.k8s.io", "authorization.k8s.io")
 _TIMEOUT_S_MAX: Final = 30
 _NAME_SEGMENTS_MIN: Final = 3
 
 
-class WebhookConfigurationStrategy(Strategy[MutatingWebhookConfiguration]):
+class WebhookConfigurationStrategy(AdmissionConfigurationStrategy[MutatingWebhookConfiguration]):
     """The strategy of MutatingWebhookConfigurations and ValidatingWebhookConfigurations."""
 
     def __init__(self, *, is_mutating: bool) -> None:
@@ -57,6 +59,19 @@ class WebhookConfigurationStrategy(Strategy[MutatingWebhookConfiguration]):
             if webhook["name"] in names:
                 errors.duplicate(f"{webhook_path}.name", webhook["name"])
             names.add(webhook["name"])
+
+    def warnings(self, configuration: MutatingWebhookConfiguration) -> Iterator[str]:
+        """Warn about rules for token and access reviews, for which no webhook is called."""
+        reviews = [kind for kind in built_in_kinds() if kind.group in _REVIEW_GROUPS]
+        for index, webhook in enumerate(configuration.get("webhooks") or ()):
+            for position, rule in enumerate(webhook.get("rules") or ()):
+                groups, resources = rule.get("apiGroups", ()), rule.get("resources", ())
+                for kind in reviews:
+                    if kind.group in groups and kind.resource in resources:
+                        yield (
+                            f"webhooks[{index}].rules[{position}]: {kind.group_resource} is "
+                            "excluded from admission webhooks; this rule will have no effect"
+                        )
 
 
 def _validate_webhook(webhook: MutatingWebhook, path: str, errors: FieldErrorList) -> None:

@@ -9,14 +9,18 @@ from zoneinfo import ZoneInfo
 from decube.parts.orchestrator.model.api import CronJob
 from decube.parts.orchestrator.registry.strategies.base import Strategy
 from decube.parts.orchestrator.registry.strategies.batch.jobs import (
+    job_spec_warnings,
     set_job_spec_defaults,
     validate_job_spec,
 )
 from decube.parts.orchestrator.registry.strategies.batch.schedules import parse_schedule
 from decube.parts.orchestrator.validation.pod_specs import set_pod_spec_defaults
 from decube.parts.orchestrator.validation.values import validate_enum, validate_non_negative
+from decube.parts.orchestrator.validation.warnings.fields import name_warnings
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
 _NAME_MAX: Final = 52
@@ -72,6 +76,15 @@ class CronJobStrategy(Strategy[CronJob]):
         name = cron_job["metadata"].get("name", "")
         if len(name) > _NAME_MAX:
             errors.invalid("metadata.name", name, f"must be no more than {_NAME_MAX} characters")
+
+    def warnings(self, cron_job: CronJob) -> Iterator[str]:
+        """Warn about the Job template."""
+        return job_spec_warnings(cron_job["spec"]["jobTemplate"]["spec"], "spec.jobTemplate.spec")
+
+    def warnings_on_create(self, cron_job: CronJob) -> Iterator[str]:
+        """Also warn about a name that is not a DNS label."""
+        yield from name_warnings(cron_job)
+        yield from self.warnings(cron_job)
 
 
 def _validate_schedule(schedule: str, errors: FieldErrorList) -> None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.model.selector import read_selector
 from decube.parts.orchestrator.model.api import Job
+from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
 from decube.parts.orchestrator.registry.strategies.base import Strategy, copy_or_remove_field
 from decube.parts.orchestrator.registry.strategies.batch.job_policies import (
@@ -24,9 +25,16 @@ from decube.parts.orchestrator.validation.pod_specs import (
     set_pod_spec_defaults,
     validate_pod_template,
 )
-from decube.parts.orchestrator.validation.values import validate_non_negative
+from decube.parts.orchestrator.validation.values import (
+    validate_non_negative,
+    validate_required_and_format,
+)
+from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.api import JobSpec, PodTemplateSpec
 
 _INT32_MAX: Final = 2**31 - 1
@@ -43,6 +51,8 @@ _NON_NEGATIVE_FIELDS: Final = (
 )
 _COMPLETION_MODES: Final = ("NonIndexed", "Indexed")
 _PARALLELISM_MAX: Final = 100_000
+_TRACKED_COMPLETIONS_MAX: Final = 100_000
+_TRACKED_PARALLELISM_MAX: Final = 10_000
 _REPLACEMENT_POLICIES: Final = frozenset({"Failed", "TerminatingOrFailed"})
 _RESTART_POLICIES: Final = ("OnFailure", "Never")
 _IMMUTABLE_FIELDS: Final = (
@@ -127,6 +137,20 @@ class JobStrategy(Strategy[Job]):
             errors.invalid("spec.template", spec["template"], IMMUTABLE)
         validate_immutable_fields(spec, old_spec, _IMMUTABLE_FIELDS, errors)
 
+    def validate_status_update(self, job: Job, _old: Job, errors: FieldErrorList) -> None:
+        """Validate that the counts of pods are not negative."""
+        counts = ("active", "succeeded", "failed", "ready", "terminating")
+        validate_non_negative(job["status"], counts, "status", errors)
+
+    def warnings(self, job: Job) -> Iterator[str]:
+        """Warn about the spec."""
+        return job_spec_warnings(job["spec"], "spec")
+
+    def warnings_on_create(self, job: Job) -> Iterator[str]:
+        """Also warn about a name that is not a DNS label."""
+        yield from name_warnings(job)
+        yield from self.warnings(job)
+
 
 def set_job_spec_defaults(spec: JobSpec) -> None:
     """Set the defaults of the spec of a Job or Job template."""
@@ -146,9 +170,28 @@ def set_job_spec_defaults(spec: JobSpec) -> None:
     set_pod_spec_defaults(spec["template"]["spec"])
 
 
+def job_spec_warnings(spec: JobSpec, path: str) -> Iterator[str]:
+    """Yield the warnings for the spec of a Job or Job template, like `WarningsForJobSpec`."""
+    if (
+        spec.get("completionMode") == "Indexed"
+        and spec.get("completions", 0) > _TRACKED_COMPLETIONS_MAX
+        and spec.get("parallelism", 0) > _TRACKED_PARALLELISM_MAX
+    ):
+        yield (
+            f"{path}: In Indexed Jobs with a number of completions higher than 10^5 and a "
+            "parallelism higher than 10^4, Kubernetes might not be able to track completedIndexes "
+            "when a big number of indexes fail"
+        )
+    yield from pod_warnings(spec["template"], f"{path}.template")
+
+
 def validate_job_spec(spec: JobSpec, path: str, errors: FieldErrorList) -> None:
     """Validate the spec of a Job or Job template, except for its selector."""
     validate_non_negative(spec, _NON_NEGATIVE_FIELDS, path, errors)
+    if "managedBy" in spec:
+        validate_required_and_format(
+            spec["managedBy"], formats.domain_prefixed_path_error, f"{path}.managedBy", errors
+        )
     if "maxFailedIndexes" in spec and "backoffLimitPerIndex" not in spec:
         errors.required(f"{path}.backoffLimitPerIndex", "when maxFailedIndexes is specified")
     if spec["completionMode"] not in _COMPLETION_MODES:
@@ -204,11 +247,13 @@ def _set_default_job_labels(job: Job) -> None:
 def _old_pod_template_with_allowed_changes(job: Job, old: Job) -> PodTemplateSpec:
     """Return a Job's stored pod template with only the allowed changes of an update applied.
 
-    Allows changes only to a suspended Job that has not started: to the template's labels,
+    Allows changes only to a suspended Job without pods: to the template's labels,
     annotations, scheduling fields and container resources.
     """
     template, old_template = job["spec"]["template"], old["spec"]["template"]
-    is_idle = not old.get("status", {}).get("active") and not old["status"].get("startTime")
+    status = old.get("status", {})
+    was_suspended = find_condition(status.get("conditions"), "Suspended").get("status") == "True"
+    is_idle = not status.get("active") and (was_suspended or not status.get("startTime"))
     if not old["spec"].get("suspend") or not is_idle:
         return old_template
     allowed = copy.deepcopy(old_template)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import base64
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from decube.kit.documents.json_reader import decode_json
 from decube.parts.orchestrator.model.api import ConfigMap, Secret, ServiceAccount
@@ -15,9 +15,19 @@ from decube.parts.orchestrator.model.service_accounts import (
 )
 from decube.parts.orchestrator.registry.strategies.base import StatuslessStrategy
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.warnings.fields import annotation_warnings
+from decube.parts.orchestrator.validation.warnings.key_pairs import key_pair_warnings
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 _BYTES_MAX: Final = 1024 * 1024
 _IMMUTABLE_DATA: Final = "field is immutable when `immutable` is set"
+_DEPRECATED_ACCOUNT_ANNOTATIONS: Final = {
+    "kubernetes.io/enforce-mountable-secrets": (
+        "deprecated in v1.32+; prefer separate namespaces to isolate access to mounted secrets"
+    )
+}
 _REQUIRED_KEYS_BY_TYPE: Final = {
     "kubernetes.io/dockercfg": (".dockercfg",),
     "kubernetes.io/dockerconfigjson": (".dockerconfigjson",),
@@ -89,6 +99,13 @@ class SecretStrategy(StatuslessStrategy[Secret]):
             errors.invalid("type", secret["type"], IMMUTABLE)
         _validate_immutable_data(secret, old, ("data",), errors)
 
+    def warnings(self, secret: Secret) -> Iterator[str]:
+        """Warn if the certificate and the key of a TLS Secret are no pair."""
+        data = secret.get("data", {})
+        if secret["type"] == "kubernetes.io/tls":
+            pems = (base64.b64decode(data.get(key, "")) for key in ("tls.crt", "tls.key"))
+            yield from key_pair_warnings(*pems)
+
 
 def _validate_data_keys(data: dict[str, str], path: str, errors: FieldErrorList) -> None:
     for key in data:
@@ -135,3 +152,7 @@ class ServiceAccountStrategy(StatuslessStrategy[ServiceAccount]):
                 {"name": secret["name"]} if secret.get("name") else {}
                 for secret in account["secrets"]
             ]
+
+    def warnings_on_create(self, account: ServiceAccount) -> Iterator[str]:
+        """Warn about a deprecated annotation."""
+        return annotation_warnings(account, _DEPRECATED_ACCOUNT_ANNOTATIONS)

@@ -15,9 +15,10 @@ from decube.parts.orchestrator.validation.values import (
     validate_ip,
     validate_port,
 )
+from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.api import EndpointAddress
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
@@ -55,6 +56,13 @@ class EndpointsStrategy(StatuslessStrategy[Endpoints]):
                 _validate_port(
                     port, f"{subset_path}.ports[{position}]", errors, needs_name=len(ports) > 1
                 )
+
+    def warnings(self, endpoints: Endpoints) -> Iterator[str]:
+        """Warn about IPv6 addresses that are not canonical."""
+        for index, subset in enumerate(endpoints.get("subsets", ())):
+            for name in _ADDRESS_FIELDS:
+                for position, address in enumerate(subset.get(name, ())):
+                    yield from ip_warnings(address["ip"], f"subsets[{index}].{name}[{position}].ip")
 
 
 def _validate_address(address: EndpointAddress, path: str, errors: FieldErrorList) -> None:
@@ -95,3 +103,6 @@ def _validate_port(
         errors.required(f"{path}.name")
     validate_port(port["port"], f"{path}.port", errors)
     validate_enum(port["protocol"], PROTOCOLS, f"{path}.protocol", errors)
+    if "appProtocol" in port:
+        field_path = f"{path}.appProtocol"
+        validate_format(port["appProtocol"], formats.qualified_name_error, field_path, errors)

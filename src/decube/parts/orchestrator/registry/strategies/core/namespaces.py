@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.api import Namespace
-from decube.parts.orchestrator.model.finalizers import FOREGROUND, ORPHAN
 from decube.parts.orchestrator.model.metadata import is_terminating
 from decube.parts.orchestrator.model.namespaces import NAMESPACE_FINALIZER
 from decube.parts.orchestrator.registry.strategies.base import (
@@ -13,12 +12,12 @@ from decube.parts.orchestrator.registry.strategies.base import (
     copy_or_remove_field,
 )
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.metadata import validate_finalizer_has_domain
 
 if TYPE_CHECKING:
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
 NAME_LABEL: Final = "kubernetes.io/metadata.name"
-_STANDARD_FINALIZERS: Final = (NAMESPACE_FINALIZER, ORPHAN, FOREGROUND)
 
 
 class NamespaceStrategy(CoreGroupStrategy[Namespace]):
@@ -59,9 +58,8 @@ class NamespaceStrategy(CoreGroupStrategy[Namespace]):
         for name in namespace["spec"].get("finalizers", ()):
             if problem := formats.qualified_name_error(name):
                 errors.invalid("spec.finalizers", name, problem)
-            elif "/" not in name and name not in _STANDARD_FINALIZERS:
-                detail = "name is neither a standard finalizer name nor is it fully qualified"
-                errors.invalid("spec.finalizers", name, detail)
+            else:
+                validate_finalizer_has_domain(name, "spec.finalizers", errors)
 
     def validate_status_update(
         self, namespace: Namespace, old: Namespace, errors: FieldErrorList

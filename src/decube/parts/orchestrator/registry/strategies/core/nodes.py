@@ -20,8 +20,11 @@ from decube.parts.orchestrator.validation.values import (
     validate_format,
     validate_one_per_ip_family,
 )
+from decube.parts.orchestrator.validation.warnings.fields import ip_warnings
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.api import NodeStatus, Taint
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
     from decube.parts.orchestrator.model.metadata import Object
@@ -83,6 +86,16 @@ class NodeStrategy(CoreGroupStrategy[Node]):
         for index, _, is_repeated in enumerate_with_duplicate_flag(pairs):
             if is_repeated:
                 errors.duplicate(f"status.addresses[{index}]", addresses[index])
+
+    def warnings(self, node: Node) -> Iterator[str]:
+        """Warn about fields without effect, and about pod CIDRs that are not canonical."""
+        spec = node["spec"]
+        if "configSource" in spec:
+            yield "spec.configSource: the feature is removed"
+        if "externalID" in spec:
+            yield "spec.externalID: this field is deprecated, and is unused by Kubernetes"
+        for index, cidr in enumerate(spec.get("podCIDRs", ())):
+            yield from ip_warnings(cidr, f"spec.podCIDRs[{index}]")
 
 
 def _validate_pod_cidrs(node: Node, errors: FieldErrorList) -> None:

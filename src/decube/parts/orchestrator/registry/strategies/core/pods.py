@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from copy import deepcopy
-from typing import Final, cast
+from typing import TYPE_CHECKING, Final, cast
 
 from decube.parts.orchestrator.model.api import Pod
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
-from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.pods import has_no_containers, is_terminal
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreGroupStrategy,
     copy_missing_fields,
     copy_or_remove_field,
 )
+from decube.parts.orchestrator.validation.pod_annotations import validate_pod_annotations_update
 from decube.parts.orchestrator.validation.pods import (
     add_default_tolerations,
     prepare_pod_for_create,
@@ -25,6 +25,13 @@ from decube.parts.orchestrator.validation.pods import (
     validate_pod_update,
 )
 from decube.parts.orchestrator.validation.values import validate_ip, validate_one_per_ip_family
+from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.metadata import Object
 
 _EPHEMERAL_CONTAINERS: Final = "ephemeralcontainers"
 """The subresource through which `kubectl debug` adds containers."""
@@ -118,6 +125,7 @@ class PodStrategy(CoreGroupStrategy[Pod]):
             for index, address in enumerate(addresses):
                 validate_ip(address, f"{path}[{index}]", errors)
             validate_one_per_ip_family(addresses, "IP", path, errors)
+        validate_pod_annotations_update(pod, old, errors)
         qos = pod.get("status", {}).get("qosClass")
         if qos != old.get("status", {}).get("qosClass"):
             errors.invalid("status.qosClass", qos, IMMUTABLE)
@@ -134,6 +142,11 @@ class PodStrategy(CoreGroupStrategy[Pod]):
         )
         return 1 if grace_s < 0 else int(grace_s)
 
+    def warnings_on_create(self, pod: Pod) -> Iterator[str]:
+        """Warn about a new pod's name and spec. An update cannot correct them."""
+        yield from name_warnings(pod, "the Pod's hostname")
+        yield from pod_warnings(pod)
+
 
 def _keep_only_ephemeral_container_changes(pod: Pod, old: Pod) -> None:
     """Undo all changes to a pod except those of `spec.ephemeralContainers`."""
@@ -143,6 +156,6 @@ def _keep_only_ephemeral_container_changes(pod: Pod, old: Pod) -> None:
     spec.pop("ephemeralContainers", None)
     if containers:
         spec["ephemeralContainers"] = containers
-    fields = cast(Object, pod)
+    fields = cast("Object", pod)
     fields.clear()
     fields.update({**old, "metadata": metadata, "spec": spec})

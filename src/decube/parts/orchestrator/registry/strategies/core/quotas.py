@@ -18,7 +18,7 @@ from decube.parts.orchestrator.validation.resources import (
 )
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterator, Mapping
 
     from decube.parts.orchestrator.model.api import ScopedResourceSelectorRequirement
 
@@ -107,6 +107,23 @@ class ResourceQuotaStrategy(CoreGroupStrategy[ResourceQuota]):
         scopes = quota["spec"].get("scopes", [])
         if set(scopes) != set(old["spec"].get("scopes", [])):
             errors.invalid("spec.scopes", scopes, IMMUTABLE)
+
+    def warnings_on_create(self, quota: ResourceQuota) -> Iterator[str]:
+        """Warn if the quota allows more requests than limits of a resource."""
+        hard = quota["spec"].get("hard", {})
+        for resource in ("cpu", "memory", "ephemeral-storage"):
+            request, limit = f"requests.{resource}", f"limits.{resource}"
+            if request not in hard and resource in _POD_RESOURCES:
+                request = resource
+            if (
+                request in hard
+                and limit in hard
+                and parse_quantity(hard[request]).nano > parse_quantity(hard[limit]).nano
+            ):
+                yield (
+                    f"ResourceQuota {request} ({hard[request]}) should be less than "
+                    f"{limit} ({hard[limit]})"
+                )
 
 
 def _validate_quota_resources(

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING
 
 from decube.parts.orchestrator.model.api import PodTemplate, ReplicationController
 from decube.parts.orchestrator.registry.strategies.base import CoreGroupStrategy, StatuslessStrategy
 from decube.parts.orchestrator.registry.strategies.pod_templates import (
+    validate_replica_counts,
     validate_restart_always_and_no_deadline,
 )
 from decube.parts.orchestrator.validation.pod_specs import (
@@ -14,17 +15,13 @@ from decube.parts.orchestrator.validation.pod_specs import (
     validate_pod_template,
 )
 from decube.parts.orchestrator.validation.values import validate_non_negative
+from decube.parts.orchestrator.validation.warnings.fields import name_warnings
+from decube.parts.orchestrator.validation.warnings.pods import pod_warnings
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
-
-
-_Subcount: TypeAlias = Literal["fullyLabeledReplicas", "readyReplicas", "availableReplicas"]
-_REPLICA_SUBCOUNTS: Final[tuple[_Subcount, ...]] = (
-    "fullyLabeledReplicas",
-    "readyReplicas",
-    "availableReplicas",
-)
 
 
 class PodTemplateStrategy(StatuslessStrategy[PodTemplate]):
@@ -39,6 +36,10 @@ class PodTemplateStrategy(StatuslessStrategy[PodTemplate]):
     def validate(self, pod_template: PodTemplate, errors: FieldErrorList) -> None:
         """Validate the `template` of a PodTemplate."""
         validate_pod_template(pod_template["template"], "template", errors)
+
+    def warnings(self, pod_template: PodTemplate) -> Iterator[str]:
+        """Warn about the template."""
+        return pod_warnings(pod_template["template"], "template")
 
 
 class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
@@ -76,16 +77,16 @@ class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
         validate_restart_always_and_no_deadline(template, "ReplicationController", errors)
 
     def validate_status_update(
-        self, controller: ReplicationController, _old: ReplicationController, errors: FieldErrorList
+        self, controller: ReplicationController, old: ReplicationController, errors: FieldErrorList
     ) -> None:
         """Validate that the replica counts are consistent with each other."""
-        status = controller["status"]
-        validate_non_negative(status, ("replicas", *_REPLICA_SUBCOUNTS), "status", errors)
-        for name in _REPLICA_SUBCOUNTS:
-            if status.get(name, 0) > status["replicas"]:
-                detail = "cannot be greater than status.replicas"
-                errors.invalid(f"status.{name}", status.get(name, 0), detail)
-        available = status.get("availableReplicas", 0)
-        if available > status.get("readyReplicas", 0):
-            detail = "cannot be greater than readyReplicas"
-            errors.invalid("status.availableReplicas", available, detail)
+        validate_replica_counts(controller, old, errors)
+
+    def warnings(self, controller: ReplicationController) -> Iterator[str]:
+        """Warn about the pod template."""
+        return pod_warnings(controller["spec"]["template"], "spec.template")
+
+    def warnings_on_create(self, controller: ReplicationController) -> Iterator[str]:
+        """Also warn about a name that is not a DNS label."""
+        yield from name_warnings(controller)
+        yield from self.warnings(controller)

@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING, Final, cast
 from decube.kit.net.ip_families import ip_family_of
 from decube.parts.orchestrator.model.api import Service
 from decube.parts.orchestrator.model.field_errors import FieldErrorList
-from decube.parts.orchestrator.model.metadata import Object
 from decube.parts.orchestrator.model.protocols import PROTOCOLS
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreGroupStrategy,
@@ -20,6 +19,7 @@ from decube.parts.orchestrator.registry.strategies.core.service_families import 
     validate_ip_families_update,
 )
 from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.load_balancers import validate_load_balancer_ingress
 from decube.parts.orchestrator.validation.metadata import validate_labels
 from decube.parts.orchestrator.validation.values import (
     validate_cidr,
@@ -29,10 +29,14 @@ from decube.parts.orchestrator.validation.values import (
     validate_port,
     validate_port_number_or_name,
 )
+from decube.parts.orchestrator.validation.warnings.services import service_warnings
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.model.cluster_networks import ClusterNetworks
     from decube.parts.orchestrator.model.api import ServicePort, ServiceSpec
+    from decube.parts.orchestrator.model.metadata import Object
 
 _AFFINITY_TIMEOUT_S: Final = 10800
 _TYPES_WITH_NODE_PORTS: Final = ("NodePort", "LoadBalancer")
@@ -118,14 +122,18 @@ class ServiceStrategy(CoreGroupStrategy[Service]):
             errors.forbidden("status.loadBalancer.ingress", detail)
             return
         for index, ingress in enumerate(ingresses):
-            if ingress.get("ip"):
-                validate_ip(ingress["ip"], f"status.loadBalancer.ingress[{index}].ip", errors)
+            path = f"status.loadBalancer.ingress[{index}]"
+            validate_load_balancer_ingress(ingress, path, errors)
 
     def validate_against_old_object(
         self, service: Service, old: Service, errors: FieldErrorList
     ) -> None:
         """Validate that the cluster IPs and `loadBalancerClass` are unchanged."""
         _validate_service_update(service["spec"], old["spec"], errors)
+
+    def warnings(self, service: Service) -> Iterator[str]:
+        """Warn about deprecated and ignored fields."""
+        return service_warnings(service)
 
 
 def _set_default_cluster_ips(spec: ServiceSpec) -> None:
@@ -167,7 +175,7 @@ def _drop_type_dependent_fields(spec: ServiceSpec, old_spec: ServiceSpec) -> Non
         unused.append("externalTrafficPolicy")
     for name in unused:
         if name in old_spec and spec.get(name) == old_spec.get(name):
-            del cast(Object, spec)[name]
+            del cast("Object", spec)[name]
     if spec["type"] not in _TYPES_WITH_NODE_PORTS:
         old_ports = [port.get("nodePort") for port in old_spec.get("ports", ())]
         if [port.get("nodePort") for port in spec.get("ports", ())] == old_ports:

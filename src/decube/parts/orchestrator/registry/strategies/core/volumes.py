@@ -10,7 +10,7 @@ from decube.parts.orchestrator.model.api import (
     TypedObjectReference,
 )
 from decube.parts.orchestrator.model.field_errors import IMMUTABLE, FieldErrorList
-from decube.parts.orchestrator.model.metadata import annotations_of
+from decube.parts.orchestrator.model.metadata import Object, annotations_of
 from decube.parts.orchestrator.model.quantities import parse_quantity
 from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.base import (
@@ -30,6 +30,7 @@ from decube.parts.orchestrator.validation.scheduling import validate_node_select
 from decube.parts.orchestrator.validation.values import (
     validate_format,
     validate_path_has_no_backsteps,
+    validate_required_and_format,
 )
 from decube.parts.orchestrator.validation.volume_sources import (
     SourceValidator,
@@ -37,12 +38,21 @@ from decube.parts.orchestrator.validation.volume_sources import (
     validate_csi_driver_name,
     validate_volume_source,
 )
+from decube.parts.orchestrator.validation.warnings.fields import (
+    annotation_warnings,
+    claim_spec_warnings,
+    node_selector_term_warnings,
+    volume_source_warnings,
+)
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from decube.parts.orchestrator.model.api import (
         CSIPersistentVolumeSource,
         LocalVolumeSource,
         PersistentVolumeClaimSpec,
+        PersistentVolumeSpec,
         VolumeResourceRequirements,
     )
 
@@ -59,6 +69,15 @@ _DATA_SOURCE_KINDS: Final = (
     ("", "PersistentVolumeClaim"),
     ("snapshot.storage.k8s.io", "VolumeSnapshot"),
 )
+_DEPRECATED_CLAIM_ANNOTATIONS: Final = {
+    BETA_STORAGE_CLASS: 'deprecated since v1.8; use "storageClassName" attribute instead'
+}
+_DEPRECATED_VOLUME_ANNOTATIONS: Final = {
+    **_DEPRECATED_CLAIM_ANNOTATIONS,
+    "volume.beta.kubernetes.io/mount-options": (
+        'deprecated since v1.31; use "mountOptions" attribute instead'
+    ),
+}
 
 
 class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
@@ -110,6 +129,7 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
             errors.required("spec.nodeAffinity", "Local volume requires node affinity")
         if name := spec.get("storageClassName"):
             validate_format(name, formats.subdomain, "spec.storageClassName", errors)
+        _validate_attributes_class_of_volume(spec, errors)
         if spec["volumeMode"] not in VOLUME_MODES:
             errors.unsupported("spec.volumeMode", spec["volumeMode"], VOLUME_MODES)
 
@@ -126,6 +146,35 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
         if "nodeAffinity" in old_spec and spec.get("nodeAffinity") != old_spec["nodeAffinity"]:
             detail = f"{IMMUTABLE}, except for updating from beta label to GA"
             errors.invalid("nodeAffinity", spec.get("nodeAffinity"), detail)
+
+    def warnings(self, volume: PersistentVolume) -> Iterator[str]:
+        """Warn about deprecated annotations, policies, node labels and sources."""
+        spec = volume["spec"]
+        yield from annotation_warnings(volume, _DEPRECATED_VOLUME_ANNOTATIONS)
+        if spec["persistentVolumeReclaimPolicy"] == "Recycle":
+            yield (
+                "spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. "
+                "Instead, the recommended approach is to use dynamic provisioning."
+            )
+        terms = spec.get("nodeAffinity", {}).get("required", {}).get("nodeSelectorTerms")
+        for index, term in enumerate(terms or ()):
+            path = f"spec.nodeAffinity.required.nodeSelectorTerms[{index}]"
+            yield from node_selector_term_warnings(term, path)
+        yield from volume_source_warnings(spec, "spec")
+
+
+def _validate_attributes_class_of_volume(
+    spec: PersistentVolumeSpec, errors: FieldErrorList
+) -> None:
+    name, path = spec.get("volumeAttributesClassName"), "spec.volumeAttributesClassName"
+    if name is None:
+        return
+    if name:
+        validate_format(name, formats.subdomain, path, errors)
+    else:
+        errors.required(path, "an empty string is disallowed")
+    if "csi" not in spec:
+        errors.required("spec.csi", "has to be specified when using volumeAttributesClassName")
 
 
 def _validate_capacity(capacity: dict[str, str], errors: FieldErrorList) -> None:
@@ -156,6 +205,15 @@ def _validate_csi_source(
     validate_csi_driver_name(source["driver"], f"{path}.driver", errors)
     if not source["volumeHandle"]:
         errors.required(f"{path}.volumeHandle")
+    for user in ("controllerPublish", "controllerExpand", "nodePublish", "nodeExpand"):
+        field = f"{user}SecretRef"
+        if (secret := cast("Object", source).get(field)) is not None:
+            for name, check in (
+                ("name", formats.subdomain),
+                ("namespace", formats.dns_label_error),
+            ):
+                field_path = f"{path}.{field}.{name}"
+                validate_required_and_format(secret.get(name), check, field_path, errors)
 
 
 _SOURCE_VALIDATORS: Final[dict[str, SourceValidator]] = {
@@ -225,6 +283,11 @@ class PersistentVolumeClaimStrategy(Strategy[PersistentVolumeClaim]):
                 detail = "field can not be less than status.capacity"
                 errors.forbidden("spec.resources.requests.storage", detail)
 
+    def warnings(self, claim: PersistentVolumeClaim) -> Iterator[str]:
+        """Warn about a deprecated annotation, and about fractions of bytes."""
+        yield from annotation_warnings(claim, _DEPRECATED_CLAIM_ANNOTATIONS)
+        yield from claim_spec_warnings(claim["spec"], "spec")
+
 
 def _with_storage_request(
     resources: VolumeResourceRequirements, size: str
@@ -240,7 +303,7 @@ def _normalize_data_sources(
     if source and not reference:
         group_kind = (source.get("apiGroup") or "", source["kind"])
         if group_kind in _DATA_SOURCE_KINDS or "dataSource" in old_spec:
-            spec["dataSourceRef"] = cast(TypedObjectReference, dict(source))
+            spec["dataSourceRef"] = cast("TypedObjectReference", dict(source))
         else:
             del spec["dataSource"]
     elif reference and not source and not reference.get("namespace"):

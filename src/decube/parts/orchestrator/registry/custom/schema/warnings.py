@@ -1,0 +1,47 @@
+"""Warnings about the schema of a CustomResourceDefinition."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Final
+
+from decube.parts.orchestrator.registry.custom.schema.string_formats import (
+    FORMAT_CHECKS,
+    normalized_format,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from decube.parts.orchestrator.model.metadata import Object
+
+_UNCHECKED_STRING_FORMATS: Final = (
+    "bsonobjectid", "creditcard", "isbn", "isbn10", "isbn13", "rgbcolor", "ssn"
+)  # fmt: skip
+_STRING_FORMATS: Final = frozenset({*FORMAT_CHECKS, *_UNCHECKED_STRING_FORMATS})
+_FORMATS_BY_TYPE: Final = {
+    "": _STRING_FORMATS,
+    "string": _STRING_FORMATS,
+    "integer": frozenset({"int32", "int64"}),
+    "number": frozenset({"float", "double"}),
+}
+
+
+def schema_warnings(schema: Object) -> Iterator[str]:
+    """Warn about unknown formats and about sets of objects or lists, in a valid schema."""
+    known_formats = _FORMATS_BY_TYPE.get(schema.get("type", ""), frozenset())
+    if "format" in schema and normalized_format(schema["format"]) not in known_formats:
+        yield f'unrecognized format "{schema["format"]}"'
+    items = schema.get("items")
+    item_type = items.get("type") if isinstance(items, dict) else None
+    if schema.get("x-kubernetes-list-type") == "set" and item_type in ("object", "array"):
+        yield (
+            f'x-kubernetes-list-type: set for items of type "{item_type}" is not supported by '
+            "server-side apply or CEL validation rules"
+        )
+    for child in (
+        *schema.get("properties", {}).values(),
+        items,
+        schema.get("additionalProperties"),
+    ):
+        if isinstance(child, dict):
+            yield from schema_warnings(child)

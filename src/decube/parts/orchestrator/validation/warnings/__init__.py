@@ -1,0 +1,1 @@
+"""Warnings about valid objects, which clients get in `Warning` headers. All are generators."""
