@@ -170,9 +170,11 @@ class Router:
             return await self._metrics.handle(target, request)
         if not is_auth_review(target):
             await self._watch_caches.wait_until_synced(target.kind)
-        if target.verb in ("get", "list", "watch"):
-            return await self._route_read_request(target, request)
-        return await self._read_body_and_route_write(target, request, user)
+        return await (
+            self._route_read_request(target, request)
+            if target.verb in ("get", "list", "watch")
+            else self._read_body_and_route_write(target, request, user)
+        )
 
     async def _route_agent_or_join_request(
         self, request: ApiRequest

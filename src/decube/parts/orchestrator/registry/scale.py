@@ -31,7 +31,7 @@ def scale_of(item: Object, custom: CustomResourceVersion | None = None) -> Objec
         "kind": "Scale",
         "apiVersion": "autoscaling/v1",
         "metadata": {name: metadata[name] for name in _METADATA_FIELDS if name in metadata},
-        "spec": {"replicas": replicas} if replicas else {},
+        "spec": {"replicas": replicas},
         "status": status,
     }
 

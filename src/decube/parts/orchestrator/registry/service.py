@@ -451,6 +451,7 @@ def _default_updated_object(attributes: AdmissionAttributes, now: str) -> None:
     if attributes.options.subresource == "status":
         strategy.prepare_for_status_update(new, old)
     record_managed_fields_of_update(attributes.kind, new, old, attributes.options, now)
+    strategy.record_transition_times(new, old, now)
 
 
 def _prepare_and_validate_update(

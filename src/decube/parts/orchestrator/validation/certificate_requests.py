@@ -5,16 +5,88 @@ from __future__ import annotations
 import base64
 from typing import TYPE_CHECKING, Final
 
+from cryptography.x509 import InvalidVersion, load_pem_x509_csr
 from cryptography.x509.oid import NameOID
 
 from decube.access.users import ADMINISTRATORS
 from decube.kit.crypto.certificates import read_csr
 from decube.kit.errors import Invalid
+from decube.parts.orchestrator.validation import formats
+from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
 
 if TYPE_CHECKING:
     from cryptography.x509 import CertificateSigningRequest
 
+    from decube.parts.orchestrator.model.api import CertificateSigningRequestSpec
+    from decube.parts.orchestrator.model.field_errors import FieldErrorList
+
 CLIENT_SIGNER: Final = "kubernetes.io/kube-apiserver-client"
+_LEGACY_SIGNER: Final = "kubernetes.io/legacy-unknown"
+_LIFETIME_S_MIN: Final = 600
+_USAGES: Final = frozenset(
+    {
+        "any", "cert sign", "client auth", "code signing", "content commitment", "crl sign",
+        "data encipherment", "decipher only", "digital signature", "email protection",
+        "encipher only", "ipsec end system", "ipsec tunnel", "ipsec user", "key agreement",
+        "key encipherment", "microsoft sgc", "netscape sgc", "ocsp signing", "s/mime",
+        "server auth", "signing", "timestamping",
+    }
+)  # fmt: skip
+
+
+def validate_csr_spec(spec: CertificateSigningRequestSpec, errors: FieldErrorList) -> None:
+    """Validate the request, the signer, the usages and the lifetime of a new CSR."""
+    signer, request = spec["signerName"], spec["request"] or ""
+    if signer == CLIENT_SIGNER:
+        try:
+            parse_and_validate_client_csr(request)
+        except Invalid as error:
+            errors.forbidden("spec.request", error.message)
+    elif problem := _request_error(base64.b64decode(request)):
+        errors.invalid("spec.request", request or None, problem)
+    if signer == _LEGACY_SIGNER:
+        detail = "the legacy signerName is not allowed via this API version"
+        errors.invalid("spec.signerName", signer, detail)
+    validate_signer_name(signer, "spec.signerName", errors)
+    if not spec.get("usages"):
+        errors.required("spec.usages")
+    for index, usage, is_repeated in enumerate_with_duplicate_flag(spec.get("usages", ())):
+        if usage not in _USAGES:
+            errors.unsupported(f"spec.usages[{index}]", usage, _USAGES)
+        if is_repeated:
+            errors.duplicate(f"spec.usages[{index}]", usage)
+    if (lifetime_s := spec.get("expirationSeconds", _LIFETIME_S_MIN)) < _LIFETIME_S_MIN:
+        detail = f"may not specify a duration less than {_LIFETIME_S_MIN} seconds (10 minutes)"
+        errors.invalid("spec.expirationSeconds", lifetime_s, detail)
+
+
+def _request_error(pem: bytes) -> str:
+    """Return why a request cannot be read, or "". Its signer decides which keys it accepts."""
+    try:
+        load_pem_x509_csr(pem)
+    except (ValueError, InvalidVersion):
+        return "PEM block type must be CERTIFICATE REQUEST"
+    return ""
+
+
+def validate_signer_name(name: str, path: str, errors: FieldErrorList) -> None:
+    """Validate a name such as `example.com/signer`, like `ValidateSignerName`."""
+    if not name:
+        errors.required(path)
+        return
+    if name.count("/") != 1:
+        detail = "must be a fully qualified domain and path of the form 'example.com/signer-name'"
+        errors.invalid(path, name, detail)
+        return
+    domain, signer = name.split("/")
+    for segment, check in ((domain, formats.dns_label_error), (signer, formats.subdomain)):
+        label = next(filter(check, segment.split(".")), None)
+        if label is not None:
+            errors.invalid(path, segment, f'validating label "{label}": {check(label)}')
+    if "." not in domain:
+        errors.invalid(
+            path, domain, "should be a domain with at least two segments separated by dots"
+        )
 
 
 def parse_and_validate_client_csr(encoded: str) -> CertificateSigningRequest:

@@ -121,14 +121,14 @@ class AuthReviewHandler:
 
 
 def _access_review_attributes(target: ResourceRequest, spec: dict[str, Any]) -> Attributes:
-    if path := spec.get("nonResourceAttributes"):
+    path, attributes = spec.get("nonResourceAttributes"), spec.get("resourceAttributes")
+    if path is not None and attributes is None:
         return Attributes(Permission(path.get("verb", ""), ""), path=path.get("path", ""))
-    attributes = spec.get("resourceAttributes")
-    if attributes is None:
+    if path is not None or attributes is None:
         errors = FieldErrorList()
         errors.invalid(
-            "spec.resourceAttributes",
-            None,
+            "spec",
+            path,
             "exactly one of nonResourceAttributes or resourceAttributes must be specified",
         )
         raise invalid(target.kind, "", errors)

@@ -57,7 +57,7 @@ class ScaleHandler:
         obj = await self._registry.get(target.kind, *target.key)
         scale = scale_of(obj, target.kind.custom)
         if representation_from_accept_header(accept) != "Table":
-            return json_response(scale)
+            return _scale_response(scale)
         cells = [column.cell(scale, self._clock.now()) for column in _COLUMNS]
         rows = [{"cells": cells, "object": partial_object_metadata(scale)}]
         metadata = {"resourceVersion": obj["metadata"]["resourceVersion"]}
@@ -90,7 +90,7 @@ class ScaleHandler:
             return with_replicas({**obj, "metadata": metadata}, replicas, custom)
 
         obj = await self._registry.update(target.kind, target.key, set_replicas_from_scale, options)
-        return json_response(scale_of(obj, custom))
+        return _scale_response(scale_of(obj, custom))
 
     async def _server_side_apply_scale(
         self,
@@ -109,7 +109,12 @@ class ScaleHandler:
         if "replicas" in sent.get("spec", {}):
             config = with_replicas({**config, "spec": {}}, replicas, kind.custom)
         obj, _ = await server_side_apply(self._registry, kind, target.key, config, options)
-        return json_response(scale_of(obj, kind.custom))
+        return _scale_response(scale_of(obj, kind.custom))
+
+
+def _scale_response(scale: Object) -> Response:
+    """Return a `Scale`, in which Kubernetes omits zero replicas."""
+    return json_response(scale if scale["spec"]["replicas"] else {**scale, "spec": {}})
 
 
 def _scale_kind_of(parent: ResourceKind) -> ResourceKind:

@@ -7,10 +7,8 @@ from typing import TYPE_CHECKING, Final, cast
 from cryptography import x509
 
 from decube.access.users import User, groups_of_user
-from decube.kit.errors import Invalid
 from decube.parts.orchestrator.model.api import (
     CertificateSigningRequest,
-    CertificateSigningRequestCondition,
     CertificateSigningRequestSpec,
     ClusterTrustBundle,
 )
@@ -22,10 +20,11 @@ from decube.parts.orchestrator.registry.strategies.base import (
 )
 from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.certificate_requests import (
-    CLIENT_SIGNER,
-    parse_and_validate_client_csr,
+    validate_csr_spec,
+    validate_signer_name,
 )
-from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag
+from decube.parts.orchestrator.validation.metadata import CONDITION_STATUSES
+from decube.parts.orchestrator.validation.values import enumerate_with_duplicate_flag, validate_enum
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -34,6 +33,7 @@ if TYPE_CHECKING:
 
 _REQUESTER_FIELDS: Final = frozenset({"username", "uid", "groups", "extra"})
 _DECISIONS: Final = ("Approved", "Denied")
+_FINAL_CONDITIONS: Final = (*_DECISIONS, "Failed")
 _OMITTED: Final = "<value omitted>"
 
 
@@ -54,7 +54,7 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
             spec["uid"] = user.uid
         if user.extra:
             spec["extra"] = {name: list(values) for name, values in user.extra}
-        csr["spec"] = cast(CertificateSigningRequestSpec, spec)
+        csr["spec"] = cast("CertificateSigningRequestSpec", spec)
 
     def prepare_for_update(
         self, csr: CertificateSigningRequest, old: CertificateSigningRequest
@@ -67,27 +67,53 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
         self, csr: CertificateSigningRequest, old: CertificateSigningRequest, subresource: str
     ) -> None:
         """Let the `approval` subresource change only `status.conditions`."""
-        conditions = csr.get("status", {}).get("conditions")
+        sent_status = csr["status"]
         super().prepare_for_subresource_update(csr, old, subresource)
-        if conditions is not None:
-            csr["status"] = {**old.get("status", {}), "conditions": conditions}
+        csr["status"] = {**old.get("status", {})}
+        copy_or_remove_field(csr["status"], sent_status, "conditions")
+
+    def record_transition_times(
+        self, csr: CertificateSigningRequest, old: CertificateSigningRequest, now: str
+    ) -> None:
+        """Set the times that conditions lack, like `populateConditionTimestamps`."""
+        old_times = {
+            (condition["type"], condition["status"]): condition.get("lastTransitionTime")
+            for condition in old.get("status", {}).get("conditions") or ()
+        }
+        for condition in csr["status"].get("conditions") or ():
+            condition["lastUpdateTime"] = condition.get("lastUpdateTime") or now
+            condition["lastTransitionTime"] = (
+                condition.get("lastTransitionTime")
+                or old_times.get((condition["type"], condition["status"]))
+                or now
+            )
 
     def validate_create(self, csr: CertificateSigningRequest, errors: FieldErrorList) -> None:
-        """Validate `spec.request` if it is for the built-in signer of client certificates."""
-        super().validate_create(csr, errors)
-        if csr["spec"].get("signerName") == CLIENT_SIGNER:
-            try:
-                parse_and_validate_client_csr(csr["spec"]["request"])
-            except Invalid as error:
-                errors.forbidden("spec.request", error.message)
+        """Validate the spec of a new CSR, like `validateCertificateSigningRequest`."""
+        validate_csr_spec(csr["spec"], errors)
+
+    def validate_subresource_update(
+        self,
+        csr: CertificateSigningRequest,
+        old: CertificateSigningRequest,
+        _subresource: str,
+        errors: FieldErrorList,
+    ) -> None:
+        """Validate the conditions of an approval or a denial."""
+        _validate_csr_conditions(csr, old, errors)
 
     def validate_status_update(
         self, csr: CertificateSigningRequest, old: CertificateSigningRequest, errors: FieldErrorList
     ) -> None:
         """Validate that a CSR's status update keeps its approval, denial and issued certificate."""
+        _validate_csr_conditions(csr, old, errors)
         for decision in _DECISIONS:
-            if _conditions_of_type(csr, decision) != _conditions_of_type(old, decision):
-                detail = f'updates may not add, modify or remove a condition of type "{decision}"'
+            conditions, old_conditions = (
+                _conditions_of_type(item, decision) for item in (csr, old)
+            )
+            if conditions and conditions != old_conditions:
+                change = "modify" if old_conditions else "add"
+                detail = f'updates may not {change} a condition of type "{decision}"'
                 errors.forbidden("status.conditions", detail)
         certificate = old.get("status", {}).get("certificate")
         if certificate and csr["status"].get("certificate") != certificate:
@@ -95,16 +121,42 @@ class CertificateSigningRequestStrategy(Strategy[CertificateSigningRequest]):
             errors.forbidden("status.certificate", detail)
 
 
+def _validate_csr_conditions(
+    csr: CertificateSigningRequest, old: CertificateSigningRequest, errors: FieldErrorList
+) -> None:
+    """Validate that the final conditions are true, stay, and do not contradict each other."""
+    conditions, path = csr["status"].get("conditions") or [], "status.conditions"
+    types = [condition["type"] for condition in conditions]
+    for index, name, is_repeated in enumerate_with_duplicate_flag(types):
+        if not name:
+            errors.required(f"{path}[{index}].type")
+        if is_repeated:
+            errors.duplicate(f"{path}[{index}].type", name)
+        allowed = ("True",) if name in _FINAL_CONDITIONS else CONDITION_STATUSES
+        validate_enum(conditions[index]["status"], allowed, f"{path}[{index}].status", errors)
+    if set(_DECISIONS) <= set(types):
+        second = max(_DECISIONS, key=types.index)
+        errors.invalid(path, second, "Approved and Denied conditions are mutually exclusive")
+    for name in _FINAL_CONDITIONS:
+        if _conditions_of_type(old, name) and name not in types:
+            errors.forbidden(path, f'updates may not remove a condition of type "{name}"')
+
+
 def _conditions_of_type(
     csr: CertificateSigningRequest, condition_type: str
-) -> list[CertificateSigningRequestCondition]:
-    conditions = csr.get("status", {}).get("conditions") or ()
-    return [condition for condition in conditions if condition["type"] == condition_type]
+) -> list[tuple[str, str | None, str | None]]:
+    """Return the status, reason and message of a CSR's conditions of one type."""
+    return [
+        (condition["status"], condition.get("reason"), condition.get("message"))
+        for condition in csr.get("status", {}).get("conditions") or ()
+        if condition["type"] == condition_type
+    ]
 
 
 class ClusterTrustBundleStrategy(StatuslessStrategy[ClusterTrustBundle]):
     """The strategy of ClusterTrustBundles, which hold CA certificates for pods to trust."""
 
+    requires_resource_version = True
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment_error)
 
     def validate(self, bundle: ClusterTrustBundle, errors: FieldErrorList) -> None:
@@ -125,6 +177,8 @@ class ClusterTrustBundleStrategy(StatuslessStrategy[ClusterTrustBundle]):
     def validate_create(self, bundle: ClusterTrustBundle, errors: FieldErrorList) -> None:
         """Validate the name and the certificates of a new ClusterTrustBundle."""
         super().validate_create(bundle, errors)
+        if signer := bundle["spec"].get("signerName"):
+            validate_signer_name(signer, "spec.signerName", errors)
         if problem := _trust_bundle_error(bundle["spec"].get("trustBundle", "")):
             errors.invalid("spec.trustBundle", _OMITTED, problem)
 

@@ -16,6 +16,7 @@ from decube.parts.orchestrator.model.volumes import BETA_STORAGE_CLASS
 from decube.parts.orchestrator.registry.strategies.base import (
     CoreGroupStrategy,
     Strategy,
+    copy_missing_fields,
     copy_or_remove_field,
 )
 from decube.parts.orchestrator.validation import formats
@@ -97,15 +98,16 @@ class PersistentVolumeStrategy(CoreGroupStrategy[PersistentVolume]):
         now = volume["metadata"]["creationTimestamp"]
         volume["status"] = {"phase": "Pending", "lastPhaseTransitionTime": now}
 
-    def prepare_for_status_update(self, volume: PersistentVolume, old: PersistentVolume) -> None:
-        """Keep a volume's stored spec, and `lastPhaseTransitionTime` if its phase is unchanged."""
-        super().prepare_for_status_update(volume, old)
+    def record_transition_times(
+        self, volume: PersistentVolume, old: PersistentVolume, now: str
+    ) -> None:
+        """Keep `lastPhaseTransitionTime`, or set it to now if the phase changes without it."""
         status, old_status = volume["status"], old["status"]
-        if (
-            status.get("phase") == old_status.get("phase")
-            and "lastPhaseTransitionTime" in old_status
-        ):
-            status.setdefault("lastPhaseTransitionTime", old_status["lastPhaseTransitionTime"])
+        old_time = old_status.get("lastPhaseTransitionTime")
+        if status.get("phase") == old_status.get("phase"):
+            copy_missing_fields(status, old_status, "lastPhaseTransitionTime")
+        elif status.get("lastPhaseTransitionTime") in (None, old_time):
+            status["lastPhaseTransitionTime"] = now
 
     def validate(self, volume: PersistentVolume, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidatePersistentVolumeSpec`."""
