@@ -68,10 +68,10 @@ async def compared(real: RealApiServer, subject: str) -> AsyncIterator[tuple[Api
         await own.start()
         comparison, namespace = ApiComparison(real, own), f"parity-{next(_NUMBERS)}"
         with closing(real.connection):
-            await prepare_namespace(comparison, f"{namespace}-space")
+            await prepare_namespace(comparison, namespace)
             if subject == WIDGETS.kind:
                 await define_widgets(comparison)
-            yield comparison, f"{namespace}-space"
+            yield comparison, namespace
     unknown = [
         f"{subject}: {label}: {line}"
         for label, lines in comparison.differences.items()
@@ -115,7 +115,7 @@ async def discover(own: OwnApi) -> dict[str, list[dict[str, object]]]:
         f"/apis/{version['groupVersion']}"
         for group in groups
         for version in group["versions"]
-        if group["name"] != "metrics.k8s.io"
+        if not group["name"].startswith("metrics.")
     ]
     return {path: (await own.send(Request("GET", path))).item["resources"] for path in paths}
 
@@ -192,4 +192,5 @@ async def test_warnings_are_alike(current_server: RealApiServer) -> None:
             path = example.kind.path(namespace if example.kind.is_namespaced else "")
             request = Request("POST", f"{path}?dryRun=All", example.build(namespace))
             await comparison.compare(f"{example.kind.kind} {number}", request)
-            assert current_server.exchange(request).header_values("warning"), example
+            if not current_server.exchange(request).header_values("warning"):
+                comparison.differences[example.kind.kind] = ["the example gets no warning"]

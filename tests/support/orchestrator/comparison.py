@@ -29,7 +29,7 @@ _VARIABLE_TEXTS: Final = {
     # The times of the examples are in 2020.
     re.compile(r"(?!2020)\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ"): "TIME",
     re.compile(r"(kube-api-access-|generated-)[a-z0-9]{5}"): r"\1",
-    re.compile(r"10\.96\.\d+\.\d+"): "CLUSTER-IP",
+    re.compile(r"10\.(9[6-9]|1[01]\d)\.\d+\.\d+"): "CLUSTER-IP",
     re.compile(r"(?<!\d)3[0-2]\d{3}(?!\d)"): "30000",
     re.compile(r'"(resourceVersion|continue|token)": "[^"]+"'): r'"\1": "MASKED"',
     re.compile(r"(in record \()\d+"): r"\1REVISION",

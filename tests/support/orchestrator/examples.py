@@ -52,9 +52,13 @@ class Example(NamedTuple):
     status: Object | None
 
     def build(self, namespace: str) -> Object:
-        """Return the object. Unless it needs a special name, it is named like the namespace."""
+        """Return the object. Unless it needs a special name, it is named after the namespace."""
         type_meta = {"apiVersion": self.kind.api_version, "kind": self.kind.kind}
-        item = {**type_meta, "metadata": {"name": namespace, **self.metadata}, **self.content}
+        item = {
+            **type_meta,
+            "metadata": {"name": f"in-{namespace}", **self.metadata},
+            **self.content,
+        }
         built: Object = json.loads(json.dumps(item).replace("$NAMESPACE", namespace))
         return built
 

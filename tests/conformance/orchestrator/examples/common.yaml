@@ -153,6 +153,7 @@ apiVersion: v1
 kind: PersistentVolumeClaim
 spec:
   accessModes: [ReadWriteOnce]
+  volumeName: data
   storageClassName: fast
   volumeMode: Block
   resources: {requests: {storage: 1Gi}}

@@ -2,7 +2,7 @@
 apiVersion: apps/v1
 kind: ControllerRevision
 revision: 1
-data: {any: thing}
+data: {}
 ---
 apiVersion: autoscaling/v1
 kind: HorizontalPodAutoscaler

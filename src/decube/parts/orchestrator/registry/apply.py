@@ -15,6 +15,7 @@ from decube.parts.orchestrator.model.errors import (
     bad_request,
     conflict,
 )
+from decube.parts.orchestrator.model.kinds import NODES
 from decube.parts.orchestrator.registry.field_manager import field_manager_of, merge_schema_of_kind
 from decube.parts.orchestrator.registry.patches.managed.apply import (
     ApplyConflict,
@@ -23,6 +24,7 @@ from decube.parts.orchestrator.registry.patches.managed.apply import (
 )
 from decube.parts.orchestrator.registry.patches.managed.entries import UPDATE, ManagedEntry
 from decube.parts.orchestrator.registry.patches.managed.field_sets import format_paths
+from decube.parts.orchestrator.registry.strategies.core.nodes import with_not_ready_taint
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -78,6 +80,8 @@ async def server_side_apply(  # noqa: PLR0913 - the parts of a request
         empty |= {"apiVersion": kind.api_version, "kind": kind.kind}
         new = await offload(options.patch_weight or 0, merge_into_live_object, empty)
         new["metadata"] |= {"namespace": key[0], "name": key[1]}
+        if kind is NODES and "TaintNodesByCondition" not in registry.disabled_plugins:
+            new = with_not_ready_taint(new)
         try:
             return await registry.create(kind, new, options), True
         except StatusError as create_error:

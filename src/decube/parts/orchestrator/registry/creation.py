@@ -21,7 +21,7 @@ from decube.parts.orchestrator.model.errors import (
     invalid,
 )
 from decube.parts.orchestrator.model.kinds import NODES, RESOURCE_QUOTAS, ResourceKind
-from decube.parts.orchestrator.model.metadata import Object, name_of
+from decube.parts.orchestrator.model.metadata import Object, is_terminating, name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.batches import BATCH_SIZE_MAX, create_many
 from decube.parts.orchestrator.registry.cpu_cost import estimate_validation_cpu_cost
@@ -38,6 +38,7 @@ from decube.parts.orchestrator.registry.storage.transactions import (
     key_value_from_failed_txn,
     mod_revision_condition,
 )
+from decube.parts.orchestrator.registry.storage.unreadable import unreadable_reason
 from decube.parts.orchestrator.registry.storage.versioned_store import (
     store_with_version_conversion,
     written_object_in_request_version,
@@ -47,7 +48,7 @@ from decube.parts.orchestrator.validation.metadata import (
     generate_name,
     init_system_metadata,
 )
-from decube.store.types import KeyRange, Put, RangeRequest, Txn, TxnResult
+from decube.store.types import KeyRange, KeyValue, Put, RangeRequest, Txn, TxnResult
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -120,8 +121,8 @@ class ObjectCreator:
             if options.is_dry_run:
                 async with self._quotas.charge(kind, allocated):
                     pass
-                if (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
-                    raise already_exists(kind, metadata["name"])
+                if rows := (await self._store.range(RangeRequest(range=KeyRange(key)))).kvs:
+                    raise _name_in_use_error(kind, rows[0])
                 return allocated
             conditions = ExtraTxnOperations((mod_revision_condition(key, 0), *namespace_conditions))
             result = await self._commit_new_object(
@@ -130,14 +131,14 @@ class ObjectCreator:
             if result.succeeded:
                 metadata["resourceVersion"] = str(result.revision)
                 return await written_object_in_request_version(store, allocated)
-            if not key_value_from_failed_txn(result.results):
+            if not (existing := key_value_from_failed_txn(result.results)):
                 self._invalidate_namespace_or_raise_cidr_conflict(kind, allocated)
                 is_taken = False
             elif is_generated:
                 metadata["name"] = generate_name(metadata["generateName"])
                 is_taken = True
             else:
-                raise already_exists(kind, metadata["name"])
+                raise _name_in_use_error(kind, existing)
         if is_taken:
             raise generated_name_conflict_error(kind, metadata["name"])
         raise StatusError("ServiceUnavailable", "the namespace changes all the time: try again")
@@ -273,6 +274,16 @@ class ObjectCreator:
         return result
 
 
+def _name_in_use_error(kind: ResourceKind, row: KeyValue) -> StatusError:
+    """Return the 409 error for an existing object. Clients wait if it says it is being deleted."""
+    error = already_exists(kind, kind.parse_key(row.key)[1])
+    if not unreadable_reason(row) and is_terminating(msgspec.json.decode(row.value)):
+        return StatusError(
+            error.reason, f"object is being deleted: {error.message}", **error.details
+        )
+    return error
+
+
 def _decode_and_default(
     kind: ResourceKind,
     body: Object,
@@ -309,7 +320,6 @@ def _prepare_and_validate_new_object(
     strategy.prepare_for_create(item)
     if options.user is not None:
         strategy.record_requesting_user(item, options.user)
-    metadata.pop("generation", None)
     if strategy.has_generation:
         metadata["generation"] = 1
     errors = strategy.apply_cluster_networks(item, None, networks)

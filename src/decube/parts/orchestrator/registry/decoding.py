@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from decube.parts.orchestrator.model.errors import StatusError, invalid
+from decube.parts.orchestrator.model.field_errors import OMITTED, FieldErrorList
 from decube.parts.orchestrator.registry.custom.compiled_schema import get_compiled_schema
 from decube.parts.orchestrator.validation.decoding import (
     decode_object_and_list_unknown_fields,
@@ -22,8 +24,16 @@ def decode_request_object(
     """Decode a request's object against the schema of its kind. Raises `StatusError`."""
     custom = kind.custom
     decode_custom = None if custom is None else get_compiled_schema(custom).prune_and_default
-    decoded, problems = decode_object_and_list_unknown_fields(kind, sent, stored, decode_custom)
-    apply_field_validation(kind, [*problems, *options.strict_errors], options)
+    try:
+        decoded, problems = decode_object_and_list_unknown_fields(kind, sent, stored, decode_custom)
+        apply_field_validation(kind, [*problems, *options.strict_errors], options)
+    except StatusError as error:
+        if not options.is_patch or error.reason != "BadRequest":
+            raise
+        # The request itself is well-formed.
+        errors = FieldErrorList()
+        errors.invalid("patch", OMITTED, error.message)
+        raise invalid(kind, sent["metadata"]["name"], errors) from error
     return decoded
 
 

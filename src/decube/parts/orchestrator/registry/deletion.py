@@ -7,6 +7,7 @@ grace period. An unreadable row is removed at once. See `full_store.py` for a st
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
@@ -212,11 +213,14 @@ def check_preconditions(kind: ResourceKind, item: AnyObject, options: DeleteOpti
     """Raise a 409 `StatusError` unless the `uid` and `resourceVersion` preconditions hold."""
     metadata: Mapping[str, Any] = item["metadata"]
     preconditions = options.preconditions
-    for name, label in (("uid", "UID"), ("resourceVersion", "ResourceVersion")):
+    for name, label, hint in (
+        ("uid", "UID", "deleted and then recreated"),
+        ("resourceVersion", "ResourceVersion", "modified"),
+    ):
         if preconditions.get(name) not in (None, metadata[name]):
             raise conflict(
-                kind,
+                replace(kind, resource=kind.kind),  # Here Kubernetes names the kind.
                 metadata["name"],
                 f"the {label} in the precondition ({preconditions[name]}) does not match the "
-                f"{label} in record ({metadata[name]})",
+                f"{label} in record ({metadata[name]}). The object might have been {hint}",
             )

@@ -27,6 +27,8 @@ class WriteOptions(msgspec.Struct, kw_only=True):
     validation: FieldValidation = "Warn"
     is_dry_run: bool = False
     subresource: str = ""
+    is_patch: bool = False
+    """Whether the object is the result of a patch, other than a server-side apply."""
     is_applied: bool = False
     """Whether this is a server-side apply, which has computed `managedFields` already."""
     is_forced: bool = False

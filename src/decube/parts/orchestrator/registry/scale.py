@@ -4,10 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Final
 
-import msgspec
-
-from decube.kit.errors import Invalid
-from decube.model.selector import LabelSelector
+from decube.parts.orchestrator.model.label_selectors import format_label_selector
 from decube.parts.orchestrator.registry.custom.json_path import find_values
 
 if TYPE_CHECKING:
@@ -15,7 +12,7 @@ if TYPE_CHECKING:
         CustomResourceVersion,
         ScaleSubresourcePaths,
     )
-    from decube.parts.orchestrator.model.metadata import JsonValue, Object
+    from decube.parts.orchestrator.model.metadata import Object
 
 _METADATA_FIELDS: Final = ("name", "namespace", "uid", "resourceVersion", "creationTimestamp")
 
@@ -40,7 +37,7 @@ def _replicas_and_scale_status_of_workload(item: Object) -> tuple[int, Object]:
     """Return `spec.replicas` and the Scale's `status` for a built-in workload."""
     spec, status = item["spec"], item.get("status", {})
     scale_status: dict[str, Any] = {"replicas": status.get("replicas", 0)}
-    if selector := _format_label_selector(spec.get("selector")):
+    if selector := format_label_selector(spec.get("selector")):
         scale_status["selector"] = selector
     return spec.get("replicas", 0), scale_status
 
@@ -50,20 +47,6 @@ def with_replicas(item: Object, replicas: int, custom: CustomResourceVersion | N
     if custom is None or custom.scale is None:
         return {**item, "spec": {**item["spec"], "replicas": replicas}}
     return _custom_resource_with_replicas(item, custom.scale, replicas)
-
-
-def _format_label_selector(selector: JsonValue) -> str:
-    if not isinstance(selector, dict):
-        return ""
-    if "matchLabels" not in selector and "matchExpressions" not in selector:
-        selector = {"matchLabels": selector}  # a ReplicationController has a plain map
-    labels = selector.get("matchLabels") or {}
-    if not selector.get("matchExpressions"):
-        return ",".join(f"{key}={value}" for key, value in sorted(labels.items()))
-    try:
-        return str(msgspec.convert(selector, LabelSelector).selector())
-    except (Invalid, msgspec.ValidationError):
-        return ""
 
 
 def _integer_at_path(item: Object, path: str) -> int | None:

@@ -15,6 +15,7 @@ from decube.parts.orchestrator.apiserver.http.responses import (
     success_status,
 )
 from decube.parts.orchestrator.model.errors import StatusError, bad_request
+from decube.parts.orchestrator.model.kinds import JOBS
 from decube.parts.orchestrator.model.metadata import Object, uid_of
 from decube.parts.orchestrator.registry.eviction import evict
 from decube.parts.orchestrator.registry.options import parse_delete_options
@@ -54,6 +55,10 @@ _RETURN_DELETED_OBJECT: Final = frozenset(
     }
 )
 """Resources whose deletion returns the object instead of a `Status`, as typed clients expect."""
+_JOBS_ORPHAN_PODS: Final = (
+    "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background "
+    "to remove them or set propagationPolicy=Orphan to suppress this warning"
+)
 _CREATED, _ACCEPTED = 201, 202
 
 
@@ -74,6 +79,12 @@ class DeleteHandler:
     ) -> Response | ChunkedResponse:
         """Serve a `delete` or `deletecollection` request. Raises `StatusError`."""
         options = _parse_delete_options(request.query, body)
+        if (
+            target.kind is JOBS
+            and not options.propagation_policy
+            and options.orphan_dependents is None
+        ):
+            write_options.warnings.append(_JOBS_ORPHAN_PODS)
         if target.verb == "deletecollection":
             return await self._delete_collection(target, request, options, write_options)
         kind = target.kind

@@ -360,7 +360,7 @@ async def list_response(
         return ChunkedResponse(
             _encode_list_in_chunks(listing, encoder, head, items), warnings=warnings
         )
-    head["metadata"] = _build_list_meta(listing)
+    head["metadata"] = encoder.list_metadata(listing)
     body = b'%b,"%b":[%b]}' % (_encode_without_closing_brace(head), encoder.items_field, items)
     return add_warning_headers(Response(200, body), warnings)
 
@@ -382,7 +382,7 @@ async def _encode_list_in_chunks(
     while not listing.is_complete:
         if items := await encoder.encode_items(await listing.next_chunk()):
             yield b"," + items
-    yield b'],"metadata":%b}' % msgspec.json.encode(_build_list_meta(listing))
+    yield b'],"metadata":%b}' % msgspec.json.encode(encoder.list_metadata(listing))
 
 
 class _ListEncoder:
@@ -413,6 +413,16 @@ class _ListEncoder:
             return {"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1"}
         return {"kind": self._kind.list_kind, "apiVersion": self._kind.api_version}
 
+    def list_metadata(self, listing: ListIterator) -> dict[str, Any]:
+        """Return the `metadata` of a list that has been read."""
+        metadata: dict[str, Any] = {"resourceVersion": str(listing.revision)}
+        # Lists of custom resources always have `continue`, and untyped clients rely on that.
+        if listing.token or (self._kind.custom is not None and self._representation == "object"):
+            metadata["continue"] = listing.token
+        if listing.token and listing.remaining:
+            metadata["remainingItemCount"] = listing.remaining
+        return metadata
+
     async def encode_items(self, rows: list[KeyValue]) -> bytes:
         """Encode stored objects as the comma-separated JSON items of a list response."""
         weight = 0
@@ -440,12 +450,3 @@ class _ListEncoder:
 def _encode_without_closing_brace(head: dict[str, Any]) -> bytes:
     """Encode an object as JSON without its closing brace."""
     return msgspec.json.encode(head)[:-1]
-
-
-def _build_list_meta(listing: ListIterator) -> dict[str, Any]:
-    metadata: dict[str, Any] = {"resourceVersion": str(listing.revision)}
-    if listing.token:
-        metadata["continue"] = listing.token
-        if listing.remaining:
-            metadata["remainingItemCount"] = listing.remaining
-    return metadata

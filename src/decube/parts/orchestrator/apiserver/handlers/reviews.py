@@ -66,6 +66,7 @@ class AuthReviewHandler:
                 status = self._review_access(target, user, review["spec"])
             case "LocalSubjectAccessReview":
                 _validate_local_subject_access_review(target, review["spec"])
+                review["metadata"]["namespace"] = target.namespace
                 status = self._review_access(
                     target, _subject_access_review_user(target, review), review["spec"]
                 )

@@ -114,6 +114,7 @@ class WriteHandler:
             return await self._create_object(target, body.as_json_object(), options)
         if target.verb == "update":
             return await self._update_object(target, body.as_json_object(), options)
+        options.is_patch = True
         patcher = patcher_for_content_type(target.kind, body.value, content_type)
 
         def patch_object(obj: Object) -> Object:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.apiserver.tables.columns import (
     AGE,
+    CREATED_AT,
     NAME,
     NONE,
     Column,
@@ -91,8 +92,8 @@ def _role_binding_subjects_cell_renderer(kind: str) -> Cell:
     def format_binding_subjects(binding: Object, _: datetime) -> str:
         subjects = [subject for subject in binding.get("subjects") or () if subject["kind"] == kind]
         return ", ".join(
-            f"{subject['namespace']}/{subject['name']}"
-            if subject.get("namespace")
+            f"{subject.get('namespace', '')}/{subject['name']}"
+            if kind == "ServiceAccount"
             else subject["name"]
             for subject in subjects
         )
@@ -135,8 +136,6 @@ _BINDINGS: Final = (
     Column("Groups", _role_binding_subjects_cell_renderer("Group"), is_wide=True),
     Column("ServiceAccounts", _role_binding_subjects_cell_renderer("ServiceAccount"), is_wide=True),
 )
-# As in Kubernetes, roles show their creation time instead of their age.
-_ROLES: Final = (NAME, Column("Created At", field_cell_renderer("metadata.creationTimestamp")))
 CLUSTER_COLUMNS: Final = {
     "nodes": (
         NAME,
@@ -170,14 +169,15 @@ CLUSTER_COLUMNS: Final = {
         Column("Data", item_count_cell_renderer("data")),
         AGE,
     ),
+    "limitranges": (NAME, CREATED_AT),
     "resourcequotas": (
         NAME,
         Column("Request", _quota_usage_cell_renderer(has_limits=False)),
         Column("Limit", _quota_usage_cell_renderer(has_limits=True)),
         AGE,
     ),
-    "roles.rbac.authorization.k8s.io": _ROLES,
-    "clusterroles.rbac.authorization.k8s.io": _ROLES,
+    "roles.rbac.authorization.k8s.io": (NAME, CREATED_AT),
+    "clusterroles.rbac.authorization.k8s.io": (NAME, CREATED_AT),
     "rolebindings.rbac.authorization.k8s.io": _BINDINGS,
     "clusterrolebindings.rbac.authorization.k8s.io": _BINDINGS,
     "leases.coordination.k8s.io": (
@@ -190,7 +190,7 @@ CLUSTER_COLUMNS: Final = {
         Column("Value", field_cell_renderer("value", 0), "integer"),
         Column("Global-Default", field_cell_renderer("globalDefault", default=False), "boolean"),
         AGE,
-        Column("PreemptionPolicy", field_cell_renderer("preemptionPolicy"), is_wide=True),
+        Column("PreemptionPolicy", field_cell_renderer("preemptionPolicy")),
     ),
     "runtimeclasses.node.k8s.io": (NAME, Column("Handler", field_cell_renderer("handler")), AGE),
 }

@@ -2,25 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
-import msgspec
-
-from decube.kit.errors import Invalid
-from decube.model.selector import LabelSelector
+from decube.parts.orchestrator.model.label_selectors import format_label_selector
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
-
-    from decube.parts.orchestrator.model.metadata import Object
 
     Cell = Callable[[Any, datetime], Any]
     """Renders one cell from an object of the column's kind, and the current time."""
 
 NONE: Final = "<none>"
-_SINGLE_VALUE_SET: Final = re.compile(r"([^ ,]+) in \(([^,)]*)\)")
 _SHOWN_MAX: Final = 3
 _CLOCK_SKEW_S: Final = 1
 _MINUTE, _HOUR, _DAY, _YEAR = 60, 3600, 86400, 365 * 86400
@@ -112,16 +105,9 @@ def container_name_and_image_columns(path: str) -> tuple[Column, Column]:
 def selector_column(path: str, *, name: str = "Selector", is_wide: bool = True) -> Column:
     """Return a column that shows the label selector at a dotted path."""
     read = field_cell_renderer(path, {})
-
-    def format_label_selector(obj: Object, now: datetime) -> str:
-        try:
-            formatted = str(msgspec.convert(read(obj, now), LabelSelector).selector())
-        except (Invalid, msgspec.ValidationError):
-            return "<error>"
-        # One value reads better as `a=b`.
-        return _SINGLE_VALUE_SET.sub(r"\1=\2", formatted) or NONE
-
-    return Column(name, format_label_selector, is_wide=is_wide)
+    return Column(
+        name, lambda obj, now: format_label_selector(read(obj, now)) or NONE, is_wide=is_wide
+    )
 
 
 def join_first_three_values(values: Iterable[str]) -> str:
@@ -137,3 +123,5 @@ NAME: Final = Column("Name", field_cell_renderer("metadata.name"))
 AGE: Final = Column(
     "Age", lambda item, now: format_age(item["metadata"].get("creationTimestamp"), now)
 )
+CREATED_AT: Final = Column("Created At", field_cell_renderer("metadata.creationTimestamp"), "date")
+"""What Kubernetes shows instead of the age for kinds without columns of their own."""

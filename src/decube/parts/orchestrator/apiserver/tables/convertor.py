@@ -24,7 +24,7 @@ from decube.parts.orchestrator.registry.custom.json_path import find_values
 from decube.parts.orchestrator.registry.storage.rows import decode_stored_object
 from decube.parts.orchestrator.registry.storage.versions import (
     EVENTS_GROUP,
-    events_v1_event_to_core,
+    is_v1_autoscaler,
 )
 
 if TYPE_CHECKING:
@@ -83,7 +83,9 @@ def _to_table_row(
     is_complete = include == "Object" or kind.group_resource != "pods"
     decoder = _FULL_DECODER if is_complete else PRINTED_POD_DECODER
     obj = decode_stored_object(kind, row.value, row.mod_revision, decoder)
-    printed = events_v1_event_to_core(obj) if kind.group == EVENTS_GROUP else obj
+    # The columns of kinds with two versions read the stored one.
+    is_converted = kind.group == EVENTS_GROUP or is_v1_autoscaler(kind)
+    printed = _FULL_DECODER.decode(row.value) if is_converted else obj
     table_row: dict[str, Any] = {
         "cells": [_render_cell_or_invalid_placeholder(column, printed, now) for column in columns]
     }

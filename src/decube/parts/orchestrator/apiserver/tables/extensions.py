@@ -13,6 +13,7 @@ from decube.parts.orchestrator.apiserver.tables.columns import (
     field_cell_renderer,
     human_duration,
     item_count_cell_renderer,
+    selector_column,
 )
 from decube.parts.orchestrator.model.conditions import find_condition
 from decube.parts.orchestrator.model.metadata import Object, is_terminating
@@ -77,6 +78,10 @@ def _format_policy_binding_param_ref(binding: Object, _: datetime) -> str:
     )
 
 
+def _format_dangling_condition(schema: Object, _: datetime) -> str:
+    return find_condition(schema["status"].get("conditions"), "Dangling").get("status", "?")
+
+
 def _format_ip_address_parent_ref(address: Object, _: datetime) -> str:
     parent: dict[str, Any] = address["spec"].get("parentRef") or {}
     group = f".{parent['group']}" if parent.get("group") else ""
@@ -137,7 +142,7 @@ EXTENSION_COLUMNS: Final = {
     ),
     "clustertrustbundles.certificates.k8s.io": (
         NAME,
-        Column("SignerName", field_cell_renderer("spec.signerName", "<none>")),
+        Column("SignerName", field_cell_renderer("spec.signerName", NONE)),
     ),
     "csistoragecapacities.storage.k8s.io": (
         NAME,
@@ -155,6 +160,7 @@ EXTENSION_COLUMNS: Final = {
             column._replace(is_wide=False)
             for column in container_name_and_image_columns("template.spec")
         ),
+        selector_column("template.metadata.labels", name="Pod Labels", is_wide=False),
     ),
     "csidrivers.storage.k8s.io": (
         NAME,
@@ -172,16 +178,37 @@ EXTENSION_COLUMNS: Final = {
     ),
     "volumeattachments.storage.k8s.io": (
         NAME,
-        Column("Attacher", field_cell_renderer("spec.attacher")),
+        Column("Attacher", field_cell_renderer("spec.attacher"), format="name"),
         Column("PV", field_cell_renderer("spec.source.persistentVolumeName")),
         Column("Node", field_cell_renderer("spec.nodeName")),
         Column("Attached", field_cell_renderer("status.attached", default=False), "boolean"),
         AGE,
     ),
+    "flowschemas.flowcontrol.apiserver.k8s.io": (
+        NAME,
+        Column("PriorityLevel", field_cell_renderer("spec.priorityLevelConfiguration.name")),
+        Column("MatchingPrecedence", field_cell_renderer("spec.matchingPrecedence")),
+        Column("DistinguisherMethod", field_cell_renderer("spec.distinguisherMethod.type", NONE)),
+        AGE,
+        Column("MissingPL", _format_dangling_condition),
+    ),
+    "prioritylevelconfigurations.flowcontrol.apiserver.k8s.io": (
+        NAME,
+        Column("Type", field_cell_renderer("spec.type")),
+        *(
+            Column(name, field_cell_renderer(f"spec.limited.{path}", NONE))
+            for name, path in (
+                ("NominalConcurrencyShares", "nominalConcurrencyShares"),
+                ("Queues", "limitResponse.queuing.queues"),
+                ("HandSize", "limitResponse.queuing.handSize"),
+                ("QueueLengthLimit", "limitResponse.queuing.queueLengthLimit"),
+            )
+        ),
+        AGE,
+    ),
     "ipaddresses.networking.k8s.io": (
         NAME,
         Column("ParentRef", _format_ip_address_parent_ref),
-        AGE,
     ),
     "servicecidrs.networking.k8s.io": (
         NAME,

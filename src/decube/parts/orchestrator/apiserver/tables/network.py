@@ -114,6 +114,14 @@ def _format_claim_ref(volume: PersistentVolume, _: datetime) -> str:
     return f"{claim.get('namespace', '')}/{claim.get('name', '')}" if claim else ""
 
 
+def _format_ingress_class_parameters(ingress_class: Object, _: datetime) -> str:
+    reference = ingress_class["spec"].get("parameters")
+    if reference is None:
+        return NONE
+    group_kind = ".".join(filter(None, (reference["kind"], reference.get("apiGroup"))))
+    return f"{group_kind}/{reference['name']}"
+
+
 _VOLUME_MODE: Final = Column(
     "VolumeMode", field_cell_renderer("spec.volumeMode", "<unset>"), is_wide=True
 )
@@ -152,6 +160,7 @@ NETWORK_AND_STORAGE_COLUMNS: Final = {
     "ingressclasses.networking.k8s.io": (
         NAME,
         Column("Controller", field_cell_renderer("spec.controller")),
+        Column("Parameters", _format_ingress_class_parameters),
         AGE,
     ),
     "networkpolicies.networking.k8s.io": (

@@ -249,6 +249,9 @@ def _parse_field_selector(kind: ResourceKind, selector: str) -> Iterator[tuple[s
         field = match["field"]
         if kind.group == versions.EVENTS_GROUP:
             field = versions.to_core_event_field_path(field)
+        if field not in supported and not built_in and kind.custom is None:
+            known = '"metadata.name", "metadata.namespace"'
+            raise bad_request(f'"{field}" is not a known field selector: only {known}')
         if field not in supported:
             raise bad_request(f"field label not supported: {match['field']}")
         value = re.sub(r"\\(.)", r"\1", match["value"])

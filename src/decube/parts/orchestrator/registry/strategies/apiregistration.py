@@ -23,7 +23,8 @@ _NOT_PROXIED: Final = (
 class APIServiceStrategy(Strategy[APIService]):
     """The strategy of APIServices. Marks an APIService that points to a Service as unavailable."""
 
-    status_updates_metadata = True
+    requires_resource_version = True
+    allows_plain_finalizers = True
     has_generation = False
     validate_name: Callable[[str], str] = staticmethod(formats.path_segment_error)
 
@@ -71,7 +72,7 @@ def build_local_api_service(group: str, version: str, now: str) -> Object:
         "metadata": {"name": f"{version}.{group}", "creationTimestamp": now},
         "spec": {name: value for name, value in spec.items() if value},
     }
-    return {**api_service, "status": _build_api_service_status(cast(APIService, api_service))}
+    return {**api_service, "status": _build_api_service_status(cast("APIService", api_service))}
 
 
 def _build_api_service_status(api_service: APIService) -> APIServiceStatus:

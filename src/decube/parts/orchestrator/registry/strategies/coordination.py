@@ -16,6 +16,7 @@ class LeaseStrategy(StatuslessStrategy[Lease]):
     """The strategy of Leases, which serve leader election and node heartbeats."""
 
     requires_resource_version = True
+    allows_plain_finalizers = True
 
     def prepare_for_create(self, lease: Lease) -> None:
         """Drop the fields of coordinated leader election, which Kubernetes has off by default."""

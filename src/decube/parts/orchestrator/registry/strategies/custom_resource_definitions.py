@@ -53,6 +53,7 @@ class CustomResourceDefinitionStrategy(Strategy["CustomResourceDefinition"]):
     """The strategy of CRDs: defaults and validates them, and tracks `status.storedVersions`."""
 
     finalizer = CLEANUP_FINALIZER
+    status_updates_metadata = True
     requires_resource_version = True
     allows_plain_finalizers = True
 

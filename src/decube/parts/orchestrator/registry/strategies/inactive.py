@@ -20,8 +20,6 @@ _QUEUING_DEFAULTS: Final = {"queues": 64, "handSize": 8, "queueLengthLimit": 50}
 class FlowSchemaStrategy(Strategy[FlowSchema]):
     """The strategy of FlowSchemas."""
 
-    status_updates_metadata = True
-
     def set_defaults(self, schema: FlowSchema) -> None:
         """Default `matchingPrecedence`."""
         _replace_zero_values(schema["spec"], {"matchingPrecedence": 1000})
@@ -30,14 +28,13 @@ class FlowSchemaStrategy(Strategy[FlowSchema]):
 class PriorityLevelConfigurationStrategy(Strategy[PriorityLevelConfiguration]):
     """The strategy of PriorityLevelConfigurations."""
 
-    status_updates_metadata = True
-
     def set_defaults(self, level: PriorityLevelConfiguration) -> None:
         """Default the shares, and the sizes of the queues."""
         spec = level["spec"]
         for limits, shares in ((spec.get("exempt"), 0), (spec.get("limited"), 30)):
             if limits is not None:
-                limits.setdefault("nominalConcurrencyShares", shares)
+                if limits.get("nominalConcurrencyShares") is None:
+                    limits["nominalConcurrencyShares"] = shares
                 limits.setdefault("lendablePercent", 0)
         if queuing := spec.get("limited", {}).get("limitResponse", {}).get("queuing"):
             _replace_zero_values(queuing, _QUEUING_DEFAULTS)

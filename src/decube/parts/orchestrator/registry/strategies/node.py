@@ -24,6 +24,7 @@ class RuntimeClassStrategy(StatuslessStrategy[RuntimeClass]):
     """The strategy of RuntimeClasses."""
 
     requires_resource_version = True
+    allows_plain_finalizers = True
 
     def validate(self, runtime_class: RuntimeClass, errors: FieldErrorList) -> None:
         """Validate the handler, the overhead and the constraints on scheduling."""

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Final
 
 from decube.parts.orchestrator.model.api import PodDisruptionBudget
 from decube.parts.orchestrator.registry.strategies.base import Strategy
+from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.metadata import (
     validate_conditions,
     validate_label_selector,
@@ -17,6 +18,8 @@ from decube.parts.orchestrator.validation.values import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.parts.orchestrator.model.field_errors import FieldErrorList
 
 _SPEC_FIELDS: Final = ("minAvailable", "selector", "maxUnavailable", "unhealthyPodEvictionPolicy")
@@ -28,6 +31,8 @@ class PodDisruptionBudgetStrategy(Strategy[PodDisruptionBudget]):
 
     status_updates_metadata = True
     requires_resource_version = True
+    allows_plain_finalizers = True
+    validate_name: Callable[[str], str] = staticmethod(formats.path_segment_error)
 
     def validate(self, budget: PodDisruptionBudget, errors: FieldErrorList) -> None:
         """Validate the spec, like `ValidatePodDisruptionBudgetSpec`."""

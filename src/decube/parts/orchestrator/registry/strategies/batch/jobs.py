@@ -82,10 +82,11 @@ class JobStrategy(Strategy[Job]):
         """Generate a Job's selector and pod labels from its uid, unless `manualSelector` is set."""
         super().prepare_for_create(job)
         spec, metadata = job["spec"], job["metadata"]
+        job_name = metadata.get("name", "")
         if spec["manualSelector"]:
             return
         labels = spec["template"]["metadata"].setdefault("labels", {})
-        for names, value in ((_NAME_LABELS, metadata["name"]), (_UID_LABELS, metadata["uid"])):
+        for names, value in ((_NAME_LABELS, job_name), (_UID_LABELS, metadata["uid"])):
             for name in names:
                 labels.setdefault(name, value)
         selected = spec.setdefault("selector", {}).setdefault("matchLabels", {})
@@ -95,14 +96,15 @@ class JobStrategy(Strategy[Job]):
     def validate_create(self, job: Job, errors: FieldErrorList) -> None:
         """Validate a new Job, including its generated selector and labels."""
         spec, metadata = job["spec"], job["metadata"]
+        job_name = metadata.get("name", "")
         if not spec["manualSelector"]:
             labels = spec["template"]["metadata"]["labels"]
-            for names, value in ((_NAME_LABELS, metadata["name"]), (_UID_LABELS, metadata["uid"])):
+            for names, value in ((_NAME_LABELS, job_name), (_UID_LABELS, metadata["uid"])):
                 for name in names:
                     if labels[name] != value:
                         path = f"spec.template.metadata.labels[{name}]"
                         errors.invalid(path, dict(sorted(labels.items())), f"must be '{value}'")
-            generated = dict.fromkeys(_NAME_LABELS, metadata["name"])
+            generated = dict.fromkeys(_NAME_LABELS, job_name)
             generated |= dict.fromkeys(_UID_LABELS, metadata["uid"])
             if not read_selector(spec["selector"]).matches(generated):
                 errors.invalid("spec.selector", spec["selector"], "`selector` not auto-generated")

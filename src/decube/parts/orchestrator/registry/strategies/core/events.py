@@ -14,6 +14,8 @@ from decube.parts.orchestrator.validation import formats
 from decube.parts.orchestrator.validation.values import validate_format
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from decube.parts.orchestrator.model.metadata import Object
 
 _NAMESPACE_MISMATCH: Final = "does not match event.namespace"
@@ -27,6 +29,9 @@ _NAMESPACES_FOR_CLUSTER_SCOPE: Final = ("default", "kube-system")
 
 class CoreEventStrategy(StatuslessStrategy):
     """The strategy of `v1` Events."""
+
+    allows_plain_finalizers = True
+    validate_name: Callable[[str], str] = staticmethod(formats.path_segment_error)
 
     def validate(self, event: Object, errors: FieldErrorList) -> None:
         """Validate an Event's namespace and, with an `eventTime`, its `events.k8s.io` fields."""
@@ -53,6 +58,9 @@ class CoreEventStrategy(StatuslessStrategy):
 
 class EventsV1Strategy(CoreEventStrategy):
     """The strategy of `events.k8s.io/v1` Events, which may not set the deprecated fields."""
+
+    allows_plain_finalizers = False
+    validate_name: Callable[[str], str] = staticmethod(formats.subdomain)
 
     def validate(self, event: Object, errors: FieldErrorList) -> None:
         """Validate the event in its `v1` form. As in Kubernetes, errors name the `v1` fields."""

@@ -46,6 +46,7 @@ class ReplicationControllerStrategy(CoreGroupStrategy[ReplicationController]):
     """The strategy of ReplicationControllers."""
 
     has_generation = True
+    orphans_by_default = True
 
     def set_defaults(self, controller: ReplicationController) -> None:
         """Default `replicas` to 1, and the selector and labels to the template's labels."""
