@@ -6,7 +6,6 @@ version from which it was computed.
 
 from __future__ import annotations
 
-from copy import deepcopy
 from typing import TYPE_CHECKING, Any, Final, cast
 
 import msgspec
@@ -18,19 +17,15 @@ from decube.parts.orchestrator.model.errors import (
     bad_request,
     conflict,
     forbidden,
-    invalid,
     not_found,
 )
-from decube.parts.orchestrator.model.field_errors import FieldErrorList
 from decube.parts.orchestrator.model.kinds import (
-    CUSTOM_RESOURCE_DEFINITIONS,
     NAMESPACES,
     PRIORITY_CLASSES,
     RESOURCE_QUOTAS,
     ObjectT,
     built_in_kinds,
 )
-from decube.parts.orchestrator.model.metadata import name_of
 from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
 from decube.parts.orchestrator.registry.admission.chain import AdmissionChain
 from decube.parts.orchestrator.registry.admission.plugins.node_restriction import (
@@ -46,7 +41,6 @@ from decube.parts.orchestrator.registry.decoding import decode_request_object
 from decube.parts.orchestrator.registry.deletion import ObjectDeleter, should_delete_during_update
 from decube.parts.orchestrator.registry.field_manager import (
     is_noop_update,
-    record_managed_fields_of_update,
 )
 from decube.parts.orchestrator.registry.full_store import (
     delete_namespace_contents,
@@ -80,11 +74,10 @@ from decube.parts.orchestrator.registry.storage.versioned_store import (
     store_with_version_conversion,
     written_object_in_request_version,
 )
-from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
 from decube.parts.orchestrator.registry.strategies.scheduling import SYSTEM_PRIORITIES
-from decube.parts.orchestrator.validation.metadata import (
-    preserve_system_fields,
-    validate_object_meta_update,
+from decube.parts.orchestrator.registry.updating import (
+    default_updated_object,
+    prepare_and_validate_update,
 )
 from decube.store.types import Delete, KeyRange, KeyValue, Operation, Put, RangeRequest, Revision
 
@@ -99,7 +92,6 @@ if TYPE_CHECKING:
     from decube.parts.orchestrator.registry.admission.plugin_names import DisabledPlugins
     from decube.parts.orchestrator.registry.cache.listers import ObjectLister
     from decube.parts.orchestrator.registry.storage.node_leases import NodeLeaseStore
-    from decube.parts.orchestrator.registry.strategies.base import Strategy
     from decube.store.protocol import Store
 
 _ATTEMPTS_MAX: Final = 8
@@ -411,12 +403,12 @@ class Registry:
     ) -> Object:
         """Default, mutate and validate an update. Raises `StatusError`."""
         old = attributes.old or {}
-        await offload(weight, _default_updated_object, attributes, now)
+        await offload(weight, default_updated_object, attributes, now)
         unmutated = attributes.new
         new = attributes.new = await self._admission.mutate(attributes)
         await offload(
             weight,
-            _prepare_and_validate_update,
+            prepare_and_validate_update,
             attributes,
             self.networks,
             is_mutated=new is not unmutated,
@@ -441,75 +433,3 @@ async def _compute_old_new_and_cpu_cost(
         raise bad_request("the result of the patch is not an object")
     weight = max(weight, await estimate_validation_cpu_cost(kind, changed))
     return old, await offload(weight, decode_request_object, kind, changed, options, old), weight
-
-
-def _default_updated_object(attributes: AdmissionAttributes, now: str) -> None:
-    """Default the updated object and track its managed fields, before mutating admission."""
-    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
-    preserve_system_fields(new["metadata"], old["metadata"])
-    strategy.set_defaults(new)
-    if attributes.options.subresource == "status":
-        strategy.prepare_for_status_update(new, old)
-    record_managed_fields_of_update(attributes.kind, new, old, attributes.options, now)
-    strategy.record_transition_times(new, old, now)
-
-
-def _prepare_and_validate_update(
-    attributes: AdmissionAttributes, networks: ClusterNetworks, *, is_mutated: bool
-) -> None:
-    """Prepare an update after mutating admission, and validate it. Raises `StatusError`."""
-    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
-    subresource = attributes.options.subresource
-    if subresource != "status":
-        if subresource:
-            strategy.prepare_for_subresource_update(new, old, subresource)
-        else:
-            strategy.prepare_for_update(new, old)
-        if errors := strategy.apply_cluster_networks(new, old, networks):
-            raise invalid(attributes.kind, name_of(old), errors)
-        if _should_increment_generation(strategy, new, old):
-            new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
-    elif is_mutated:
-        strategy.prepare_for_status_update(new, old)
-    if errors := _validate_update(attributes.kind, new, old, subresource):
-        errors = _without_errors_of_stored_object(attributes.kind, old, subresource, errors)
-    if errors:
-        raise invalid(attributes.kind, new["metadata"].get("name", ""), errors)
-    if not subresource:
-        attributes.options.add_warnings(strategy.warnings_on_update(new, old))
-
-
-def _validate_update(
-    kind: ResourceKind, new: Object, old: Object, subresource: str
-) -> FieldErrorList:
-    strategy, errors = strategy_of(kind), FieldErrorList()
-    validate_object_meta_update(new["metadata"], old["metadata"], errors)
-    if subresource == "status":
-        strategy.validate_status_update(new, old, errors)
-    elif subresource:
-        strategy.validate_subresource_update(new, old, subresource, errors)
-    else:
-        strategy.validate_update(new, old, errors)
-    return strategy.prepend_metadata_errors(kind, new, errors)
-
-
-def _without_errors_of_stored_object(
-    kind: ResourceKind, old: Object, subresource: str, errors: FieldErrorList
-) -> FieldErrorList:
-    """Drop the errors that the stored object has too, so that stricter rules leave it writable.
-
-    Custom resources have their own ratcheting, and an unchanged CRD is expensive to validate.
-    """
-    if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
-        return errors
-    stored = deepcopy(old)
-    strategy_of(kind).set_defaults(stored)
-    tolerated = set(_validate_update(kind, stored, old, subresource))
-    return FieldErrorList(error for error in errors if error not in tolerated)
-
-
-def _should_increment_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:
-    ignored = ("metadata",) if strategy.status_bumps_generation else ("metadata", "status")
-    return strategy.has_generation and any(
-        new.get(name) != old.get(name) for name in new.keys() | old.keys() if name not in ignored
-    )

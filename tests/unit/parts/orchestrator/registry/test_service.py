@@ -18,7 +18,7 @@ from decube.store.types import Put, Txn
 from decube.store.wrappers import DelegatingStore
 
 if TYPE_CHECKING:
-    from collections.abc import AsyncIterator, Callable
+    from collections.abc import AsyncIterator, Awaitable, Callable
 
     from decube.parts.orchestrator.model.metadata import Object
     from decube.store.types import TxnResult
@@ -162,3 +162,20 @@ async def test_two_nodes_cannot_have_the_same_pod_cidr(registry: Registry) -> No
     with pytest.raises(StatusError, match="another node has the pod CIDR") as raised:
         await registry.create(NODES, {"metadata": {"name": "b"}, "spec": spec}, WriteOptions())
     assert raised.value.code == 409
+
+
+async def test_an_object_that_todays_rules_reject_stays_writable(registry: Registry) -> None:
+    """Earlier releases stored finalizers without a domain. Only new errors are rejected."""
+    await registry.create_many(CONFIG_MAPS, [config_map(finalizers=["plain"])])
+
+    def update(**metadata: object) -> Awaitable[object]:
+        return registry.update(
+            CONFIG_MAPS,
+            ("default", "a"),
+            lambda item: {**item, "metadata": {**item["metadata"], **metadata}},
+            WriteOptions(),
+        )
+
+    await update(labels={"a": "b"})
+    with pytest.raises(StatusError, match=r'is invalid: metadata.finalizers\[1\]: .*"other"'):
+        await update(finalizers=["plain", "other"])

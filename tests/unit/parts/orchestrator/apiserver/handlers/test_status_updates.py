@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from tests.support.orchestrator.api_servers import OwnApi, Request
+from tests.support.orchestrator.examples import read_examples
 from tests.support.store.backends import embedded
 
 if TYPE_CHECKING:
@@ -40,7 +41,11 @@ async def test_a_status_comes_with_annotations(
 async def test_a_request_for_a_certificate_is_approved_by_its_own_url() -> None:
     """The conditions were not stored, so nobody could approve a request."""
     requests = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
-    spec = {"request": "eA==", "signerName": "example.com/a", "usages": ["server auth"]}
+    (spec,) = (
+        example.content["spec"]
+        for example in read_examples("examples/groups.yaml")
+        if example.kind.kind == "CertificateSigningRequest"
+    )
     approval = {"status": {"conditions": [{"type": "Approved", "status": "True"}]}}
     async with embedded() as store:
         api = OwnApi(store)

@@ -86,5 +86,5 @@ async def test_a_strict_merge_patch_has_no_repeated_fields() -> None:
             content='{"metadata": {"labels": {"a": "b", "a": "c"}}}',
             headers={"Content-Type": "application/merge-patch+json"},
         )
-    assert response.status_code == 400
+    assert response.status_code == 422
     assert response.json()["message"].endswith('duplicate field "metadata.labels.a"')

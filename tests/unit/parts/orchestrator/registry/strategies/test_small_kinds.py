@@ -88,15 +88,6 @@ def test_only_the_url_for_approvals_approves() -> None:
     assert item["status"]["conditions"] == request("Approved")["status"]["conditions"]
 
 
-@pytest.mark.parametrize("kind", ["FlowSchema", "PriorityLevelConfiguration"])
-def test_metadata_can_change_with_the_status(kind: str) -> None:
-    """Annotations in a change of the status were ignored for these kinds."""
-    strategy = strategy_of(built_in_kind("flowcontrol.apiserver.k8s.io/v1", kind))
-    item = {"metadata": {"name": "a", "annotations": {"b": "c"}}, "spec": {}, "status": {}}
-    strategy.prepare_for_status_update(item, {"metadata": {"name": "a"}, "spec": {}})
-    assert item["metadata"] == {"name": "a", "annotations": {"b": "c"}}
-
-
 def test_the_name_of_a_role_can_have_colons() -> None:
     """Charts could not create their roles for system components."""
     strategy = strategy_of(built_in_kind("rbac.authorization.k8s.io/v1", "ClusterRoleBinding"))

@@ -1,0 +1,114 @@
+"""Defaults, prepares and validates the object of an update, like `rest.BeforeUpdate`."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from copy import deepcopy
+from typing import TYPE_CHECKING, Any
+
+from decube.parts.orchestrator.model.errors import (
+    invalid,
+)
+from decube.parts.orchestrator.model.field_errors import FieldError, FieldErrorList
+from decube.parts.orchestrator.model.kinds import (
+    CUSTOM_RESOURCE_DEFINITIONS,
+)
+from decube.parts.orchestrator.model.metadata import name_of
+from decube.parts.orchestrator.registry.field_manager import (
+    record_managed_fields_of_update,
+)
+from decube.parts.orchestrator.registry.strategies.lookup import strategy_of
+from decube.parts.orchestrator.validation.metadata import (
+    preserve_system_fields,
+    validate_object_meta_update,
+)
+
+if TYPE_CHECKING:
+    from decube.model.cluster_networks import ClusterNetworks
+    from decube.parts.orchestrator.model.kinds import ResourceKind
+    from decube.parts.orchestrator.model.metadata import Object
+    from decube.parts.orchestrator.registry.admission.attributes import AdmissionAttributes
+    from decube.parts.orchestrator.registry.strategies.base import Strategy
+
+
+def default_updated_object(attributes: AdmissionAttributes, now: str) -> None:
+    """Default the updated object and track its managed fields, before mutating admission."""
+    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
+    preserve_system_fields(new["metadata"], old["metadata"])
+    strategy.set_defaults(new)
+    if attributes.options.subresource == "status":
+        strategy.prepare_for_status_update(new, old)
+    record_managed_fields_of_update(attributes.kind, new, old, attributes.options, now)
+    strategy.record_transition_times(new, old, now)
+
+
+def prepare_and_validate_update(
+    attributes: AdmissionAttributes, networks: ClusterNetworks, *, is_mutated: bool
+) -> None:
+    """Prepare an update after mutating admission, and validate it. Raises `StatusError`."""
+    new, old, strategy = attributes.new or {}, attributes.old or {}, strategy_of(attributes.kind)
+    subresource = attributes.options.subresource
+    if subresource != "status":
+        if subresource:
+            strategy.prepare_for_subresource_update(new, old, subresource)
+        else:
+            strategy.prepare_for_update(new, old)
+        if errors := strategy.apply_cluster_networks(new, old, networks):
+            raise invalid(attributes.kind, name_of(old), errors)
+        if _should_increment_generation(strategy, new, old):
+            new["metadata"]["generation"] = old["metadata"].get("generation", 0) + 1
+    elif is_mutated:
+        strategy.prepare_for_status_update(new, old)
+    if errors := _validate_update(attributes.kind, new, old, subresource):
+        errors = _without_errors_of_stored_object(attributes.kind, old, subresource, errors)
+    if errors:
+        raise invalid(attributes.kind, new["metadata"].get("name", ""), errors)
+    if not subresource:
+        attributes.options.add_warnings(strategy.warnings_on_update(new, old))
+
+
+def _validate_update(
+    kind: ResourceKind, new: Object, old: Object, subresource: str
+) -> FieldErrorList:
+    strategy, errors = strategy_of(kind), FieldErrorList()
+    validate_object_meta_update(new["metadata"], old["metadata"], errors)
+    if subresource == "status":
+        strategy.validate_status_update(new, old, errors)
+    elif subresource:
+        strategy.validate_subresource_update(new, old, subresource, errors)
+    else:
+        strategy.validate_update(new, old, errors)
+    return strategy.prepend_metadata_errors(kind, new, errors)
+
+
+def _without_errors_of_stored_object(
+    kind: ResourceKind, old: Object, subresource: str, errors: FieldErrorList
+) -> FieldErrorList:
+    """Drop the errors that the stored object has too, so that stricter rules leave it writable.
+
+    Custom resources have their own ratcheting, and an unchanged CRD is expensive to validate.
+    """
+    if kind.custom is not None or kind is CUSTOM_RESOURCE_DEFINITIONS or errors.is_truncated:
+        return errors
+    stored = deepcopy(old)
+    strategy_of(kind).set_defaults(stored)
+    tolerated = Counter(map(_without_indexes, _validate_update(kind, stored, old, subresource)))
+    remaining = FieldErrorList()
+    for error in errors:
+        tolerated[key := _without_indexes(error)] -= 1
+        if tolerated[key] < 0:
+            remaining.append(error)
+    return remaining
+
+
+def _without_indexes(error: FieldError) -> tuple[str, str]:
+    """Return what identifies an error even if its item moves in a list."""
+    return re.sub(r"\[\d+\]", "", error.field), error.message
+
+
+def _should_increment_generation(strategy: Strategy[Any], new: Object, old: Object) -> bool:
+    ignored = ("metadata",) if strategy.status_bumps_generation else ("metadata", "status")
+    return strategy.has_generation and any(
+        new.get(name) != old.get(name) for name in new.keys() | old.keys() if name not in ignored
+    )
