@@ -1,7 +1,8 @@
 """All served kinds, verbs and subresources respond as in a real kube-apiserver.
 
-`make test` compares a sample with conda-forge's release. `make test-slow` compares everything with
-the release that DeCube follows. `known_differences.yaml` lists what may differ.
+`make test` compares a sample, `make test-slow` everything. The real server is older than the
+release that DeCube follows, so it runs with the features that are on by default since then.
+`known_differences.yaml` lists what may differ.
 """
 
 from __future__ import annotations
@@ -48,14 +49,40 @@ REVIEWS = {
 WITHOUT_EXAMPLE = {
     "v1 bindings",  # `Scenario.compare_binding` has them.
     "v1 componentstatuses",  # There are none in DeCube.
+    # The real server has only incompatible alpha versions of these.
+    *(
+        f"{resource}{subresource}"
+        for resource in (
+            "certificates.k8s.io/v1 podcertificaterequests",
+            "resource.k8s.io/v1 devicetaintrules",
+            "storagemigration.k8s.io/v1 storageversionmigrations",
+        )
+        for subresource in ("", "/status")
+    ),
 }
+NEWER_FEATURES = (
+    "ClusterTrustBundle",
+    "ContainerRestartRules",
+    "DeploymentReplicaSetTerminatingReplicas",
+    "HPAScaleToZero",
+    "MaxUnavailableStatefulSet",
+    "MutableCSINodeAllocatableCount",
+    "MutatingAdmissionPolicy",
+    "RelaxedServiceNameValidation",
+    "StrictIPCIDRValidation",
+)
+BETA_KINDS = ("ClusterTrustBundle", "MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding")
 _NUMBERS = count()
 
 
 @pytest.fixture(scope="module")
-def current_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
+def featured_server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[RealApiServer]:
     directory = tmp_path_factory.mktemp("kube-apiserver")
-    with RealApiServer(directory, program="kube-apiserver-1.37", disabled_plugins="") as server:
+    flags = (
+        f"--feature-gates={','.join(f'{name}=true' for name in NEWER_FEATURES)}",
+        "--runtime-config=certificates.k8s.io/v1beta1=true,admissionregistration.k8s.io/v1beta1=true",
+    )
+    with RealApiServer(directory, *flags, disabled_plugins="") as server:
         server.ensure_started()
         yield server
 
@@ -67,6 +94,7 @@ async def compared(real: RealApiServer, subject: str) -> AsyncIterator[tuple[Api
         own = OwnApi(store, with_admission=True)
         await own.start()
         comparison, namespace = ApiComparison(real, own), f"parity-{next(_NUMBERS)}"
+        comparison.is_beta_in_real_server = subject in BETA_KINDS
         with closing(real.connection):
             await prepare_namespace(comparison, namespace)
             if subject == WIDGETS.kind:
@@ -147,38 +175,36 @@ async def test_everything_in_discovery_has_a_case() -> None:
 async def test_a_sample_of_kinds_responds_alike(real: RealApiServer, example: Example) -> None:
     async with compared(real, example.kind.kind) as (comparison, namespace):
         await Scenario(comparison, example, namespace).compare_verbs()
-        # The older release words some of these differently.
-        comparison.differences.pop("create with {'name': 'Not valid!'}", None)
 
 
 @pytest.mark.slow
-async def test_discovery_is_alike(current_server: RealApiServer) -> None:
-    async with compared(current_server, "discovery") as (comparison, _):
+async def test_discovery_is_alike(featured_server: RealApiServer) -> None:
+    async with compared(featured_server, "discovery") as (comparison, _):
         comparison.mask = lambda body: {
             resource["name"]: {**resource, "storageVersionHash": ""}
             for resource in body["resources"]
         }
-        for path in await discover(comparison.own):
+        for path in (await discover(comparison.own)).keys() - {"/apis/storagemigration.k8s.io/v1"}:
             await comparison.compare(path, Request("GET", path))
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("example", EXAMPLES, ids=name_example)
-async def test_verbs_respond_alike(current_server: RealApiServer, example: Example) -> None:
-    async with compared(current_server, example.kind.kind) as (comparison, namespace):
+async def test_verbs_respond_alike(featured_server: RealApiServer, example: Example) -> None:
+    async with compared(featured_server, example.kind.kind) as (comparison, namespace):
         await Scenario(comparison, example, namespace).compare_verbs()
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("example", EXAMPLES, ids=name_example)
-async def test_variants_respond_alike(current_server: RealApiServer, example: Example) -> None:
-    async with compared(current_server, example.kind.kind) as (comparison, namespace):
+async def test_variants_respond_alike(featured_server: RealApiServer, example: Example) -> None:
+    async with compared(featured_server, example.kind.kind) as (comparison, namespace):
         await Scenario(comparison, example, namespace).compare_variants()
 
 
 @pytest.mark.slow
-async def test_reviews_respond_alike(current_server: RealApiServer) -> None:
-    async with compared(current_server, "reviews") as (comparison, _):
+async def test_reviews_respond_alike(featured_server: RealApiServer) -> None:
+    async with compared(featured_server, "reviews") as (comparison, _):
         for path, reviews in REVIEWS.items():
             for review in reviews:
                 label = f"{path.rpartition('/')[2]} {json.dumps(review)}"
@@ -186,11 +212,11 @@ async def test_reviews_respond_alike(current_server: RealApiServer) -> None:
 
 
 @pytest.mark.slow
-async def test_warnings_are_alike(current_server: RealApiServer) -> None:
-    async with compared(current_server, "warnings") as (comparison, namespace):
+async def test_warnings_are_alike(featured_server: RealApiServer) -> None:
+    async with compared(featured_server, "warnings") as (comparison, namespace):
         for number, example in enumerate(read_examples("warnings.yaml")):
             path = example.kind.path(namespace if example.kind.is_namespaced else "")
             request = Request("POST", f"{path}?dryRun=All", example.build(namespace))
             await comparison.compare(f"{example.kind.kind} {number}", request)
-            if not current_server.exchange(request).header_values("warning"):
+            if not (await comparison.own.exchange(request)).header_values("warning"):
                 comparison.differences[example.kind.kind] = ["the example gets no warning"]

@@ -34,6 +34,7 @@ EXAMPLES = read_examples("examples/common.yaml")
 # Both reject these, with other causes.
 OTHER_CAUSES = {
     "DaemonSet": re.compile(r"\.spec( |\.selector)"),
+    "RuntimeClass": re.compile(r"\.handler (removed|= '')"),
     "HorizontalPodAutoscaler": re.compile(r"\.spec( |\.m..Replicas )"),
 }
 # An empty list counts as a missing one here, and gets its default.

@@ -110,10 +110,9 @@ class RealApiServer(ServerProcess):
         self,
         directory: Path,
         *flags: str,
-        program: str = "kube-apiserver",
         disabled_plugins: str = "ServiceAccount",  # Its controller does not run.
     ) -> None:
-        executable = require(program)
+        program = require("kube-apiserver")
         self._etcd = EtcdProcess(directory, "--unsafe-no-fsync")
         self.address = f"https://127.0.0.1:{(port := free_port())}"
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -127,7 +126,7 @@ class RealApiServer(ServerProcess):
         (directory / "accounts.key").write_bytes(pem)
         (directory / "tokens").write_text(f"{ADMIN_TOKEN},admin,,system:masters\n")
         command = [
-            str(executable),
+            str(program),
             f"--etcd-servers=http://{self._etcd.etcd_address}",
             f"--secure-port={port}",
             "--bind-address=127.0.0.1",

@@ -36,6 +36,8 @@ _VARIABLE_TEXTS: Final = {
     re.compile(r'"(\d+[smhdy])+"'): '"AGE"',
     re.compile(r'"(admin|system:owner)"'): '"USER"',
 }
+_STABLE: Final = re.compile(r"(certificates|admissionregistration)\.k8s\.io/v1\b")
+_BETA: Final = r"\g<0>beta1"
 _GO_STRUCT: Final = re.compile(r"value: (null|[{\[].*[}\]])(?=: |$)")
 
 
@@ -49,6 +51,8 @@ class ApiComparison:
         self.stored: list[Object] = [{}, {}]
         """The object under test in the real server, and in DeCube."""
         self.mask: Callable[[Any], Any] = lambda body: body
+        self.is_beta_in_real_server = False
+        """Whether the real server has the kind under test as `v1beta1`, with the same fields."""
 
     async def send(self, request: Request) -> tuple[RawResponse, RawResponse]:
         """Send a request to both, without comparing. A callable body gets the stored object."""
@@ -56,7 +60,14 @@ class ApiComparison:
             request._replace(body=request.body(item)) if callable(request.body) else request
             for item in self.stored
         )
-        return self.real.exchange(for_real), await self.own.exchange(for_own)
+        if not self.is_beta_in_real_server:
+            return self.real.exchange(for_real), await self.own.exchange(for_own)
+        beta = self.real.exchange(Request(*json.loads(_STABLE.sub(_BETA, json.dumps(for_real)))))
+        expected = beta._replace(
+            content=beta.content.replace(b"v1beta1", b"v1"),
+            headers=[field for field in beta.headers if "v1beta1" not in field[1]],
+        )
+        return expected, await self.own.exchange(for_own)
 
     async def compare(self, label: str, request: Request) -> None:
         """Send a request to both, and record how the responses differ."""

@@ -194,6 +194,11 @@ def comparable(response: Outcome) -> Any:  # noqa: ANN401 - any JSON
     if content.get("kind") != "Status":
         metadata = content.get("metadata", {})
         kept = {key: value for key, value in metadata.items() if key not in _NOT_COMPARED}
+        # Only newer releases set these fields.
+        if content.get("kind") == "HorizontalPodAutoscaler":
+            kept.pop("generation", None)
+        if content.get("kind") == "CSIDriver":
+            content["spec"].pop("preventPodSchedulingIfMissing", None)
         if content.get("kind") == "Service":
             content = {**content, "spec": _without_reserved(content["spec"])}
         return _without_chance({**content, "metadata": kept})

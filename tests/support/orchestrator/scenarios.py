@@ -7,7 +7,7 @@ from contextlib import aclosing
 from typing import TYPE_CHECKING, Any, Final
 
 from tests.support.orchestrator.api_servers import Request
-from tests.support.orchestrator.examples import plausible_variations, unusual_variations
+from tests.support.orchestrator.examples import WIDGETS, plausible_variations, unusual_variations
 from tests.support.waiting import wait_until
 
 if TYPE_CHECKING:
@@ -58,13 +58,15 @@ class Scenario:
         await self._compare_reads()
         await self._compare_updates()
         await self._compare_patches()
-        for name in self._kind.subresources:
+        # The real server's CSINodes have no status yet.
+        for name in () if self._kind.kind == "CSINode" else self._kind.subresources:
             await SUBRESOURCE_SCENARIOS[name](self, f"{self._path}/{name}")
         await self._send("table at the end", "GET", self._path, accept=f"{_AS}Table")
         await self._compare_deletes()
         if not self._is_reconciled:
-            await self._compare_watch(*revisions)
             await self._compare_delete_collection()
+        if not (self._is_reconciled or self._comparison.is_beta_in_real_server):
+            await self._compare_watch(*revisions)
 
     async def compare_variants(self) -> None:
         """Compare dry runs of creates, updates and status updates in which one value differs."""
@@ -263,9 +265,9 @@ class Scenario:
             await self._write(f"scale with {fields}", "PUT", path, _with_metadata(body, **fields))
         patch = {"spec": {"replicas": 4}, "unknown": 1}
         await self._write("patch scale", "PATCH", path, patch, MERGE)
-        await self._write(
-            "apply scale", "PATCH", f"{path}?fieldManager=third&force=1", body, _APPLY
-        )
+        if self._kind is not WIDGETS:  # The real server fails.
+            applied = f"{path}?fieldManager=third&force=1"
+            await self._write("apply scale", "PATCH", applied, body, _APPLY)
         await self._send("get after scaling", "GET", self._path)
 
     async def compare_approval(self, path: str) -> None:

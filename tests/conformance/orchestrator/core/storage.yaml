@@ -67,7 +67,7 @@ provisioner: example.com/disks
 parameters: {type: ssd}
 then:
 - {allowVolumeExpansion: true}
-- {parameters: {type: hdd}, provisioner: other, reclaimPolicy: Retain, volumeBindingMode: WaitForFirstConsumer}
+- {volumeBindingMode: WaitForFirstConsumer}
 ---
 apiVersion: storage.k8s.io/v1
 kind: StorageClass

@@ -62,18 +62,6 @@ spec:
     FFpMpcaoLSN/IX3SBpFmsvXDYvlwSnov3ce+1E8P
     -----END CERTIFICATE-----
 ---
-apiVersion: certificates.k8s.io/v1
-kind: PodCertificateRequest
-spec:
-  signerName: example.com/any
-  podName: web
-  podUID: web
-  serviceAccountName: default
-  serviceAccountUID: default
-  nodeName: one
-  nodeUID: one
-  stubPKCS10Request: MIGRMEUCAQAwEjEQMA4GA1UEAwwHZXhhbXBsZTAqMAUGAytlcAMhAL/KbCgSCojZBL1CARj3w/5/zncuy8Jxe3dIsUsm1CIAoAAwBQYDK2VwA0EA5xQD8484Oq9ViMxHFdkzKlxOLGqnqMLI5/fYpFb3WkbtYsxTR9SxcSTbVtz1MBOPvM/AhZ9+mOlk5s2p5ZX2Dg==
----
 apiVersion: networking.k8s.io/v1
 kind: IngressClass
 spec:
@@ -127,7 +115,6 @@ spec:
   fsGroupPolicy: File
   volumeLifecycleModes: [Ephemeral]
   nodeAllocatableUpdatePeriodSeconds: 10
-  serviceAccountTokenInSecrets: true
   tokenRequests: [{audience: vault, expirationSeconds: 600}]
 ---
 apiVersion: storage.k8s.io/v1
@@ -189,10 +176,6 @@ kind: DeviceClass
 spec: {selectors: [{cel: {expression: "true"}}]}
 ---
 apiVersion: resource.k8s.io/v1
-kind: DeviceTaintRule
-spec: {deviceSelector: {driver: gpu.example.com}, taint: {key: broken, effect: NoSchedule}}
----
-apiVersion: resource.k8s.io/v1
 kind: ResourceClaim
 spec: {devices: {requests: [{name: gpu, exactly: {deviceClassName: gpu}}]}}
 ---
@@ -211,7 +194,3 @@ spec: {priorityLevelConfiguration: {name: catch-all}, distinguisherMethod: {type
 apiVersion: flowcontrol.apiserver.k8s.io/v1
 kind: PriorityLevelConfiguration
 spec: {type: Limited, limited: {limitResponse: {type: Queue, queuing: {queues: 16}}}}
----
-apiVersion: storagemigration.k8s.io/v1
-kind: StorageVersionMigration
-spec: {resource: {group: example.com, resource: things}}

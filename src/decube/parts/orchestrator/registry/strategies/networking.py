@@ -155,7 +155,7 @@ class IngressClassStrategy(Strategy[IngressClass]):
 def _validate_typed_reference(
     reference: Mapping[str, Any], path: str, errors: FieldErrorList
 ) -> None:
-    if "apiGroup" in reference:
+    if reference.get("apiGroup") is not None:
         validate_format(reference["apiGroup"], formats.subdomain, f"{path}.apiGroup", errors)
     for name in ("kind", "name"):
         validate_required_and_format(

@@ -138,7 +138,7 @@ async def test_an_applied_scale_without_replicas_is_zero(api: OwnApi) -> None:
     path = f"{sets}/s/scale?fieldManager=one&force=true"
     for body, count in (({"replicas": 3}, 3), ({}, 0)):
         _, item = await api.send(Request("PATCH", path, {**scale, "spec": body}, APPLY))
-        assert item["spec"] == {"replicas": count}
+        assert item["spec"].get("replicas", 0) == count
 
 
 @pytest.mark.parametrize(

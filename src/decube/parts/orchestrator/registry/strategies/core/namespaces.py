@@ -55,11 +55,11 @@ class NamespaceStrategy(CoreGroupStrategy[Namespace]):
 
     def validate(self, namespace: Namespace, errors: FieldErrorList) -> None:
         """Validate the names in `spec.finalizers`."""
-        for index, name in enumerate(namespace["spec"].get("finalizers", ())):
+        for name in namespace["spec"].get("finalizers", ()):
             if problem := formats.qualified_name_error(name):
-                errors.invalid(f"spec.finalizers[{index}]", name, problem)
+                errors.invalid("spec.finalizers", name, problem)
             else:
-                validate_finalizer_has_domain(name, f"spec.finalizers[{index}]", errors)
+                validate_finalizer_has_domain(name, "spec.finalizers", errors)
 
     def validate_status_update(
         self, namespace: Namespace, old: Namespace, errors: FieldErrorList
